@@ -26,6 +26,7 @@ STORED = {
     "run_of_own_protocol": "run started/scenario.toml --set duration_s=5",
     "run_of_nodes": "run scenarios/aggregate_pbft.toml --bus mqtt --time-scale 8 --set duration_s=1",
     "failed_run": "run scenarios/a_quorum_too_small_tendermint.toml --set expect.safety=true",
+    "run_with_contacts": "run scenarios/contacts_pbft.toml",
     "study": "sweep study.toml --workers 1",
     "emulation": "emulate smoke --set duration_s=3 -- bash -c 'echo {number} > /dev/udp/10.0.0.1/9; sleep 1'",
 }
