@@ -28,7 +28,7 @@ from quorbit.consensus.effects import (
     SetTimer,
     Settled,
 )
-from quorbit.consensus.messages import Evidence, Message
+from quorbit.consensus.messages import CastVote, Evidence, Message, votes_in
 from quorbit.consensus.replica import Dag, Lottery, Recovered, Replica, Seat
 from quorbit.consensus.tally import Tally, brought_one_by_one
 from quorbit.consensus.types import Committee, ReplicaId
@@ -61,6 +61,11 @@ class Within(Message, Generic[Inner], frozen=True, array_like=True):
     def evidence(self) -> Iterator[Evidence]:
         for signer, (_, statement, signature) in zip(self.signers, self.message.evidence(), strict=False):
             yield signer, self._covered(statement), signature
+
+    def votes(self) -> Iterator[CastVote]:
+        # Each group votes on its own chain, and its protocol may vote once per height whatever the outer one does.
+        for phase, view, height, block in votes_in(self.message):
+            yield f"{phase} at height {height} in group {self.group.hex()}", view, height, block
 
     def _covered(self, statement: Message) -> Message:
         covered: Any = statement  # of a type that need not travel by itself

@@ -1,9 +1,9 @@
 """Messages between replicas, and the blocks and certificates inside them.
 
 A protocol may define further messages by subclassing `Message`; these are the ones several protocols share. The
-host signs what a replica emits (`statement`), checks what it receives (`evidence`), and asks three questions of
-any message without knowing its protocol: which block it proposes, which certificates it carries, and how many
-payload bytes travel with it beyond its encoding.
+host signs what a replica emits (`statement`), checks what it receives (`evidence`), and asks four questions of
+any message without knowing its protocol: which block it proposes, which votes it casts, which certificates it carries,
+and how many payload bytes travel with it beyond its encoding.
 """
 
 from __future__ import annotations
@@ -97,6 +97,12 @@ class Block(msgspec.Struct, frozen=True, array_like=True, dict=True):
 
 GENESIS = Block(BlockId(b""), Height(0), View(0), ReplicaId(0), Payload(0, 0, 0))
 
+NO_BLOCK = BlockId(b"")
+"""What a vote to skip a view names in place of a block."""
+
+CastVote = tuple[str, View, Height, BlockId]
+"""(phase, view, height, block): a choice that an honest replica makes only once in that phase and view."""
+
 
 class Message(msgspec.Struct, frozen=True, array_like=True, kw_only=True, tag=True):
     """Base of all messages. `signature` is the sender's, over `statement()`; the host fills it in."""
@@ -120,6 +126,10 @@ class Message(msgspec.Struct, frozen=True, array_like=True, kw_only=True, tag=Tr
         """All signatures carried inside, beside the sender's own."""
         for certificate in self.certificates():
             yield from certificate.evidence()
+
+    def votes(self) -> Iterator[CastVote]:
+        """Yield the votes that the sender casts with this message. The check "no double vote" compares them."""
+        return iter(())
 
     def proposes(self) -> Block | None:
         """The block this message proposes for the first time, if it is a proposal."""
@@ -152,6 +162,16 @@ class Vote(Message, frozen=True, array_like=True, tag=True):
     @property
     def kind(self) -> str:
         return self.phase
+
+    def votes(self) -> Iterator[CastVote]:
+        yield self.phase, self.view, self.height, self.block
+
+
+def votes_in(message: Message) -> Iterator[CastVote]:
+    """Return `message.votes()`, also for a message with a field called `votes`, which hides that method."""
+    if callable(message.votes):
+        return message.votes()
+    return Vote.votes(message) if isinstance(message, Vote) else iter(())
 
 
 class Certificate(msgspec.Struct, frozen=True, array_like=True, dict=True):

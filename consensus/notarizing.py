@@ -23,8 +23,10 @@ import msgspec
 from quorbit.consensus.chain import ChainReplica
 from quorbit.consensus.effects import Adopted, Broadcast, Committed, Effect, Entered, Persist, Reason, SetTimer
 from quorbit.consensus.messages import (
+    NO_BLOCK,
     Ancestors,
     Block,
+    CastVote,
     Certificate,
     Evidence,
     Fetch,
@@ -38,17 +40,20 @@ from quorbit.consensus.replica import Recovered, Seat
 from quorbit.consensus.tally import Tally, Votes
 from quorbit.consensus.types import Height, ReplicaId, View
 
-NOTARIZE = "notarize"
+NOTARIZE, FINALIZE = "notarize", "finalize"
 _VIEW, _PROPOSE = "view", "propose"
 
 
 class Nullify(Message, frozen=True, array_like=True, tag=True):
     """A signed "no block in `view`", which Simplex calls a vote for the dummy block.
 
-    It names no block, so it is no `Vote` and cannot contradict one.
+    A replica that sends it does not vote to finalize a block of that view, and the reverse.
     """
 
     view: View
+
+    def votes(self) -> Iterator[CastVote]:
+        yield FINALIZE, self.view, Height(0), NO_BLOCK
 
 
 class Nullification(Certificate, frozen=True, array_like=True):

@@ -42,8 +42,10 @@ import msgspec
 from quorbit.consensus.chain import ChainReplica
 from quorbit.consensus.effects import Adopted, Broadcast, Entered, Persist, Reason, SetTimer
 from quorbit.consensus.messages import (
+    NO_BLOCK,
     Ancestors,
     Block,
+    CastVote,
     Certificate,
     Evidence,
     Fetch,
@@ -111,6 +113,10 @@ class Skip(Message, frozen=True, array_like=True, tag=True):
     @property
     def kind(self) -> str:
         return "skip_fallback" if self.fallback else "skip"
+
+    def votes(self) -> Iterator[CastVote]:
+        if not self.fallback:
+            yield NOTARIZE, self.view, Height(0), NO_BLOCK
 
 
 class NotarizeFallback(Message, frozen=True, array_like=True, tag=True):

@@ -48,7 +48,7 @@ import msgspec
 from msgspec.structs import replace
 
 from quorbit.consensus.effects import Broadcast, Committed, Entered, Held, Persist, Reason, Send, SetTimer
-from quorbit.consensus.messages import GENESIS, Block, Evidence, Message
+from quorbit.consensus.messages import GENESIS, Block, CastVote, Evidence, Message
 from quorbit.consensus.pacemaker import timeout_ns
 from quorbit.consensus.replica import Dag, ProtocolFacts, Recovered, Replica, Seat
 from quorbit.consensus.types import BlockId, Committee, Height, ReplicaId, View
@@ -125,6 +125,10 @@ class Vertex(Message, frozen=True, array_like=True, tag=True, dict=True):
 
     def proposes(self) -> Block:
         return self.block
+
+    def votes(self) -> Iterator[CastVote]:
+        """A vertex is its author's vote in a round: an honest replica makes only one."""
+        yield "vertex", self.block.view, self.block.height, BlockId(self.name.vertex)
 
     @property
     def payload_bytes(self) -> int:

@@ -25,11 +25,9 @@ from __future__ import annotations
 
 from quorbit.consensus.effects import Broadcast, Reason
 from quorbit.consensus.messages import Block, QuorumCertificate, Vote
-from quorbit.consensus.notarizing import NOTARIZE, Notarized, NotarizingReplica
+from quorbit.consensus.notarizing import FINALIZE, NOTARIZE, Notarized, NotarizingReplica
 from quorbit.consensus.replica import AllToAll, ProtocolFacts
 from quorbit.consensus.types import ReplicaId
-
-FINALIZE = "finalize"
 
 
 class Simplex(NotarizingReplica):

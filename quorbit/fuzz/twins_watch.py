@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from quorbit.consensus.effects import Entered
-from quorbit.consensus.messages import GENESIS, Block, Message, QuorumCertificate, Vote
+from quorbit.consensus.messages import GENESIS, Block, CastVote, Message, QuorumCertificate, votes_in
 from quorbit.consensus.replica import Dag
 from quorbit.consensus.types import BlockId
 from quorbit.fuzz.arena import Arena
@@ -127,9 +127,8 @@ class TwinsWatch:
 
     def said(self, node: int, message: Message, number: int) -> None:
         """Record and check a message that a node sends in a round."""
-        if type(message) is Vote:
-            self._voted(node, message)
-            return
+        for vote in votes_in(message):
+            self._voted(node, vote)
         honest = node not in self._copies
         block = message.proposes()
         if block is not None and not honest:
@@ -159,15 +158,16 @@ class TwinsWatch:
         if len(voters) > 1 and max(bits.bit_count() for bits in voters.values()) >= self._committee.quorum:
             self.violate(f"certificates: two of view {certificate.view} ({certificate.phase}) contradict each other")
 
-    def _voted(self, node: int, vote: Vote) -> None:
+    def _voted(self, node: int, vote: CastVote) -> None:
         """Check that an honest replica votes once, and compare its vote with those of others."""
-        place = (vote.phase, vote.view, vote.height if self._by_height else 0)
+        phase, view, height, block = vote
+        place = (phase, view, height if self._by_height else 0)
         if node in self._copies:
-            self._compare_copies(place, vote.block)
+            self._compare_copies(place, block)
             return
-        if self._votes[node].setdefault(place, vote.block) != vote.block:
-            self.violate(f"double vote: replica {node} voted twice in view {vote.view} ({vote.phase})")
-        if self._first_votes.setdefault(place, vote.block) != vote.block:
+        if self._votes[node].setdefault(place, block) != block:
+            self.violate(f"double vote: replica {node} voted twice in view {view} ({phase})")
+        if not self._side_by_side and self._first_votes.setdefault(place, block) != block:
             self.outcome.features.add(LOCKS)
 
     def _compare_copies(self, place: tuple[str, int, int], block: BlockId) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Annotated
 
-from quorbit.consensus.messages import GENESIS, Block, Certificate, Message, QuorumCertificate, Vote
+from quorbit.consensus.messages import GENESIS, Block, Certificate, Message, QuorumCertificate, votes_in
 from quorbit.consensus.replica import NUMBERED, Dag, Lottery, ProtocolFacts, ViewNames
 from quorbit.consensus.types import BlockId, Committee, ReplicaId, View
 from quorbit.judge.entitled import Entitled
@@ -64,7 +64,7 @@ def _not_applicable(name: str, why: str) -> Verdict:
 
 
 class Check(Observer):
-    """Base of the checks: collects violations. A check that saw nothing to check says so."""
+    """Base of the checks: collects violations. A check that saw no data is not applicable."""
 
     name = ""
 
@@ -86,7 +86,9 @@ class Check(Observer):
         """Note that so many commits were not shown, because another replica has done the same in the same order."""
 
     def verdict(self) -> Verdict:
-        """The result, at the end of the run."""
+        """Return the result, at the end of the run."""
+        if not self.seen and not self.broken:
+            return _not_applicable(self.name, f"the run had no {self.subject}")
         detail = f"{self.broken:,} violations in {self.seen:,} {self.subject}" if self.broken else ""
         detail = detail or f"{self.seen:,} {self.subject}"
         return Verdict(self.name, not self.broken, detail, tuple(self.violations), self.first)
@@ -309,7 +311,10 @@ class Validity(Check):
 
 
 class NoDoubleVote(Check):
-    """An honest replica votes for one block only in each phase of a view (of a height of a view in PBFT)."""
+    """An honest replica votes for one block only in each phase of a view (of a height of a view in PBFT).
+
+    `Message.votes` says what counts as a vote: also a vote to skip a view, and a vertex of a DAG.
+    """
 
     name = "no double vote"
     subject = "votes"
@@ -322,17 +327,17 @@ class NoDoubleVote(Check):
         self._votes: dict[tuple[ReplicaId, str, View, int], BlockId] = {}
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
-        vote = envelope.message
-        if type(vote) is not Vote or envelope.sender not in self._honest:
+        sender = envelope.sender
+        if sender not in self._honest:
             return
-        self.seen += 1
-        slot = (envelope.sender, vote.phase, vote.view, vote.height if self._by_height else 0)
-        first = self._votes.setdefault(slot, vote.block)
-        if first != vote.block:
-            sentence = f"replica {envelope.sender} voted twice in {self._name_of(vote.view)} ({vote.phase})"
-            self.violate(sentence, now_ns, [envelope.sender], [first, vote.block])
-        if len(self._votes) > _REMEMBERED:
-            del self._votes[next(iter(self._votes))]
+        for phase, view, height, block in votes_in(envelope.message):
+            self.seen += 1
+            first = self._votes.setdefault((sender, phase, view, height if self._by_height else 0), block)
+            if first != block:
+                sentence = f"replica {sender} voted twice in {self._name_of(view)} ({phase})"
+                self.violate(sentence, now_ns, [sender], filter(None, (first, block)))
+            if len(self._votes) > _REMEMBERED:
+                del self._votes[next(iter(self._votes))]
 
 
 class CertificateSoundness(Check):
@@ -433,6 +438,8 @@ def reversals_verdict(
     detail = f"{reversed_blocks:,} of {committed:,} committed blocks were reversed"
     if at_most is None:
         return _not_applicable("reversals", f"{detail}, and expect.reversals_at_most sets no limit")
+    if not committed:
+        return _not_applicable("reversals", "no block was committed")
     detail = f"{detail}, {at_most} may be"
     ok = reversed_blocks <= at_most
     return Verdict("reversals", ok, detail, () if ok else (detail,), None if ok else first)
@@ -446,6 +453,8 @@ def recovery_verdict(last_commits_ns: Mapping[int, int], after_ns: int, end_ns: 
     after = length_text(after_ns / 1e9)
     if after_ns >= end_ns:
         return _not_applicable("recovery", f"the run ends before {after}")
+    if not last_commits_ns:
+        return _not_applicable("recovery", "no honest replica is up at the end of the run")
     stuck = sorted(replica for replica, at_ns in last_commits_ns.items() if at_ns < after_ns)
     violations = tuple(f"replica {replica} has committed nothing after {after}" for replica in stuck[:_SHOWN])
     detail = f"{len(last_commits_ns) - len(stuck)} of {len(last_commits_ns)} replicas went on after {after}"
@@ -465,6 +474,8 @@ def something_happened_verdict(
     violations = [f"fault {name} changed nothing: {mistake}" for name, mistake in faults if mistake]
     if n > 1 and not deliveries and not stopped_early:
         violations.append("no message was delivered")
+    if not violations and not deliveries and not faults:
+        return _not_applicable("something happened", "the run had no messages and no faults")
     detail = f"{deliveries:,} deliveries, {len(faults)} fault{'s' * (len(faults) != 1)}"
     return Verdict("something happened", not violations, detail, tuple(violations))
 
@@ -472,6 +483,8 @@ def something_happened_verdict(
 def conservation_verdict(copies: Copies) -> Verdict:
     """The verdict that each copy of a message was delivered, dropped with a reason, or under way at the end."""
     missing = copies.sent - copies.delivered - copies.dropped - copies.under_way
+    if not copies.sent and not missing:
+        return _not_applicable("conservation", "no message was sent")
     fates = f"{copies.delivered:,} delivered, {copies.dropped:,} dropped, {copies.under_way:,} under way"
     sentence = f"{abs(missing)} copies are {'unaccounted for' if missing > 0 else 'accounted for twice'}"
     return Verdict("conservation", not missing, f"{copies.sent:,} copies: {fates}", (sentence,) if missing else ())

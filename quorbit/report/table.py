@@ -405,6 +405,8 @@ def _checks(result: Result) -> RenderableType:
     safety = result.safety
     passed = [check.name for check in safety.checks if check.ok and check.applies]
     lines = [Text.assemble(("checks passed", "green"), f": {', '.join(passed)}")] if passed else []
+    if idle := [check.name for check in safety.checks if not check.applies]:
+        lines.append(Text.assemble(("not applicable", "dim"), f": {', '.join(idle)}"))
     lines += [Text.assemble(("FAILED", BAD), f" {violation_text(each)}") for each in safety.violations]
     return Group(*lines)
 

@@ -8,9 +8,12 @@ import msgspec
 import numpy as np
 import pytest
 
+from quorbit.consensus.notarizing import Nullify
+from quorbit.consensus.protocols.alpenglow import Skip
 from quorbit.consensus.protocols.hotstuff import HotStuff
 from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.consensus.protocols.minimmit import Minimmit
+from quorbit.consensus.protocols.mysticeti import Vertex
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.consensus.types import round_robin
 from quorbit.judge.checks import (
@@ -39,12 +42,14 @@ from quorbit.protocol import (
     BlockId,
     Committee,
     Height,
+    Message,
     Payload,
     Proposal,
     QuorumCertificate,
     ReplicaId,
     View,
     Vote,
+    Within,
     genesis_certificate,
 )
 
@@ -330,6 +335,67 @@ def test_what_byzantine_replicas_vote_is_their_business(notary: Notary) -> None:
     check = NoDoubleVote(HotStuff.facts, frozenset({0, 1, 2}))
     vote(check, notary, 3, "vote", 1, ONE)
     assert vote(check, notary, 3, "vote", 1, RIVAL).verdict().ok
+
+
+class OwnVote(Vote, frozen=True, array_like=True, tag=True):
+    pass
+
+
+class WeightedVote(Vote, frozen=True, array_like=True, tag=True):
+    votes: int = 1
+
+
+class Bundle(Message, frozen=True, array_like=True, tag=True):
+    votes: tuple[Vote, ...]
+
+
+class Acknowledgement(Message, frozen=True, array_like=True, tag=True):
+    block: Block
+
+    def votes(self):
+        yield "acknowledge", View(1), self.block.height, self.block.id
+
+
+class InGroup(Within[Vote], frozen=True, array_like=True, tag=True):
+    pass
+
+
+def for_block(made, phase="vote", kind=Vote):
+    return kind(phase, View(1), made.height, made.id)
+
+
+def verdict_on(notary, *messages):
+    check = NoDoubleVote(HotStuff.facts, frozenset(range(N)))
+    for message in messages:
+        check.sent(0, signed(notary, 0, message), NOBODY, 0)
+    return check.verdict()
+
+
+@pytest.mark.parametrize(
+    ("first", "second"),
+    [
+        pytest.param(for_block(ONE, kind=OwnVote), for_block(RIVAL, kind=OwnVote), id="subclass"),
+        pytest.param(for_block(ONE), for_block(RIVAL, kind=WeightedVote), id="field_called_votes"),
+        pytest.param(Acknowledgement(ONE), Acknowledgement(RIVAL), id="own_message"),
+        pytest.param(InGroup(b"a", for_block(ONE)), InGroup(b"a", for_block(RIVAL)), id="group"),
+        pytest.param(Nullify(View(1)), for_block(ONE, "finalize"), id="nullify_and_finalize"),
+        pytest.param(for_block(ONE, "notarize"), Skip(View(1)), id="notarize_and_skip"),
+        pytest.param(Vertex(ONE, ()), Vertex(ONE, (Vertex(GENESIS, ()).name,)), id="two_vertices_in_a_round"),
+    ],
+)
+def test_every_message_that_acts_as_a_vote_is_checked(notary, first, second):
+    repeated = verdict_on(notary, first, first)
+    assert (repeated.ok, repeated.detail) == (True, "2 votes")
+    assert not verdict_on(notary, first, second).ok
+
+
+def test_votes_in_different_groups_and_fallback_votes_do_not_conflict(notary):
+    assert verdict_on(notary, InGroup(b"a", for_block(ONE)), InGroup(b"b", for_block(RIVAL)), for_block(TWO)).ok
+    assert verdict_on(notary, for_block(ONE, "notarize"), Skip(View(1), fallback=True)).ok
+
+
+def test_a_message_may_have_a_field_called_votes(notary):
+    assert not verdict_on(notary, Bundle((for_block(ONE), for_block(RIVAL)))).applies
 
 
 # Certificates
