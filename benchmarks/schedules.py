@@ -6,10 +6,10 @@ import math
 import time
 from itertools import islice
 
-from quorbit.fuzz.arena import Arena
-from quorbit.fuzz.branching import play_all
-from quorbit.fuzz.enumeration import has_schedules, space_of
-from quorbit.fuzz.schedules import FANS, Choices
+from quorbit.fuzz.twins.arena import Arena
+from quorbit.fuzz.twins.branching import play_all
+from quorbit.fuzz.twins.enumeration import has_schedules, space_of
+from quorbit.fuzz.twins.schedules import FANS, Choices
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
 from quorbit.virtual.simulation import no_collection
 

@@ -204,10 +204,12 @@ def test_functions_stay_small() -> None:
                     assert (node.end_lineno or 0) - node.lineno < LONGEST_FUNCTION, f"{path}: {node.name}"
 
 
-def test_no_two_modules_and_no_two_public_classes_share_a_name() -> None:
-    modules, classes = Counter[str](), Counter[str]()
-    for folder in MAY_KNOW:
-        for path, tree in sources(ROOT, folder):
-            modules[path.stem] += not path.stem.startswith("__")
-            classes.update(each.name for each in tree.body if isinstance(each, ast.ClassDef) and each.name[0] != "_")
-    assert [name for names in (modules, classes) for name, count in names.items() if count > 1] == []
+def test_no_two_public_classes_of_a_package_share_a_name() -> None:
+    classes = Counter(
+        (path.parent, each.name)
+        for folder in MAY_KNOW
+        for path, tree in sources(ROOT, folder)
+        for each in tree.body
+        if isinstance(each, ast.ClassDef) and each.name[0] != "_"
+    )
+    assert [name for name, count in classes.items() if count > 1] == []

@@ -85,7 +85,7 @@ def _fuzz_protocol(
     """Enumerate, draw, run, report; shrink the first failure and write it down."""
     from quorbit.commands.fuzz_findings import campaign_table, first_failure, protocol_report
     from quorbit.fuzz.campaign import run_campaign
-    from quorbit.fuzz.enumeration import has_schedules
+    from quorbit.fuzz.twins.enumeration import has_schedules
 
     replica = _fit(protocol)
     schedules = schedules if has_schedules(replica) else 0

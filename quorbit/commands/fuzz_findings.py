@@ -10,11 +10,11 @@ import tomli_w
 
 from quorbit.fuzz.campaign import Campaign, shrunk, shrunk_schedule, shrunk_search
 from quorbit.fuzz.draw import Tables
-from quorbit.fuzz.enumeration import AIMED_ROUNDS, ROUNDS, Enumeration, space_of
 from quorbit.fuzz.search import Stop
 from quorbit.fuzz.trial import FEATURES, Trial
-from quorbit.fuzz.twins_watch import FEATURES as TWINS_FEATURES
-from quorbit.fuzz.twins_watch import Outcome
+from quorbit.fuzz.twins.checks import FEATURES as TWINS_FEATURES
+from quorbit.fuzz.twins.checks import Outcome
+from quorbit.fuzz.twins.enumeration import AIMED_ROUNDS, ROUNDS, Enumeration, space_of
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.report.digits import counted
 from quorbit.whole_files import write_whole

@@ -14,14 +14,14 @@ from functools import partial
 from itertools import count, islice
 from typing import NamedTuple
 
-from quorbit.fuzz.arena import Arena
 from quorbit.fuzz.draw import Tables, draw, is_bearable
-from quorbit.fuzz.enumeration import AIMED_STRETCH, STRETCH, Enumeration, play_aimed, play_stretch, space_of
-from quorbit.fuzz.schedule_tables import schedule_tables
 from quorbit.fuzz.search import Search, play_search
 from quorbit.fuzz.shrink import shrink
 from quorbit.fuzz.trial import Trial, attempt
-from quorbit.fuzz.twins_watch import Outcome
+from quorbit.fuzz.twins.arena import Arena
+from quorbit.fuzz.twins.checks import Outcome
+from quorbit.fuzz.twins.enumeration import AIMED_STRETCH, STRETCH, Enumeration, play_aimed, play_stretch, space_of
+from quorbit.fuzz.twins.to_scenario import schedule_tables
 from quorbit.launch.worker_process import begin_worker, deaf_from_birth
 from quorbit.node.contract import ProtocolError
 from quorbit.node.protocol_menu import load_protocol

@@ -11,7 +11,7 @@ from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.consensus.protocols.hotstuff import HotStuff
 from quorbit.consensus.protocols.raft import Raft
 from quorbit.fuzz.draw import draw, given_up, is_bearable, size
-from quorbit.fuzz.enumeration import has_schedules
+from quorbit.fuzz.twins.enumeration import has_schedules
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
 from quorbit.protocol import Lottery
 from quorbit.scenario import make_scenario

@@ -16,11 +16,12 @@ import pytest
 
 from quorbit.cli import main
 from quorbit.consensus.replica import LaneCuts
-from quorbit.fuzz.aim import Aim, search
-from quorbit.fuzz.arena import Arena
-from quorbit.fuzz.branching import RECOVERING, play_all
 from quorbit.fuzz.campaign import Campaign
-from quorbit.fuzz.enumeration import (
+from quorbit.fuzz.trial import IDLE, Trial, attempt
+from quorbit.fuzz.twins.arena import Arena
+from quorbit.fuzz.twins.branching import RECOVERING, play_all
+from quorbit.fuzz.twins.checks import FEATURES, LOCKS, Outcome
+from quorbit.fuzz.twins.enumeration import (
     AIMED_ROUNDS,
     AIMED_STRETCH,
     MISBEHAVIOURS,
@@ -32,11 +33,10 @@ from quorbit.fuzz.enumeration import (
     play_stretch,
     space_of,
 )
-from quorbit.fuzz.schedule_tables import schedule_tables
-from quorbit.fuzz.schedules import FANS, Round, Space, set_partitions
-from quorbit.fuzz.trial import IDLE, Trial, attempt
-from quorbit.fuzz.twins import Play
-from quorbit.fuzz.twins_watch import FEATURES, LOCKS, Outcome
+from quorbit.fuzz.twins.play import Play
+from quorbit.fuzz.twins.schedules import FANS, Round, Space, set_partitions
+from quorbit.fuzz.twins.targeted import Aim, search
+from quorbit.fuzz.twins.to_scenario import schedule_tables
 from quorbit.measure.one_order import after
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
 from quorbit.node.trace import Observer

@@ -24,8 +24,8 @@ from quorbit.consensus.byzantine import (
 from quorbit.consensus.messages import Block, Payload
 from quorbit.consensus.replica import Replica, Seat, StateMachine
 from quorbit.consensus.types import Committee, ReplicaId, View
-from quorbit.fuzz.hearing import Hearing
-from quorbit.fuzz.schedules import Choices, Round, Space
+from quorbit.fuzz.twins.reachability import Hearing
+from quorbit.fuzz.twins.schedules import Choices, Round, Space
 
 DELAY_NS = 10_000_000
 DELTA_NS = 2 * DELAY_NS

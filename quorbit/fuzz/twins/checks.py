@@ -12,8 +12,8 @@ from quorbit.consensus.effects import Entered
 from quorbit.consensus.messages import GENESIS, Block, CastVote, Message, QuorumCertificate, votes_in
 from quorbit.consensus.replica import Dag
 from quorbit.consensus.types import BlockId
-from quorbit.fuzz.arena import Arena
-from quorbit.fuzz.schedules import Choices
+from quorbit.fuzz.twins.arena import Arena
+from quorbit.fuzz.twins.schedules import Choices
 from quorbit.measure.one_order import after
 
 FEATURES = VIEW_CHANGES, LOCKS, EQUIVOCATIONS, RECOVERIES = "view changes", "locks", "equivocations", "recoveries"

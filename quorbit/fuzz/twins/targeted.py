@@ -13,11 +13,11 @@ from collections.abc import Iterator
 from itertools import count
 
 from quorbit.consensus.byzantine import Partition
-from quorbit.fuzz.arena import Arena
-from quorbit.fuzz.branching import play_alike
-from quorbit.fuzz.schedules import Choices, Round, Space
-from quorbit.fuzz.twins import Play
-from quorbit.fuzz.twins_watch import Outcome
+from quorbit.fuzz.twins.arena import Arena
+from quorbit.fuzz.twins.branching import play_alike
+from quorbit.fuzz.twins.checks import Outcome
+from quorbit.fuzz.twins.play import Play
+from quorbit.fuzz.twins.schedules import Choices, Round, Space
 
 CONTINUATIONS = 8
 """Number of ways in which play goes on after an honest replica has decided alone."""

@@ -12,11 +12,11 @@ from itertools import islice
 
 from quorbit.consensus.replica import Replica
 from quorbit.consensus.types import Committee
-from quorbit.fuzz.aim import search
-from quorbit.fuzz.arena import Arena
-from quorbit.fuzz.branching import play_all
-from quorbit.fuzz.schedules import FANS, Space
-from quorbit.fuzz.twins_watch import Outcome
+from quorbit.fuzz.twins.arena import Arena
+from quorbit.fuzz.twins.branching import play_all
+from quorbit.fuzz.twins.checks import Outcome
+from quorbit.fuzz.twins.schedules import FANS, Space
+from quorbit.fuzz.twins.targeted import search
 from quorbit.node.chance import python_random
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
 from quorbit.node.watchdog import give_up, interrupt, patience_s, wakeable

@@ -11,10 +11,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from itertools import groupby, islice
 
-from quorbit.fuzz.arena import Arena
-from quorbit.fuzz.schedules import FANS, Choices
-from quorbit.fuzz.twins import Play
-from quorbit.fuzz.twins_watch import Outcome
+from quorbit.fuzz.twins.arena import Arena
+from quorbit.fuzz.twins.checks import Outcome
+from quorbit.fuzz.twins.play import Play
+from quorbit.fuzz.twins.schedules import FANS, Choices
 
 RECOVERING = 26
 """One of this many schedules is played on until all honest replicas have recovered from it; the others end when an

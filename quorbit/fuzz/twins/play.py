@@ -25,11 +25,11 @@ from quorbit.consensus.effects import Broadcast, CancelTimer, Committed, Effect,
 from quorbit.consensus.messages import Ancestors, Fetch, Message, Vote
 from quorbit.consensus.replica import StateMachine
 from quorbit.consensus.types import ReplicaId, View
-from quorbit.fuzz.arena import Arena
-from quorbit.fuzz.copying import Memo, copied
-from quorbit.fuzz.hearing import Hearing, Machines
-from quorbit.fuzz.schedules import Choices
-from quorbit.fuzz.twins_watch import Outcome, TwinsWatch
+from quorbit.fuzz.twins.arena import Arena
+from quorbit.fuzz.twins.checks import Outcome, TwinsWatch
+from quorbit.fuzz.twins.fast_copy import Memo, copied
+from quorbit.fuzz.twins.reachability import Hearing, Machines
+from quorbit.fuzz.twins.schedules import Choices
 from quorbit.node.contract import RAISED
 from quorbit.node.watchdog import OverdueError
 

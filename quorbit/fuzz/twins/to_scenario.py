@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from quorbit.fuzz.arena import DELAY_NS, DELTA_NS, Arena
 from quorbit.fuzz.draw import Tables
-from quorbit.fuzz.twins_watch import Outcome
+from quorbit.fuzz.twins.arena import DELAY_NS, DELTA_NS, Arena
+from quorbit.fuzz.twins.checks import Outcome
 
 _DOWN_NS = 1_000
 """The time for which a replica that restarts is down: less than there is between any two events."""
