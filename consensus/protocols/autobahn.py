@@ -5,6 +5,8 @@ members hear each other. Agreement is about cuts: one batch of each lane, which 
 the first cut after an outage commits whatever has piled up meanwhile, however much it is. The rules are those of the
 authors' `primary/src/core.rs` (github.com/neilgiri/autobahn-artifact, branch `autobahn`).
 
+This module has the agreement; `autobahn_lanes` has the lanes, and `autobahn_messages` the messages of both.
+
 - Lanes: a member sends a batch to all, in a car, and whoever holds the batch before it acknowledges it. f+1
   acknowledgements prove that it can be had; the next car carries that proof.
 - Slots: each decides one cut. The leader of slot s proposes once it knows the cut proposed in slot s-1, has new batches
@@ -35,10 +37,8 @@ acknowledgements and the car that tells of them. Lanes have a batch every 2δ, a
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
-from functools import cached_property
-from hashlib import blake2b
 from itertools import count
 from typing import ClassVar
 
@@ -51,222 +51,51 @@ from quorbit.consensus.effects import (
     CancelTimer,
     Committed,
     Entered,
-    Held,
     Persist,
     Reason,
     Send,
     SetTimer,
 )
-from quorbit.consensus.messages import GENESIS, Block, Certificate, Evidence, Message, QuorumCertificate, Vote
+from quorbit.consensus.messages import GENESIS, Message, QuorumCertificate, Vote
 from quorbit.consensus.pacemaker import timeout_ns
-from quorbit.consensus.replica import LaneCuts, ProtocolFacts, Recovered, Replica, Seat
+from quorbit.consensus.protocols.autobahn_lanes import LaneReplica
+from quorbit.consensus.protocols.autobahn_messages import (
+    CONFIRM,
+    EMPTY,
+    PREPARE,
+    Acknowledge,
+    Batches,
+    Car,
+    Commit,
+    Confirm,
+    Cuts,
+    FetchBatches,
+    FetchCuts,
+    GiveUp,
+    LaneCut,
+    Prepare,
+    Proven,
+    Tip,
+)
+from quorbit.consensus.protocols.autobahn_messages import Availability as Availability
+from quorbit.consensus.replica import LaneCuts, ProtocolFacts, Recovered, Seat
 from quorbit.consensus.tally import Tally
 from quorbit.consensus.types import BlockId, Committee, Height, ReplicaId, View
 
-PREPARE, CONFIRM = "prepare", "confirm"
 TIMEOUT_DELTAS = 5.0
 """Multiples of Δ in which a proposal comes, and after that a decision. Lanes have news for the next leader within 3Δ,
 and its proposal takes Δ; from votes to a decision on the slow path it takes 4Δ."""
 MAX_DOUBLINGS = 10
-BATCHES_PER_ANSWER = 1024
 CUTS_PER_ANSWER = 1024
 ASKED_IN_VAIN = 3
 """Times that every member is asked for a batch that perhaps nobody has, before it is given up."""
-_LANE, _NEXT, _FETCH = "lane", "next", "fetch"
+_NEXT, _FETCH = "next", "fetch"
 _SLOT, _REPORT, _CONFIRM = "slot ", "report ", "confirm "
-_encode = msgspec.msgpack.Encoder().encode
 
 
 def _stride(committee: Committee) -> int:
     """The number of views that are set aside for each slot. Slots take turns: it is one more than a multiple of n."""
     return committee.n * (2**20 // committee.n) + 1
-
-
-# Lanes
-
-
-class Tip(msgspec.Struct, frozen=True, array_like=True):
-    """A batch of some lane, which stands for all that lies below it."""
-
-    height: Height
-    block: BlockId
-
-
-EMPTY = Tip(GENESIS.height, GENESIS.id)
-"""The tip of a lane without batches."""
-
-
-class Acknowledge(Message, frozen=True, array_like=True, tag=True):
-    """I hold this batch of a member's lane, and all below it."""
-
-    lane: ReplicaId
-    tip: Tip
-
-
-class Availability(msgspec.Struct, frozen=True, array_like=True):
-    """The acknowledgements of f+1 members, one of which at least is honest: a batch can be had."""
-
-    tip: Tip
-    signers: tuple[ReplicaId, ...]
-    signatures: tuple[bytes, ...]
-
-    def evidence(self, lane: ReplicaId) -> Iterator[Evidence]:
-        """Each signature with the statement it covers."""
-        for signer, signature in zip(self.signers, self.signatures, strict=True):
-            yield signer, Acknowledge(lane, self.tip), signature
-
-
-class Car(Message, frozen=True, array_like=True, tag=True):
-    """A member's next batch, and the proof that the one before it can be had; the first one needs none."""
-
-    block: Block
-    before: Availability | None = None
-
-    def proposes(self) -> Block:
-        return self.block
-
-    def evidence(self) -> Iterator[Evidence]:
-        if self.before is not None:
-            yield from self.before.evidence(self.block.proposer)
-
-    @property
-    def payload_bytes(self) -> int:
-        return self.block.payload.size_bytes
-
-
-class FetchBatches(Message, frozen=True, array_like=True, tag=True):
-    """Please send this batch, and those below it in its lane that are higher than `above`."""
-
-    tip: Tip
-    above: Height
-
-
-class Batches(Message, frozen=True, array_like=True, tag=True):
-    """The answer to a `FetchBatches`: a piece of a lane, highest batch first, and the highest one's car if it is there.
-
-    Who asks knows the name of the highest; it proves the others. The car proves that a member has sent it.
-    """
-
-    blocks: tuple[Block, ...]
-    car: Car | None = None
-
-    def evidence(self) -> Iterator[Evidence]:
-        if self.car is not None:
-            yield self.car.block.proposer, self.car.statement(), self.car.signature
-            yield from self.car.evidence()
-
-    @property
-    def payload_bytes(self) -> int:
-        return sum(block.payload.size_bytes for block in self.blocks)
-
-    @property
-    def payload_count(self) -> int:
-        return sum(block.payload.count for block in self.blocks)
-
-
-# Slots
-
-
-class LaneCut(msgspec.Struct, frozen=True, array_like=True, dict=True):
-    """One batch of each lane."""
-
-    slot: Height
-    before: BlockId
-    """The name of the cut that was decided `parallel_slots` before; that of genesis for the first ones."""
-    tips: tuple[Tip, ...]
-
-    @cached_property
-    def name(self) -> BlockId:
-        """32 bytes of BLAKE2b over all fields."""
-        return BlockId(blake2b(_encode(self), digest_size=32).digest())
-
-
-class Proven(msgspec.Struct, frozen=True, array_like=True):
-    """A cut, and the votes that prove something of it. A decision needs none if a later one names it."""
-
-    cut: LaneCut
-    certificate: QuorumCertificate | None = None
-
-
-class GiveUp(Message, frozen=True, array_like=True, tag=True):
-    """`replica` votes no more in this view of a slot, nor in those before; and what may be decided there."""
-
-    view: View
-    replica: ReplicaId
-    seen: Proven | None
-    """The newest cut that a quorum has voted for, as far as it has been shown."""
-    voted: LaneCut | None
-    voted_in: View
-
-    @property
-    def kind(self) -> str:
-        return "give_up"
-
-    def certificates(self) -> Iterator[Certificate]:
-        if self.seen is not None and self.seen.certificate is not None:
-            yield self.seen.certificate
-
-
-class Prepare(Message, frozen=True, array_like=True, tag=True):
-    """A leader proposes a cut. In a slot's later views it shows that a quorum has given up the one before."""
-
-    view: View
-    cut: LaneCut
-    given_up: tuple[GiveUp, ...] = ()
-
-    @property
-    def kind(self) -> str:
-        return "proposal"
-
-    def certificates(self) -> Iterator[Certificate]:
-        for each in self.given_up:
-            yield from each.certificates()
-
-    def evidence(self) -> Iterator[Evidence]:
-        yield from super().evidence()
-        for each in self.given_up:
-            yield each.replica, each.statement(), each.signature
-
-
-class Confirm(Message, frozen=True, array_like=True, tag=True):
-    """The leader shows that a quorum has voted for its cut."""
-
-    cut: LaneCut
-    certificate: QuorumCertificate
-
-    def certificates(self) -> Iterator[Certificate]:
-        yield self.certificate
-
-
-class Commit(Message, frozen=True, array_like=True, tag=True):
-    """A cut is decided, and this proves it."""
-
-    cut: LaneCut
-    certificate: QuorumCertificate
-
-    def certificates(self) -> Iterator[Certificate]:
-        yield self.certificate
-
-
-class FetchCuts(Message, frozen=True, array_like=True, tag=True):
-    """Please send what was decided after a slot, up to the one before `below` or to the latest."""
-
-    above: Height
-    below: Height | None
-
-
-class Cuts(Message, frozen=True, array_like=True, tag=True):
-    """The answer to a `FetchCuts`, latest slot first; the latest ones carry their proofs."""
-
-    decisions: tuple[Proven, ...]
-
-    def certificates(self) -> Iterator[Certificate]:
-        for each in self.decisions:
-            if each.certificate is not None:
-                yield each.certificate
-
-
-# State
 
 
 class Promise(msgspec.Struct, frozen=True):
@@ -324,108 +153,6 @@ class _Slot:
     """A quorum's votes for it."""
 
 
-@dataclass(slots=True)
-class _Missing:
-    """A batch that others refer to and that is not here."""
-
-    lane: ReplicaId
-    tip: Tip
-    ask: ReplicaId
-    """The member to ask for it next."""
-    ask_ns: int
-    """The time at which to ask that member: messages may take Δ, and most batches come by themselves."""
-    can_be_had: bool
-    """True if f+1 members have said that they hold it."""
-    asked: int = 0
-
-
-class HeldLanes:
-    """The batches that a member has of each lane. All of them can be had by others too."""
-
-    def __init__(self, n: int) -> None:
-        self.held: dict[BlockId, Block] = {GENESIS.id: GENESIS}
-        """Batches that are here with all that lies below them."""
-        self.early: dict[BlockId, Block] = {}
-        """Batches that lack something below."""
-        self._children: dict[BlockId, list[Block]] = {}
-        """Early batches, by parent."""
-        self.missing: dict[BlockId, _Missing] = {}
-        self.cars: dict[BlockId, Car] = {}
-        """Batches that are not ordered yet, as their members have signed them."""
-        self._places: set[tuple[ReplicaId, Height]] = set()
-        self.newest = [EMPTY] * n
-        """The highest batch of each lane whose car has come."""
-        self.certified = [EMPTY] * n
-        """The highest one of each lane that f+1 have acknowledged."""
-        self.acknowledged = [EMPTY] * n
-        """The highest one of each lane that this member has acknowledged."""
-        self.top = [GENESIS.height] * n
-        """The height up to which each lane is held."""
-        self.ordered = [GENESIS.height] * n
-        """The height up to which each lane is committed."""
-
-    def get(self, name: BlockId) -> Block | None:
-        """The batch of that name, if it is here."""
-        return self.held.get(name) or self.early.get(name)
-
-    def vouches_for(self, lane: int, tip: Tip) -> bool:
-        """True if this is a batch of the lane that can surely be had: because it is here, or others hold it."""
-        block, missing = self.get(tip.block), self.missing.get(tip.block)
-        if block is not None:
-            return tip == EMPTY or (block.proposer, block.height) == (lane, tip.height)
-        return missing is not None and missing.can_be_had and (missing.lane, missing.tip) == (lane, tip)
-
-    def has_rival(self, block: Block) -> bool:
-        """True if another batch has its place, and nobody refers to this one."""
-        taken = (block.proposer, block.height) in self._places
-        return taken and self.get(block.id) is None and block.id not in self.missing
-
-    def note(self, car: Car) -> None:
-        """Remember what a car tells of its lane."""
-        block = car.block
-        self.cars[block.id] = car
-        if block.height > self.newest[block.proposer].height:
-            self.newest[block.proposer] = Tip(block.height, block.id)
-        if car.before is not None and car.before.tip.height > self.certified[block.proposer].height:
-            self.certified[block.proposer] = car.before.tip
-
-    def add(self, block: Block) -> list[Block]:
-        """Take in a batch; returns those that are held now and were not before, lowest first."""
-        self.missing.pop(block.id, None)
-        self._places.add((block.proposer, block.height))
-        if block.parent not in self.held:
-            self.early[block.id] = block
-            self._children.setdefault(block.parent, []).append(block)
-            return []
-        joined = [block]
-        for each in joined:
-            self.early.pop(each.id, None)
-            self.held[each.id] = each
-            self.top[each.proposer] = max(self.top[each.proposer], each.height)
-            joined.extend(self._children.pop(each.id, ()))
-        return joined
-
-    def lacking(self, tips: Sequence[Tip]) -> list[tuple[ReplicaId, Tip]]:
-        """Those tips of a cut below which something is missing that is not ordered yet."""
-        return [
-            (ReplicaId(lane), tip)
-            for lane, tip in enumerate(tips)
-            if tip.height > self.ordered[lane] and tip.block not in self.held
-        ]
-
-    def order(self, tips: Sequence[Tip]) -> list[Block]:
-        """What a cut adds to the order, if nothing is lacking."""
-        found = []
-        for lane, tip in enumerate(tips):
-            block = self.held[tip.block] if tip.height > self.ordered[lane] else GENESIS
-            while block.height > self.ordered[lane]:
-                found.append(block)
-                self.cars.pop(block.id, None)
-                block = self.held[block.parent]
-            self.ordered[lane] = max(self.ordered[lane], tip.height)
-        return sorted(found, key=lambda block: (block.height, block.proposer))
-
-
 def surviving(reports: Collection[GiveUp], committee: Committee) -> LaneCut | None:
     """The cut that may be decided in a view that a quorum has given up; None if there is none.
 
@@ -458,7 +185,7 @@ def _reached(said: Iterable[tuple[View, ReplicaId]], committee: Committee, votes
     return None
 
 
-class Autobahn(Replica):
+class Autobahn(LaneReplica):
     """One replica of Autobahn."""
 
     facts = ProtocolFacts(
@@ -490,14 +217,8 @@ class Autobahn(Replica):
 
     def __init__(self, seat: Seat) -> None:
         super().__init__(seat)
-        self.lanes = HeldLanes(seat.committee.n)
         self._stride = _stride(seat.committee)
         self._timeout_ns = timeout_ns(seat, TIMEOUT_DELTAS)
-        self._last: Car | None = None
-        """My own lane's last batch."""
-        self._made_ns = 0
-        self._acknowledged: dict[ReplicaId, bytes] = {}
-        """Who has acknowledged it."""
         self._slots: dict[int, _Slot] = {}
         self.decided: dict[int, Proven] = {}
         self._known = LaneCut(Height(0), GENESIS.id, (EMPTY,) * seat.committee.n)
@@ -558,11 +279,7 @@ class Autobahn(Replica):
             self._repeat()
 
     def on_message(self, sender: ReplicaId, message: Message) -> None:
-        if type(message) is Acknowledge:
-            self._on_acknowledge(sender, message)
-        elif type(message) is Car:
-            self._on_car(sender, message)
-        elif type(message) is Vote:
+        if type(message) is Vote:
             self._on_vote(sender, message)
         elif type(message) is Prepare:
             self._on_prepare(sender, message)
@@ -572,21 +289,15 @@ class Autobahn(Replica):
             self._on_commit(sender, message)
         elif type(message) is GiveUp:
             self._on_give_up(sender, message)
-        elif type(message) is FetchBatches:
-            self._send_batches(sender, message)
-        elif type(message) is Batches:
-            self._on_batches(sender, message)
         elif type(message) is FetchCuts:
             self._send_cuts(sender, message)
         elif type(message) is Cuts:
             self._on_cuts(sender, message)
         else:
-            self.reject(sender, Reason.UNKNOWN)
+            super().on_message(sender, message)
 
     def on_timer(self, timer: str) -> None:
-        if timer == _LANE:
-            self._grow()
-        elif timer == _NEXT:
+        if timer == _NEXT:
             self._propose()
         elif timer == _FETCH:
             self._ask()
@@ -598,125 +309,8 @@ class Autobahn(Replica):
             self._report(int(timer.removeprefix(_REPORT)))
         elif timer.startswith(_CONFIRM):
             self._confirm(int(timer.removeprefix(_CONFIRM)))
-
-    # My lane
-
-    def _grow(self) -> None:
-        """Send the next batch of my lane, if the last one can be had; otherwise that one again."""
-        parent, before = GENESIS, None
-        if self._last is not None:
-            parent = self._last.block
-            if not self._can_be_had():
-                self._repeat()
-                return
-            if wait_ns := max(0, self._made_ns + round(self.parameters.batch_interval_ms * 1e6) - self.now_ns):
-                self.emit(SetTimer(_LANE, wait_ns))
-                return
-            signers = tuple(sorted(self._acknowledged))
-            signatures = tuple(self._acknowledged[signer] for signer in signers)
-            before = Availability(Tip(parent.height, parent.id), signers, signatures)
-        height = Height(parent.height + 1)
-        block = Block(parent.id, height, View(height), self.me, self.payload_for(parent))
-        self._last, self._made_ns, self._acknowledged = Car(block, before), self.now_ns, {}
-        self.emit(Persist("made", self._last))
-        self._repeat()
-
-    def _repeat(self) -> None:
-        """Send my last batch, and again when acknowledgements should have come."""
-        assert self._last is not None, "somebody has made it"
-        self.emit(Broadcast(self._last), SetTimer(_LANE, 2 * self.delta_ns))
-
-    def _on_acknowledge(self, sender: ReplicaId, message: Acknowledge) -> None:
-        if message.lane != self.me:
-            self.reject(sender, Reason.MALFORMED)
-            return
-        mine = self._last is not None and self._last.block.id == message.tip.block
-        if mine and sender not in self._acknowledged and not self._can_be_had():
-            self._acknowledged[sender] = message.signature
-            if self._can_be_had():
-                self.lanes.certified[self.me] = message.tip
-                self._grow()
-                self._go_on()
-
-    def _can_be_had(self) -> bool:
-        """True if f+1 members have acknowledged my last batch. I am not enough, whatever my stake: the lane would grow
-        without end in no time."""
-        others = len(self._acknowledged) > 1 or self.committee.n == 1
-        return others and self.committee.votes(self._acknowledged) > self.committee.f
-
-    # All lanes
-
-    def _on_car(self, sender: ReplicaId, car: Car) -> None:
-        if car.block.proposer != sender:
-            self.reject(sender, Reason.WRONG_LEADER)
         else:
-            self._take_in(sender, car, self.now_ns + self.delta_ns)
-
-    def _take_in(self, sender: ReplicaId, car: Car, ask_ns: int) -> None:
-        """Add a batch to its lane. If something below is missing, it is asked for: at that time, or at once if it is
-        too much to be on its way."""
-        block = car.block
-        if fault := self._fault_in(car):
-            self.reject(sender, fault)
-        elif self.lanes.has_rival(block):
-            self.reject(sender, Reason.EQUIVOCATION)
-        elif self.lanes.get(block.id) is None:
-            self.lanes.note(car)
-            gap = block.height - self.lanes.top[block.proposer] > 2
-            self._add(block, sender, self.now_ns if gap else ask_ns)
-            if gap:
-                self._come_back(sender)
-            self._go_on()
-        elif self.lanes.acknowledged[block.proposer].block == block.id:
-            # Its member says it again, so my acknowledgement was lost.
-            self._acknowledge(block)
-
-    def _come_back(self, sender: ReplicaId) -> None:
-        """We did not hear each other for a while. Ask what was decided, and say again what was not heard."""
-        if self.now_ns < self._back_ns + 2 * self.delta_ns:
-            return
-        self._back_ns = self.now_ns
-        if sender != self.me:
-            self.emit(Send(sender, self._question()))
-        if self._last is not None and not self._can_be_had():
-            self._repeat()
-        for slot in self._slots:
-            self._report(slot)
-
-    def _fault_in(self, car: Car) -> Reason | None:
-        block, before = car.block, car.before
-        if not 0 <= block.proposer < self.committee.n or int(block.view) != block.height:
-            return Reason.MALFORMED
-        if before is None:
-            return None if (block.height, block.parent) == (1, GENESIS.id) else Reason.WEAK_CERTIFICATE
-        if (before.tip.height + 1, before.tip.block) != (block.height, block.parent) or before.tip.height < 1:
-            return Reason.WRONG_PARENT
-        proven = self.committee.votes(set(before.signers)) > self.committee.f
-        return None if proven else Reason.WEAK_CERTIFICATE
-
-    def _add(self, block: Block, source: ReplicaId, ask_ns: int) -> None:
-        joined = self.lanes.add(block)
-        if not joined:
-            self._want(block.proposer, Tip(Height(block.height - 1), block.parent), source, ask_ns)
-        for each in joined:
-            self.emit(Persist(each.id, each), Held(each))
-            if each.id in self.lanes.cars and each.height > self.lanes.acknowledged[each.proposer].height:
-                self._acknowledge(each)
-        if joined:
-            self._order()
-
-    def _acknowledge(self, block: Block) -> None:
-        tip = self.lanes.acknowledged[block.proposer] = Tip(block.height, block.id)
-        self.emit(Send(block.proposer, Acknowledge(block.proposer, tip)))
-
-    def _want(self, lane: ReplicaId, tip: Tip, source: ReplicaId, ask_ns: int, *, can_be_had: bool = True) -> None:
-        """Note that a batch is missing. Unless it comes by itself, ask for it at that time, first whoever named it."""
-        if self.lanes.get(tip.block) is not None:
-            return
-        missing = self.lanes.missing.get(tip.block)
-        if missing is None or (can_be_had and not missing.can_be_had):
-            self.lanes.missing[tip.block] = _Missing(lane, tip, source, ask_ns, can_be_had)
-            self._ask_at(ask_ns)
+            super().on_timer(timer)
 
     # Slots
 
@@ -1042,6 +636,18 @@ class Autobahn(Replica):
 
     # What is missing
 
+    def _come_back(self, sender: ReplicaId) -> None:
+        """We did not hear each other for a while. Ask what was decided, and say again what was not heard."""
+        if self.now_ns < self._back_ns + 2 * self.delta_ns:
+            return
+        self._back_ns = self.now_ns
+        if sender != self.me:
+            self.emit(Send(sender, self._question()))
+        if self._last is not None and not self._can_be_had():
+            self._repeat()
+        for slot in self._slots:
+            self._report(slot)
+
     def _ask_at(self, at_ns: int) -> None:
         if self._asking_ns < 0 or at_ns < self._asking_ns:
             self._asking_ns = at_ns
@@ -1079,28 +685,6 @@ class Autobahn(Replica):
 
     def _after(self, member: ReplicaId) -> ReplicaId:
         return ReplicaId((member + 1) % self.committee.n)
-
-    def _send_batches(self, sender: ReplicaId, question: FetchBatches) -> None:
-        found: list[Block] = []
-        block = self.lanes.get(question.tip.block)
-        while block is not None and block.height > max(0, question.above) and len(found) < BATCHES_PER_ANSWER:
-            found.append(block)
-            block = self.lanes.get(block.parent)
-        if found:
-            self.emit(Send(sender, Batches(tuple(found), self.lanes.cars.get(question.tip.block))))
-
-    def _on_batches(self, sender: ReplicaId, message: Batches) -> None:
-        if message.car is not None:
-            self._take_in(sender, message.car, self.now_ns)
-        for block in message.blocks:
-            missing = self.lanes.missing.get(block.id)
-            if missing is not None and missing.can_be_had:
-                # What is left comes in further parts.
-                self._add(block, sender, self.now_ns)
-            elif self.lanes.get(block.id) is None:
-                self.reject(sender, Reason.UNREQUESTED)
-                return
-        self._go_on()
 
     def _send_cuts(self, sender: ReplicaId, question: FetchCuts) -> None:
         latest = self._known.slot if question.below is None else min(question.below - 1, self._known.slot)

@@ -1,0 +1,307 @@
+"""The lanes of Autobahn: each replica sends its own chain of batches, and acknowledges those of the others."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from quorbit.consensus.effects import (
+    Broadcast,
+    Held,
+    Persist,
+    Reason,
+    Send,
+    SetTimer,
+)
+from quorbit.consensus.messages import GENESIS, Block, Message
+from quorbit.consensus.protocols.autobahn_messages import (
+    EMPTY,
+    Acknowledge,
+    Availability,
+    Batches,
+    Car,
+    FetchBatches,
+    Tip,
+)
+from quorbit.consensus.replica import Replica, Seat
+from quorbit.consensus.types import BlockId, Height, ReplicaId, View
+
+BATCHES_PER_ANSWER = 1024
+_LANE = "lane"
+
+
+@dataclass(slots=True)
+class _Missing:
+    """A batch that others refer to and that is not here."""
+
+    lane: ReplicaId
+    tip: Tip
+    ask: ReplicaId
+    """The member to ask for it next."""
+    ask_ns: int
+    """The time at which to ask that member: messages may take Δ, and most batches come by themselves."""
+    can_be_had: bool
+    """True if f+1 members have said that they hold it."""
+    asked: int = 0
+
+
+class HeldLanes:
+    """The batches that a member has of each lane. All of them can be had by others too."""
+
+    def __init__(self, n: int) -> None:
+        self.held: dict[BlockId, Block] = {GENESIS.id: GENESIS}
+        """Batches that are here with all that lies below them."""
+        self.early: dict[BlockId, Block] = {}
+        """Batches that lack something below."""
+        self._children: dict[BlockId, list[Block]] = {}
+        """Early batches, by parent."""
+        self.missing: dict[BlockId, _Missing] = {}
+        self.cars: dict[BlockId, Car] = {}
+        """Batches that are not ordered yet, as their members have signed them."""
+        self._places: set[tuple[ReplicaId, Height]] = set()
+        self.newest = [EMPTY] * n
+        """The highest batch of each lane whose car has come."""
+        self.certified = [EMPTY] * n
+        """The highest one of each lane that f+1 have acknowledged."""
+        self.acknowledged = [EMPTY] * n
+        """The highest one of each lane that this member has acknowledged."""
+        self.top = [GENESIS.height] * n
+        """The height up to which each lane is held."""
+        self.ordered = [GENESIS.height] * n
+        """The height up to which each lane is committed."""
+
+    def get(self, name: BlockId) -> Block | None:
+        """The batch of that name, if it is here."""
+        return self.held.get(name) or self.early.get(name)
+
+    def vouches_for(self, lane: int, tip: Tip) -> bool:
+        """True if this is a batch of the lane that can surely be had: because it is here, or others hold it."""
+        block, missing = self.get(tip.block), self.missing.get(tip.block)
+        if block is not None:
+            return tip == EMPTY or (block.proposer, block.height) == (lane, tip.height)
+        return missing is not None and missing.can_be_had and (missing.lane, missing.tip) == (lane, tip)
+
+    def has_rival(self, block: Block) -> bool:
+        """True if another batch has its place, and nobody refers to this one."""
+        taken = (block.proposer, block.height) in self._places
+        return taken and self.get(block.id) is None and block.id not in self.missing
+
+    def note(self, car: Car) -> None:
+        """Remember what a car tells of its lane."""
+        block = car.block
+        self.cars[block.id] = car
+        if block.height > self.newest[block.proposer].height:
+            self.newest[block.proposer] = Tip(block.height, block.id)
+        if car.before is not None and car.before.tip.height > self.certified[block.proposer].height:
+            self.certified[block.proposer] = car.before.tip
+
+    def add(self, block: Block) -> list[Block]:
+        """Take in a batch; returns those that are held now and were not before, lowest first."""
+        self.missing.pop(block.id, None)
+        self._places.add((block.proposer, block.height))
+        if block.parent not in self.held:
+            self.early[block.id] = block
+            self._children.setdefault(block.parent, []).append(block)
+            return []
+        joined = [block]
+        for each in joined:
+            self.early.pop(each.id, None)
+            self.held[each.id] = each
+            self.top[each.proposer] = max(self.top[each.proposer], each.height)
+            joined.extend(self._children.pop(each.id, ()))
+        return joined
+
+    def lacking(self, tips: Sequence[Tip]) -> list[tuple[ReplicaId, Tip]]:
+        """Those tips of a cut below which something is missing that is not ordered yet."""
+        return [
+            (ReplicaId(lane), tip)
+            for lane, tip in enumerate(tips)
+            if tip.height > self.ordered[lane] and tip.block not in self.held
+        ]
+
+    def order(self, tips: Sequence[Tip]) -> list[Block]:
+        """What a cut adds to the order, if nothing is lacking."""
+        found = []
+        for lane, tip in enumerate(tips):
+            block = self.held[tip.block] if tip.height > self.ordered[lane] else GENESIS
+            while block.height > self.ordered[lane]:
+                found.append(block)
+                self.cars.pop(block.id, None)
+                block = self.held[block.parent]
+            self.ordered[lane] = max(self.ordered[lane], tip.height)
+        return sorted(found, key=lambda block: (block.height, block.proposer))
+
+
+class LaneReplica(Replica):
+    """The part of a replica that deals with batches. A subclass agrees on their order."""
+
+    def __init__(self, seat: Seat) -> None:
+        super().__init__(seat)
+        self.lanes = HeldLanes(seat.committee.n)
+        self._last: Car | None = None
+        """My own lane's last batch."""
+        self._made_ns = 0
+        self._acknowledged: dict[ReplicaId, bytes] = {}
+        """Who has acknowledged it."""
+
+    @abstractmethod
+    def _go_on(self) -> None:
+        """Handle the news that a lane has grown."""
+
+    @abstractmethod
+    def _order(self) -> None:
+        """Commit the decided batches that are held now."""
+
+    @abstractmethod
+    def _come_back(self, sender: ReplicaId) -> None:
+        """Handle the news that messages of `sender` were missed."""
+
+    @abstractmethod
+    def _ask_at(self, at_ns: int) -> None:
+        """Schedule the requests for what is missing."""
+
+    def on_message(self, sender: ReplicaId, message: Message) -> None:
+        if type(message) is Acknowledge:
+            self._on_acknowledge(sender, message)
+        elif type(message) is Car:
+            self._on_car(sender, message)
+        elif type(message) is FetchBatches:
+            self._send_batches(sender, message)
+        elif type(message) is Batches:
+            self._on_batches(sender, message)
+        else:
+            self.reject(sender, Reason.UNKNOWN)
+
+    def on_timer(self, timer: str) -> None:
+        if timer == _LANE:
+            self._grow()
+
+    # My lane
+
+    def _grow(self) -> None:
+        """Send the next batch of my lane, if the last one can be had; otherwise that one again."""
+        parent, before = GENESIS, None
+        if self._last is not None:
+            parent = self._last.block
+            if not self._can_be_had():
+                self._repeat()
+                return
+            if wait_ns := max(0, self._made_ns + round(self.parameters.batch_interval_ms * 1e6) - self.now_ns):
+                self.emit(SetTimer(_LANE, wait_ns))
+                return
+            signers = tuple(sorted(self._acknowledged))
+            signatures = tuple(self._acknowledged[signer] for signer in signers)
+            before = Availability(Tip(parent.height, parent.id), signers, signatures)
+        height = Height(parent.height + 1)
+        block = Block(parent.id, height, View(height), self.me, self.payload_for(parent))
+        self._last, self._made_ns, self._acknowledged = Car(block, before), self.now_ns, {}
+        self.emit(Persist("made", self._last))
+        self._repeat()
+
+    def _repeat(self) -> None:
+        """Send my last batch, and again when acknowledgements should have come."""
+        assert self._last is not None, "somebody has made it"
+        self.emit(Broadcast(self._last), SetTimer(_LANE, 2 * self.delta_ns))
+
+    def _on_acknowledge(self, sender: ReplicaId, message: Acknowledge) -> None:
+        if message.lane != self.me:
+            self.reject(sender, Reason.MALFORMED)
+            return
+        mine = self._last is not None and self._last.block.id == message.tip.block
+        if mine and sender not in self._acknowledged and not self._can_be_had():
+            self._acknowledged[sender] = message.signature
+            if self._can_be_had():
+                self.lanes.certified[self.me] = message.tip
+                self._grow()
+                self._go_on()
+
+    def _can_be_had(self) -> bool:
+        """True if f+1 members have acknowledged my last batch. I am not enough, whatever my stake: the lane would grow
+        without end in no time."""
+        others = len(self._acknowledged) > 1 or self.committee.n == 1
+        return others and self.committee.votes(self._acknowledged) > self.committee.f
+
+    # All lanes
+
+    def _on_car(self, sender: ReplicaId, car: Car) -> None:
+        if car.block.proposer != sender:
+            self.reject(sender, Reason.WRONG_LEADER)
+        else:
+            self._take_in(sender, car, self.now_ns + self.delta_ns)
+
+    def _take_in(self, sender: ReplicaId, car: Car, ask_ns: int) -> None:
+        """Add a batch to its lane. If something below is missing, it is asked for: at that time, or at once if it is
+        too much to be on its way."""
+        block = car.block
+        if fault := self._fault_in(car):
+            self.reject(sender, fault)
+        elif self.lanes.has_rival(block):
+            self.reject(sender, Reason.EQUIVOCATION)
+        elif self.lanes.get(block.id) is None:
+            self.lanes.note(car)
+            gap = block.height - self.lanes.top[block.proposer] > 2
+            self._add(block, sender, self.now_ns if gap else ask_ns)
+            if gap:
+                self._come_back(sender)
+            self._go_on()
+        elif self.lanes.acknowledged[block.proposer].block == block.id:
+            # Its member says it again, so my acknowledgement was lost.
+            self._acknowledge(block)
+
+    def _fault_in(self, car: Car) -> Reason | None:
+        block, before = car.block, car.before
+        if not 0 <= block.proposer < self.committee.n or int(block.view) != block.height:
+            return Reason.MALFORMED
+        if before is None:
+            return None if (block.height, block.parent) == (1, GENESIS.id) else Reason.WEAK_CERTIFICATE
+        if (before.tip.height + 1, before.tip.block) != (block.height, block.parent) or before.tip.height < 1:
+            return Reason.WRONG_PARENT
+        proven = self.committee.votes(set(before.signers)) > self.committee.f
+        return None if proven else Reason.WEAK_CERTIFICATE
+
+    def _add(self, block: Block, source: ReplicaId, ask_ns: int) -> None:
+        joined = self.lanes.add(block)
+        if not joined:
+            self._want(block.proposer, Tip(Height(block.height - 1), block.parent), source, ask_ns)
+        for each in joined:
+            self.emit(Persist(each.id, each), Held(each))
+            if each.id in self.lanes.cars and each.height > self.lanes.acknowledged[each.proposer].height:
+                self._acknowledge(each)
+        if joined:
+            self._order()
+
+    def _acknowledge(self, block: Block) -> None:
+        tip = self.lanes.acknowledged[block.proposer] = Tip(block.height, block.id)
+        self.emit(Send(block.proposer, Acknowledge(block.proposer, tip)))
+
+    def _want(self, lane: ReplicaId, tip: Tip, source: ReplicaId, ask_ns: int, *, can_be_had: bool = True) -> None:
+        """Note that a batch is missing. Unless it comes by itself, ask for it at that time, first whoever named it."""
+        if self.lanes.get(tip.block) is not None:
+            return
+        missing = self.lanes.missing.get(tip.block)
+        if missing is None or (can_be_had and not missing.can_be_had):
+            self.lanes.missing[tip.block] = _Missing(lane, tip, source, ask_ns, can_be_had)
+            self._ask_at(ask_ns)
+
+    def _send_batches(self, sender: ReplicaId, question: FetchBatches) -> None:
+        found: list[Block] = []
+        block = self.lanes.get(question.tip.block)
+        while block is not None and block.height > max(0, question.above) and len(found) < BATCHES_PER_ANSWER:
+            found.append(block)
+            block = self.lanes.get(block.parent)
+        if found:
+            self.emit(Send(sender, Batches(tuple(found), self.lanes.cars.get(question.tip.block))))
+
+    def _on_batches(self, sender: ReplicaId, message: Batches) -> None:
+        if message.car is not None:
+            self._take_in(sender, message.car, self.now_ns)
+        for block in message.blocks:
+            missing = self.lanes.missing.get(block.id)
+            if missing is not None and missing.can_be_had:
+                # What is left comes in further parts.
+                self._add(block, sender, self.now_ns)
+            elif self.lanes.get(block.id) is None:
+                self.reject(sender, Reason.UNREQUESTED)
+                return
+        self._go_on()
