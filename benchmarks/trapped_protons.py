@@ -24,6 +24,7 @@ def flux(position_itrs_km):
     from astropy.time import Time
 
     places = EarthLocation.from_geocentric(*(position_itrs_km.T * units.km))
+    # aep8 asks for a time, but evaluates AP8 MIN in the magnetic field of 1960 whatever the time is.
     found = model("p", "min").integral_flux(places, Time("2026-01-01"), 30 * units.MeV)
     return np.nan_to_num(found.to_value(units.cm**-2 / units.s)).clip(0)
 

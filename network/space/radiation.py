@@ -13,14 +13,18 @@ from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
 
 BELT: Final = Path(__file__).with_name("trapped_protons.npz")
 """Square roots of the flux of protons over 30 MeV per cm² and second, by height over the equatorial radius, geocentric
-latitude and longitude: NASA's model AP8 MIN in the magnetic field of January 2026, as the package aep8 computes it.
-`python -m benchmarks.trapped_protons` makes the table anew."""
+latitude and longitude: NASA's model AP8 MIN, as the package aep8 computes it. The model is defined in the magnetic
+field of 1960 (Jensen and Cain), and the table shows that field for every date: the westward drift of the South Atlantic
+Anomaly is not applied. `python -m benchmarks.trapped_protons` makes the table anew."""
 
 ALSAT_PER_CM2_S: Final = 63.0
 """Mean flux on a sun-synchronous orbit at 680 km, where commercial memory has been watched for eight years (Alsat-1):
 what radiation does to a satellite is told for this flux, and grows in proportion."""
 
 _ORDER: Final = 2
+_NO_FLUX_BELOW_KM, _NO_FLUX_ABOVE_KM = 140.0, 14_000.0
+"""Heights at which the square root of the flux has fallen to 0, linearly from the table's first and last height. They
+are fitted to the model, whose peak flux is 19 at 200 km, 9 at 13,000 km and 0 from 15,000 km up."""
 
 
 def trapped_protons(position_itrs_km: FloatArray) -> FloatArray:
@@ -28,20 +32,23 @@ def trapped_protons(position_itrs_km: FloatArray) -> FloatArray:
     float64[n, 3].
 
     Between the points of the table its square root follows quadratic splines. Means over all places at one height are
-    within 2 % of the model's from 550 to 4,500 km, and within 5 % from 450 to 7,500 km.
+    within 2 % of the model's from 550 to 4,500 km, and within 5 % from 450 to 7,500 km. Beyond the table's
+    heights the flux falls to 0.
     """
     from scipy.ndimage import map_coordinates  # takes long to load, and few scenarios ask for it
 
     height_km, splines = _belt()
     x, y, z = position_itrs_km.T
     radius_km = np.sqrt(x * x + y * y + z * z)
+    above_km = radius_km - EARTH_EQUATORIAL_RADIUS_KM
     levels, latitudes, longitudes = splines.shape
     place = (
-        np.interp(radius_km - EARTH_EQUATORIAL_RADIUS_KM, height_km, np.arange(levels)),
+        np.interp(above_km, height_km, np.arange(levels)),
         (np.arcsin(z / radius_km) / np.pi + 0.5) * (latitudes - 1),
         (np.arctan2(y, x) / (2 * np.pi) + 0.5) * (longitudes - 1),
     )
     root = map_coordinates(splines, place, order=_ORDER, prefilter=False, mode="nearest")
+    root *= np.interp(above_km, (_NO_FLUX_BELOW_KM, height_km[0], height_km[-1], _NO_FLUX_ABOVE_KM), (0, 1, 1, 0))
     return np.square(np.maximum(root, 0.0))
 
 

@@ -79,6 +79,27 @@ def test_protons_over_a_day_are_those_of_ap8(altitude_km, inclination_deg, per_c
     assert np.mean(flux) == pytest.approx(per_cm2_s, rel=0.02)
 
 
+def places_km(height_km, latitudes_deg, longitudes_deg):
+    north, east = np.meshgrid(np.radians(latitudes_deg), np.radians(longitudes_deg))
+    toward = np.stack([np.cos(north) * np.cos(east), np.cos(north) * np.sin(east), np.sin(north)], axis=-1)
+    return (6378.137 + height_km) * toward.reshape(-1, 3)
+
+
+@pytest.mark.parametrize(
+    ("height_km", "peak"), [(120, 0), (200, 18.6), (250, 65.2), (12_000, 44.6), (13_000, 8.8), (15_000, 0), (35_786, 0)]
+)
+def test_protons_fall_to_zero_beyond_the_table_as_in_ap8(height_km, peak):
+    # The peaks are those of `benchmarks.trapped_protons.flux` at the same places.
+    flux = trapped_protons(places_km(height_km, range(-30, 31, 5), range(-180, 180, 20)))
+    assert flux.max() == pytest.approx(peak, rel=0.3)
+
+
+def test_the_south_atlantic_anomaly_is_centred_where_the_manual_says():
+    places = places_km(550, range(-60, 10, 3), range(-120, 60, 3))
+    longitude_deg = np.degrees(np.arctan2(places[:, 1], places[:, 0]))
+    assert np.average(longitude_deg, weights=trapped_protons(places)) == pytest.approx(-35, abs=1)
+
+
 def test_low_satellites_meet_strong_radiation_over_the_south_atlantic_alone():
     flying = constellation()
     inside = []
