@@ -225,7 +225,7 @@ def _idle_faults(account: EngineReport) -> Iterator[str]:
         if fault.struck_ns == ():
             yield f"fault {fault.name} changed nothing: it struck nobody"
         elif not fault.count and FAULTS[fault.kind].stops_nodes and not fault.mistake:
-            yield f"fault {fault.name} changed nothing: {FAULTS[fault.kind].vain_because}"
+            yield f"fault {fault.name} changed nothing: its target was down because of another fault"
         elif not fault.count and not fault.mistake:
             yield f"fault {fault.name} changed nothing: there were no {fault.unit} while it was on"
 

@@ -98,7 +98,7 @@ def _targets(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
     single = isinstance(fault.target, str)
     if not fault.targets:
         yield Mistake((*path, "target"), "needs at least one target", [])
-    if FAULTS[fault.kind].divides and "all" in fault.targets:
+    if FAULTS[fault.kind].divides and "all" in fault.targets and fault.during is None and fault.count is None:
         yield Mistake((*path, "target"), "leaves nobody on the other side of the partition", fault.target)
     for index, target in enumerate(fault.targets):
         where = (*path, "target") if single else (*path, "target", index)

@@ -12,7 +12,7 @@ class Crash(FaultKind):
     harms = "replicas"
     stops_nodes = True
     counted = "crashes"
-    vain_because = "its target was down because of another fault, or went on"
+    vain_because = "its target did not go down"
     certain = True
     drawn = "with the others"
 

@@ -69,14 +69,16 @@ def fault_effects(world: World, affected: Mapping[int, int], crashes_ns: Sequenc
     `affected` counts the messages that network faults touched, and what adversaries did, by the fault's number;
     `crashes_ns` says for each replica when its node crashed.
     """
-    alone = Counter[int]()
+    alone, down = Counter[int](), set[int]()
     for crashes, at_ns in zip(crashes_of(world), crashes_ns, strict=False):
         alone += down_alone(crashes, at_ns)
+        first_ns = min(at_ns, default=math.inf)
+        down.update(number for number, window in crashes if first_ns <= window.begin_ns)
 
     def effect(number: int, fault: Fault) -> int | None:
         kind = FAULTS[fault.kind]
         if kind.stops_nodes:
-            return alone[number] or None
+            return alone[number] if number in down else None
         return world.outage_effect(number) if kind.harms == "places" else affected.get(number, 0)
 
     counts = [effect(number, fault) for number, fault in enumerate(world.scenario.fault)]
@@ -90,7 +92,7 @@ def fault_effects(world: World, affected: Mapping[int, int], crashes_ns: Sequenc
             behaviour=fault.behaviour,
             during=fault.during,
             struck_ns=struck_until(episodes, seconds(world.scenario.duration_s)) if fault.recurs else None,
-            # The orbit or chance may well strike nobody, or with several faults at once.
+            # A fault that follows the orbit or is drawn at random may strike no replica at all.
             mistake="" if count is not None or fault.recurs else FAULTS[fault.kind].vain_because,
         )
         for fault, count, episodes in zip(world.scenario.fault, counts, world.episodes, strict=True)

@@ -342,9 +342,10 @@ def test_a_crash_within_a_crash_has_no_effect_of_its_own() -> None:
     inner = {"kind": "crash", "target": "replica/3", "window_s": [2, 3]}
     report = run_matrix("pbft", constant(4, 10), 5, fault=[outer, inner]).to_dict()
     assert [fault["effect"]["count"] for fault in report["faults"]] == [1, 0]
-    assert not report["safety"]["ok"]
-    (violation,) = report["safety"]["violations"]
-    assert violation.startswith("something happened: fault crash of replica/3 changed nothing: its target was down")
+    assert report["safety"]["ok"]
+    assert (
+        "fault crash of replica/3 changed nothing: its target was down because of another fault" in report["warnings"]
+    )
 
 
 def test_a_run_faster_than_possible_fails() -> None:

@@ -264,3 +264,30 @@ def test_a_longer_run_needs_another_world():
     world = build_world(orbit(DARK))
     with pytest.raises(ValueError, match="differs in duration_s"):
         simulate(orbit(DARK, duration_s=2000), sky=world)
+
+
+@pytest.mark.parametrize("kind", ["partition", "one_way_partition"])
+def test_a_partition_of_all_during_shadow_cuts_dark_satellites_off_from_lit_ones(kind):
+    scenario = orbit({**DARK, "kind": kind}, duration_s=1)
+    assert 0 < len(struck_at(build_world(scenario), 0)) < 7
+    assert simulate(scenario).faults[0].effect.count > 0
+
+
+def test_a_partition_of_all_needs_a_condition_or_a_count():
+    fault = {"kind": "partition", "target": "all"}
+    assert len(struck_at(build_world(orbit({**fault, "count": 2})), 0)) == 2
+    with pytest.raises(ScenarioError, match="the other side of the partition"):
+        orbit(fault)
+
+
+def test_a_crash_of_a_replica_that_is_down_in_the_shadow_is_a_warning():
+    dark = min(dark_at(build_world(orbit()), 0))
+    crash = {"kind": "crash", "target": f"replica/{dark}", "window_s": [0.2, 0.4]}
+    result = simulate(orbit({**DARK, "target": f"replica/{dark}"}, crash, duration_s=3, expect={"progress": dark > 0}))
+    assert result.ok
+    assert any("changed nothing: its target was down because of another fault" in each for each in result.warnings)
+
+
+def test_radiation_crashes_no_geostationary_satellite():
+    high = {**ORBIT["shell"][0], "altitude_km": 35_786, "inclination_deg": 0, "planes": 1}
+    assert build_world(orbit({**DARK, "during": "belt", "crashes_per_day": 1e6}, shell=[high])).episodes == ((),)
