@@ -169,7 +169,7 @@ class Constellation(Flying):
             raise ValueError("a start is needed unless a shell has element sets")
         epoch = Epoch(median_epoch(files) if start is None else start)
         self.shells = tuple(
-            _with_nodes(shell, epoch) if isinstance(shell, WalkerShell) else shell for shell in self.shells
+            _at_epoch(shell, epoch) if isinstance(shell, WalkerShell) else shell for shell in self.shells
         )
         fleets = [
             _walker_fleet(shell, epoch.start) if isinstance(shell, WalkerShell) else _element_fleet(shell, epoch)
@@ -223,8 +223,10 @@ def _portions(models: Iterable[Satrec]) -> Iterator[SatrecArray]:
         yield SatrecArray(portion)
 
 
-def _with_nodes(shell: WalkerShell, epoch: Epoch) -> WalkerShell:
-    """The shell with its first node as a right ascension, if it was given as a mean local time."""
+def _at_epoch(shell: WalkerShell, start: Epoch) -> WalkerShell:
+    """Fill in a shell's epoch and age, and convert a mean local time of its first node to a right ascension."""
+    epoch = start if shell.epoch is None else Epoch(shell.epoch)
+    shell = replace(shell, epoch=epoch.start, age_s=(start.start - epoch.start).total_seconds())
     if shell.node_local_time_h is None:
         return shell
     midnight = epoch.start.replace(hour=0, minute=0, second=0, microsecond=0)

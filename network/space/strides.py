@@ -66,6 +66,10 @@ class Strides:
         ]
         return np.asarray(np.array([[orbit.nodedot, orbit.argpdot + orbit.mdot] for orbit in orbits]).T / 60)
 
+    def _turned_rad(self, at_s: float) -> FloatArray:
+        """Compute how far nodes and satellites have moved since the shell's epoch, float64[2, altitudes]."""
+        return self._rates_rad_s * (self.shell.age_s + at_s)
+
     def standing(self) -> IntArray:
         """The pairs that stand for good, int64[k, 2]: in each plane, and between planes of one altitude."""
         shell, places = self.shell, self.shell.satellites_per_plane
@@ -83,7 +87,7 @@ class Strides:
     def between_altitudes(self, at_s: float) -> Iterator[IntArray]:
         """The pairs between planes of different altitudes, int64[k, 2] for each stride."""
         shell, levels = self.shell, len(self.shell.altitudes_km)
-        node_rad, phase_rad = self._rates_rad_s * at_s
+        node_rad, phase_rad = self._turned_rad(at_s)
         lead = phase_rad / tau * shell.satellites_per_plane + np.arange(levels) / levels
         for turn, stride in enumerate(self.altitude_strides, start=len(self.cross_plane_strides)):
             low = np.arange(levels - stride).repeat(shell.planes)
@@ -119,13 +123,13 @@ class Strides:
         planes, index = np.divmod(satellites, shell.satellites_per_plane)
         level, plane = np.divmod(planes, shell.planes)
         place = index + shell.phasing * plane / shell.planes + level / len(shell.altitudes_km)
-        return np.asarray(tau * place / shell.satellites_per_plane + self._rates_rad_s[1, level] * at_s)
+        return np.asarray(tau * place / shell.satellites_per_plane + self._turned_rad(at_s)[1, level])
 
     def places_km(self, satellites: IntArray, at_s: float) -> FloatArray:
         """Positions of satellites in axes that do not turn, float64[k, 3], by mean elements: right to some 10 km."""
         shell = self.shell
         level, plane = np.divmod(satellites // shell.satellites_per_plane, shell.planes)
-        node = radians(shell.first_raan_deg) + plane * radians(shell.spacing_deg) + self._rates_rad_s[0, level] * at_s
+        node = radians(shell.first_raan_deg) + plane * radians(shell.spacing_deg) + self._turned_rad(at_s)[0, level]
         phase = self.phases_rad(satellites, at_s)
         tilt = np.radians([inclination_at(shell.inclination_deg, height) for height in shell.altitudes_km])[level]
         radius_km = EARTH_EQUATORIAL_RADIUS_KM + np.array(shell.altitudes_km)[level]

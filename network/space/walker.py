@@ -21,6 +21,8 @@ from quorbit.network.space.constants import DAY_S, EARTH_EQUATORIAL_RADIUS_KM
 
 LOWEST_ALTITUDE_KM: Final = 120.0
 HIGHEST_ALTITUDE_KM: Final = 50_000.0
+MOST_EPOCH_DAYS: Final = 3_660
+"""Longest time between a shell's epoch and the start. SGP4 integrates resonant orbits step by step from their epoch."""
 
 SGP4_DAY_ZERO: Final = datetime(1949, 12, 31)
 """`sgp4init` counts its epochs from here; it takes any other count without complaint."""
@@ -41,8 +43,9 @@ class WalkerShell:
     from Kozai to Brouwer. With several, `planes` are at each of them, numbered from the first altitude on, and each
     altitude is ahead of the one before it by a part of a place. `inclination_deg` may be `SUN_SYNCHRONOUS`.
     `plane_spacing_deg` is the angle between nodes where planes do not go all the way round; `node_local_time_h` is the
-    mean local time at which plane 0 crosses the equator northwards, in place of `first_raan_deg`. Raises ValueError for
-    a shell that cannot exist.
+    mean local time at which plane 0 crosses the equator northwards, in place of `first_raan_deg`. Nodes and anomalies
+    are those at `epoch` or, without one, at the start of the run, which is `age_s` seconds after it: a `Constellation`
+    fills in both. Raises ValueError for a shell that cannot exist.
     """
 
     name: str
@@ -55,6 +58,8 @@ class WalkerShell:
     first_raan_deg: float = 0.0
     plane_spacing_deg: float | None = None
     node_local_time_h: float | None = None
+    epoch: datetime | None = None
+    age_s: float = 0.0
 
     def __post_init__(self) -> None:
         if self.planes < 1 or self.satellites_per_plane < 1:
@@ -97,9 +102,10 @@ class WalkerShell:
         return self.pattern == "walker_delta" and self.plane_spacing_deg is None
 
 
-def walker_models(shell: WalkerShell, epoch: datetime, some: Iterable[int] | None = None) -> Iterator[Satrec]:
-    """One SGP4 model after the other, plane-major, with `epoch` (UTC) as the epoch of the elements: of all satellites,
-    or of some by their numbers."""
+def walker_models(shell: WalkerShell, start: datetime, some: Iterable[int] | None = None) -> Iterator[Satrec]:
+    """One SGP4 model after the other, plane-major, of all satellites or of some by their numbers. The epoch of the
+    elements is the shell's or, if it has none, `start` (UTC)."""
+    epoch = shell.epoch or start
     epoch_days = (epoch.replace(tzinfo=None) - SGP4_DAY_ZERO).total_seconds() / DAY_S
     around = shell.planes * shell.satellites_per_plane
     spread_rad = tau if shell.pattern == "walker_delta" else tau / 2

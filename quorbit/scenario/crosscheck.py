@@ -13,7 +13,7 @@ from quorbit.network.delivery.delay_models import MODELS
 from quorbit.network.mqtt.broker_address import check_broker
 from quorbit.network.space.elements import read_elements
 from quorbit.network.space.isl import STRIDES
-from quorbit.network.space.walker import HIGHEST_SUN_SYNCHRONOUS_KM
+from quorbit.network.space.walker import HIGHEST_SUN_SYNCHRONOUS_KM, MOST_EPOCH_DAYS
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.table_files import TableError
@@ -107,8 +107,8 @@ def check_same_places(places: Places) -> Iterator[Mistake]:
             yield Mistake(("ground_station", index, "name"), f'is the same place as "{other}"', station.name)
 
 
-def check_walker(_: Places, shell: Shell, path: KeyPath) -> Iterator[Mistake]:
-    """Phasing and cross-plane shift within the shell."""
+def check_walker(places: Places, shell: Shell, path: KeyPath) -> Iterator[Mistake]:
+    """Phasing and cross-plane shift within the shell, and its epoch near the start."""
     if not isinstance(shell, Walker):
         return
     if shell.phasing >= shell.planes:
@@ -117,6 +117,10 @@ def check_walker(_: Places, shell: Shell, path: KeyPath) -> Iterator[Mistake]:
     if abs(shell.cross_plane_shift) >= shell.satellites_per_plane:
         allowed = f"must be less than the {shell.satellites_per_plane} satellites of a plane, either way"
         yield Mistake((*path, "cross_plane_shift"), allowed, shell.cross_plane_shift)
+    start = places.draft.start
+    if shell.epoch is not None and start is not None and abs(start - shell.epoch).days > MOST_EPOCH_DAYS:
+        allowed = f"must be within {MOST_EPOCH_DAYS:,} days of the start, {start:%Y-%m-%d}"
+        yield Mistake((*path, "epoch"), allowed, shell.epoch)
     yield from check_orbits(shell, path)
     yield from check_strides(shell, path)
 

@@ -6,13 +6,13 @@ between keys (a committee larger than its shell) are not checked here but in `cr
 
 import math
 from collections.abc import Callable, Iterable, Mapping
-from datetime import UTC, date, datetime, time
+from datetime import UTC, datetime
 from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
 import tomli_w
-from pydantic import AfterValidator, BeforeValidator, Field, PrivateAttr, Strict, WithJsonSchema
+from pydantic import AfterValidator, Field, PrivateAttr, Strict
 
 from quorbit.network.menu import described, keys_of, optional, rules_from
 from quorbit.network.space.conditions import CONDITIONS, Condition
@@ -27,6 +27,7 @@ from quorbit.scenario.quantities import (
     Choice,
     Count,
     DataFile,
+    DateTime,
     Duration,
     Flag,
     Folder,
@@ -37,7 +38,6 @@ from quorbit.scenario.quantities import (
     Seed,
     Text,
     WholeOrZero,
-    mistake,
 )
 from quorbit.scenario.space import GroundStationTable, Network, Shell
 from quorbit.scenario.workload import Client, Workload
@@ -46,17 +46,6 @@ DEFAULT_START: Final = datetime(2026, 1, 1, tzinfo=UTC)
 """The start of a scenario that has no element sets and names none."""
 
 
-def _utc(value: object) -> datetime:
-    """A TOML date or time as an aware UTC time; without an offset it is taken as UTC."""
-    if isinstance(value, date) and not isinstance(value, datetime):
-        value = datetime.combine(value, time())
-    if not isinstance(value, datetime):
-        raise mistake("must be a date and time without quotes, such as 2026-11-22T00:00:00Z")
-    return value.replace(tzinfo=UTC) if value.tzinfo is None else value.astimezone(UTC)
-
-
-# JSON has no type for a TOML date-time; calling it a string would ask for quotes.
-Start = Annotated[datetime, BeforeValidator(_utc), WithJsonSchema({"format": "date-time"})]
 # A file may break its lines anywhere.
 Sentences = Annotated[Text, AfterValidator(lambda text: " ".join(text.split()))]
 Names = Annotated[
@@ -300,7 +289,7 @@ class Scenario(Table):
     """Answer that was expected when the scenario was written, and the reason."""
     seed: Seed = 1
     """Seed of all random numbers: the same scenario with the same seed gives the same run."""
-    start: Start | None = None
+    start: DateTime | None = None
     """Start of the run, as a TOML date-time without quotes such as 2026-11-22T00:00:00Z; without an offset it is UTC.
     When left out, it is the median epoch of the element sets or, without any, 2026-01-01."""
     duration_s: Duration = 60.0

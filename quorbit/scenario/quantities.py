@@ -9,6 +9,7 @@ import os
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from datetime import UTC, date, datetime, time
 from difflib import get_close_matches
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal, get_args
@@ -339,3 +340,16 @@ def milliseconds(value: float) -> int:
 def seconds(value: float) -> int:
     """Seconds of a scenario as integer nanoseconds."""
     return round(value * 1e9)
+
+
+def _utc(value: object) -> datetime:
+    """A TOML date or time as an aware UTC time; without an offset it is taken as UTC."""
+    if isinstance(value, date) and not isinstance(value, datetime):
+        value = datetime.combine(value, time())
+    if not isinstance(value, datetime):
+        raise mistake("must be a date and time without quotes, such as 2026-11-22T00:00:00Z")
+    return value.replace(tzinfo=UTC) if value.tzinfo is None else value.astimezone(UTC)
+
+
+# JSON has no type for a TOML date-time; calling it a string would ask for quotes.
+DateTime = Annotated[datetime, BeforeValidator(_utc), WithJsonSchema({"format": "date-time"})]

@@ -30,6 +30,7 @@ from quorbit.scenario.quantities import (
     Choice,
     Count,
     DataFile,
+    DateTime,
     Elevation,
     Flag,
     Gigabits,
@@ -109,7 +110,7 @@ class ShellKeys(Table):
 
 
 class Walker(ShellKeys):
-    """A shell in Walker notation i:T/P/F, as mean elements at the scenario's start."""
+    """A shell in Walker notation i:T/P/F, as mean elements at its `epoch`."""
 
     planes: Count
     """Number of orbital planes at each altitude, P in Walker notation i:T/P/F."""
@@ -124,10 +125,14 @@ class Walker(ShellKeys):
     inclination_deg: Inclination
     """Angle in degrees between the planes and the equator; more than 90 is retrograde. "sun_synchronous" is the
     inclination at which planes turn with the Sun."""
+    epoch: DateTime | None = None
+    """Time at which satellite 0 of plane 0 crosses the equator northwards and the nodes are as given, as a TOML
+    date-time. From then to `start`, satellites move along their orbits and planes precess. When left out, it is
+    `start`: another start then only turns the Earth and the Sun under the same arrangement."""
     first_raan_deg: Angle = 0.0
     """Right ascension in degrees of the ascending node of plane 0."""
     node_local_time: LocalTime | None = None
-    """Mean solar time at which plane 0 crosses the equator northwards at the start, such as "18:00", in place of
+    """Mean solar time at which plane 0 crosses the equator northwards at `epoch`, such as "18:00", in place of
     `first_raan_deg`. A sun-synchronous plane keeps it."""
     plane_spacing_deg: Spacing | None = None
     """Angle in degrees from the node of each plane to that of the next. When left out, planes go all the way round, or

@@ -12,13 +12,13 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from quorbit.node.chance import python_random
-from quorbit.scenario import Scenario
+from quorbit.scenario import Scenario, Walker
 
 DAY_S: Final = 86_400
 MOST: Final = 2**16
 """Numbers of places and of leaders are drawn below this; they count past the last to the first."""
 OVER: Final = {
-    "start": "the start of the run, within a day",
+    "start": "the start of the run, within a day; satellites move along their orbits until then",
     "places": "the places of committees with select = spread or random",
     "leader": "who leads first",
     "chance": "the seed: transactions, losses, jitter, which replicas a fault strikes",
@@ -31,6 +31,15 @@ def check_over(names: Iterable[str]) -> None:
     for name in names:
         if name not in OVER:
             raise ValueError(f"{name}: must be some of {', '.join(OVER)}")
+
+
+def with_epochs(scenario: Scenario, start: datetime | None) -> Scenario:
+    """Set the epoch of each Walker shell that has none to `start`, so that a later start moves its satellites."""
+    shells = tuple(
+        shell.model_copy(update={"epoch": start}) if isinstance(shell, Walker) and shell.epoch is None else shell
+        for shell in scenario.shell
+    )
+    return scenario.model_copy(update={"shell": shells})
 
 
 def repetition(scenario: Scenario, number: int, start: datetime | None, over: tuple[str, ...], seed: int) -> Scenario:

@@ -17,7 +17,7 @@ from quorbit.consensus.replica import Lottery
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.scenario import Scenario
 from quorbit.scenario.places import LABORATORY
-from quorbit.study.repetition import OVER, repetition
+from quorbit.study.repetition import OVER, repetition, with_epochs
 from quorbit.study.row import Job, Row, read_row
 from quorbit.study.run_key import run_key
 from quorbit.world.build import start_of
@@ -53,6 +53,8 @@ class Sweep:
     ) -> Sweep:
         """Vary what the scenarios leave open, and of that only what `over` names, if it names anything."""
         varied = [what for what in over or OVER if any(_open(what, one) for one in variants.values())]
+        if "start" in varied:
+            variants = {name: with_epochs(one, start_of(one)) for name, one in variants.items()}
         return cls(variants, tuple(varied), finish)
 
     def jobs(self, number: int) -> list[Job]:

@@ -42,6 +42,7 @@ def shell_of(table: ShellTable) -> Shell:
         first_raan_deg=table.first_raan_deg,
         plane_spacing_deg=table.plane_spacing_deg,
         node_local_time_h=None if table.node_local_time is None else _hours(table.node_local_time),
+        epoch=table.epoch,
     )
 
 

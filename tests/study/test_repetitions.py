@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from statistics import mean
 
+import numpy as np
 import pytest
 
 from quorbit import load_scenario, make_scenario, simulate
-from quorbit.scenario import Scenario
+from quorbit.network.space.constellation import Constellation
+from quorbit.network.space.strides import Strides
+from quorbit.network.space.walker import WalkerShell
+from quorbit.scenario import Scenario, ScenarioError
 from quorbit.study.repetition import OVER, repetition
 from quorbit.study.sweep import Sweep
 from quorbit.study.variants import variants_of
-from quorbit.world.build import build_world, start_of
+from quorbit.world.build import build_world, constellation_of, start_of
 from tests.laboratory import constant, run_matrix
 
 ALL = tuple(OVER)
@@ -123,3 +127,39 @@ def test_protocols_of_three_phases_take_equally_long_over_all_leaders() -> None:
     assert mean(kept) == pytest.approx(mean(rotating), rel=0.002)
     assert max(kept) > 1.1 * min(kept)
     assert max(rotating) < 1.03 * min(rotating)
+
+
+@pytest.mark.parametrize("node", ["first_raan_deg=20", 'node_local_time="18:00"'])
+def test_a_later_start_continues_the_orbits_from_the_epoch(node):
+    def shell(start, *settings):
+        return constellation_of(load_scenario("smoke", [f"start=2026-03-01T{start}Z", f"shell.0.{node}", *settings]))
+
+    first, later = shell("00:00:00"), shell("05:00:00", "shell.0.epoch=2026-03-01T00:00:00Z")
+    np.testing.assert_allclose(later.positions_itrs_km(7.0), first.positions_itrs_km(18_007.0), atol=1e-3)
+    few = later.few(np.array([3, 1]))
+    np.testing.assert_array_equal(few.positions_teme_km(7.0), later.positions_teme_km(7.0)[[3, 1]])
+    assert not np.allclose(later.positions_teme_km(0.0), shell("05:00:00").positions_teme_km(0.0), atol=100)
+
+
+def test_strided_links_follow_the_satellites_from_the_epoch():
+    epoch = datetime(2026, 3, 1, tzinfo=UTC)
+    shell = WalkerShell("s1", "walker_delta", 6, 12, 1, (500.0, 900.0), 53.0, epoch=epoch)
+    first, later = (Constellation([shell], epoch + timedelta(hours=hours)) for hours in (0, 20))
+    before, after = (Strides(each.shells[0], 1, (1,), (1,), ()) for each in (first, later))
+    np.testing.assert_array_equal(*(next(one.between_altitudes(at_s)) for one, at_s in ((before, 72_000), (after, 0))))
+    np.testing.assert_allclose(after.places_km(np.arange(144), 0.0), later.positions_teme_km(0.0), atol=30)
+
+
+def test_repetitions_over_the_start_move_satellites_and_keep_a_given_epoch():
+    scenario = load_scenario("smoke")
+    sweep = Sweep.of({"": scenario}, ["start"])
+    places = [constellation_of(sweep.jobs(number)[0].scenario).positions_teme_km(0.0)[0] for number in (1, 2)]
+    assert np.linalg.norm(places[0] - places[1]) > 100
+    assert Sweep.of({"": scenario}, ["leader"]).variants[""] == scenario
+    given = load_scenario("smoke", ["shell.0.epoch=2025-06-01"])
+    assert Sweep.of({"": given}).jobs(1)[0].scenario.shell == given.shell
+
+
+def test_an_epoch_far_from_the_start_is_refused():
+    with pytest.raises(ScenarioError, match=r"epoch.*within 3,660 days of the start"):
+        load_scenario("smoke", ["shell.0.epoch=1926-01-01"])
