@@ -64,20 +64,23 @@ def rows() -> Iterator[tuple[str, str, str]]:
     cut, leapt = (blocks("failures", f"cross_plane_strides {strides} plane/s1/24") for strides in ("[1]", "[1,5]"))
     yield (
         "There is no single point of failure",
-        f"Two planes of 72 are one: {cut} of 11 blocks becomes final, the one before they go dark",
+        f"On a fixed +Grid without a relaying station, two planes of 72 are one: {cut} of 11 blocks becomes final, the"
+        " one before they go dark",
         f"lasers leap over four planes: {leapt}",
     )
     others, left_out = (milliseconds("censorship", column, "count 8") for column in ("others, ms", "left out, ms"))
     yield (
         "Nobody can censor it",
         f"Nearly. If 8 of 25 leaders leave a client out, it waits for {left_out}, and others for {others}",
-        "more than a third of the votes refuse blocks with its transactions: it waits for ever",
+        "more than a third of the votes refuse blocks with its transactions: no quorum accepts them (reasoned, not"
+        " simulated)",
     )
     struck = blocks("radiation", "altitude_km 1200 crashes_per_day 10")
     lower, higher = (blocks("radiation_pauses", f"altitude_km {altitude_km}") for altitude_km in (1200, 1500))
     yield (
         "Radiation does no harm",
-        f"Hardly any, by chance: {struck} of 179 blocks become final at 1,200 km with ten crashes a day",
+        f"Trapped protons do little, if crashes are independent: {struck} of 179 blocks become final at 1,200 km, with"
+        " computers that would crash ten times a day at 680 km",
         f"satellites pause while there is much of it: {lower} at 1,200 km, {higher} at 1,500 km",
     )
     data = output("sky", "claims/data", "--data", "64/128", "--json")["data"]
