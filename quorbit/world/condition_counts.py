@@ -5,7 +5,9 @@ from typing import Final
 
 import numpy as np
 
+from quorbit.network.arrays import IntArray
 from quorbit.network.space.conditions import CONDITIONS
+from quorbit.network.space.constellation import Flying
 from quorbit.world.build import World
 
 STEP_S: Final = 60.0
@@ -13,6 +15,9 @@ STEP_S: Final = 60.0
 ENOUGH_TIMES: Final = 30
 MOST_LOOKS: Final = 200_000
 """Number of satellites that are looked at in all these counts together, if `ENOUGH_TIMES` do not need more."""
+MOST_MEMBER_LOOKS: Final = 1_000_000
+"""The same for members, whose quorum depends on short peaks: a day of 700 members is counted every `STEP_S`."""
+MOST_MEMBER_TIMES: Final = 5_000
 
 
 def condition_rows(world: World, at_s: float, until_s: float) -> Sequence[dict[str, object]]:
@@ -23,23 +28,41 @@ def condition_rows(world: World, at_s: float, until_s: float) -> Sequence[dict[s
         return []
     found = (constellation.endpoints.find(endpoint) for endpoint in world.plan.endpoints)
     members = np.array([satellite for satellite in found if satellite is not None], dtype=np.int64)
-    everybody = np.arange(len(constellation))
-    most_times = max(ENOUGH_TIMES, MOST_LOOKS // len(constellation))
-    times_s = np.linspace(0.0, until_s, min(most_times, 1 + round(until_s / STEP_S)))
+    times_s = [at_s, *_times_s(until_s, MOST_LOOKS // len(constellation))]
+    counts = _count(constellation, members, times_s)
+    # Members are few, so they can be counted by themselves, and more often than a large constellation.
+    finer_s = _times_s(until_s, min(MOST_MEMBER_TIMES, MOST_MEMBER_LOOKS // len(members))) if len(members) else []
+    finer = {}
+    if len(finer_s) >= len(times_s):
+        different, each = np.unique(members, return_inverse=True)  # several may share a satellite
+        finer = _count(constellation.few(different), each, finer_s)
+    return [_row(name, counts[name], finer.get(name, [])) for name in CONDITIONS]
+
+
+def _times_s(until_s: float, most: int) -> list[float]:
+    """Spread the times of counts evenly from the start to `until_s`: `STEP_S` apart, unless that makes too many."""
+    return np.linspace(0.0, until_s, min(max(ENOUGH_TIMES, most), 1 + round(until_s / STEP_S))).tolist()
+
+
+def _count(flying: Flying, members: IntArray, times_s: Sequence[float]) -> dict[str, list[tuple[int, int]]]:
+    """Count the satellites and the members that meet each condition, at each time."""
+    satellites = np.arange(len(flying))
     counts: dict[str, list[tuple[int, int]]] = {name: [] for name in CONDITIONS}
-    for time_s in (at_s, *times_s.tolist()):
+    for time_s in times_s:
         for name, kind in CONDITIONS.items():
-            held = kind().holds(constellation, everybody, time_s)
+            held = kind().holds(flying, satellites, time_s)
             counts[name].append((int(held.sum()), int(held[members].sum())))
-    return [_row(name, *zip(*both, strict=True)) for name, both in counts.items()]
+    return counts
 
 
-def _row(name: str, satellites: Sequence[int], members: Sequence[int]) -> dict[str, object]:
+def _row(name: str, counts: Sequence[tuple[int, int]], of_members: Sequence[tuple[int, int]]) -> dict[str, object]:
+    satellites = [count for count, _ in counts]
+    members = [count for _, count in (*counts, *of_members)]
     return {
         "condition": name,
         "satellites": satellites[0],
         "least": min(satellites),
-        "most": max(satellites),
+        "most": max(satellites + [count for count, _ in of_members]),
         "members": members[0],
         "least_members": min(members),
         "most_members": max(members),

@@ -11,9 +11,11 @@ import pytest
 
 from quorbit.network.arrays import UNREACHABLE
 from quorbit.network.routes.orbit_plan import OrbitPlan
+from quorbit.network.space.conditions import Shadow
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.scenario import Scenario, load_scenario, make_scenario
 from quorbit.virtual.simulation import simulate
+from quorbit.world import condition_counts
 from quorbit.world.build import build_world
 from quorbit.world.station_rows import station_rows, why_uncounted
 from quorbit.world.survey import RouteHistory, route_histories, survey
@@ -219,3 +221,15 @@ def test_stations_are_told_what_they_see_before_any_run() -> None:
         " satellites, and there are 64"
     )
     assert station_rows(world, 86400.0 * 1000) == []
+
+
+def test_members_are_counted_every_minute_however_large_the_constellation(monkeypatch) -> None:
+    """All satellites are counted at the start and the end only, and the members' extremes lie in between."""
+    monkeypatch.setattr(condition_counts, "MOST_LOOKS", 1)
+    monkeypatch.setattr(condition_counts, "ENOUGH_TIMES", 2)
+    world = build_world(scenario(duration_s=3600))
+    members = np.array([world.constellation.endpoints.find(endpoint) for endpoint in world.plan.endpoints])
+    dark = [Shadow().holds(world.constellation, members, float(at_s)).sum() for at_s in range(0, 3601, 60)]
+    assert {min(dark), max(dark)} - {dark[0], dark[-1]}
+    shadow, _ = condition_counts.condition_rows(world, 0.0, 3600.0)
+    assert (shadow["least_members"], shadow["most_members"]) == (min(dark), max(dark))
