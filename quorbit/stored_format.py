@@ -24,6 +24,10 @@ class NewerFormatError(ValueError):
         super().__init__(f"{place}: written by {by}, and this is {version('quorbit')}: update Quorbit to read it")
 
 
+class UnreadableRunError(ValueError):
+    """A run's folder is damaged or incomplete, or holds files of several runs."""
+
+
 @dataclass(frozen=True)
 class StoredFormat:
     """The format of one kind of file, named as `quorbit/result/3` in the file's key `schema`."""

@@ -45,5 +45,5 @@ def test_results_that_lack_it_tell_by_their_words_which_checks_applied():
         {"name": "agreement", "ok": True, "detail": "12 commits"},
         {"name": "zero-load bound", "ok": True, "detail": "not applicable: no block became final"},
     ]
-    found = FILES.format.current({"schema": "quorbit/result/3", "safety": {"ok": True, "checks": written}}, PLACE)
+    found = FILES.format.migrations[3]({"safety": {"ok": True, "checks": written}})
     assert found["safety"] == {"ok": True, "checks": [written[0] | {"applies": True}, written[1] | {"applies": False}]}

@@ -8,6 +8,7 @@ import typer
 from quorbit.commands.options import RunFolder
 from quorbit.commands.run_folder import read_run
 from quorbit.commands.terminal import DONE, sentence_if_unwritable, sentences_for_mistakes
+from quorbit.stored_format import UnreadableRunError
 
 
 @sentences_for_mistakes
@@ -27,6 +28,8 @@ def export(
     with sentence_if_unwritable(file, "FILE"):
         try:
             export_run(read_run(run), file)
+        except UnreadableRunError:
+            raise
         except ValueError as error:
             raise typer.BadParameter(str(error), param_hint="FILE") from None
     return DONE

@@ -59,6 +59,7 @@ def sentences_for_mistakes(command: Callable[Arguments, int]) -> Callable[Argume
         from quorbit.network.clock import TimeStandsStillError
         from quorbit.node.contract import ProtocolError, printable
         from quorbit.scenario import ScenarioError
+        from quorbit.stored_format import UnreadableRunError
 
         before = _RESULTS.set(_RESULTS.get() or sys.stdout)  # one command may call another
         try:
@@ -73,6 +74,8 @@ def sentences_for_mistakes(command: Callable[Arguments, int]) -> Callable[Argume
         except ScenarioError as error:
             for problem in error.problems:
                 print(problem, file=sys.stderr)
+        except UnreadableRunError as error:  # a large table is read when it is first used
+            print(error, file=sys.stderr)
         finally:
             _RESULTS.reset(before)
         return MISTAKE

@@ -36,6 +36,7 @@ class ContactArrivals:
         asked, which = np.unique(message, return_inverse=True)
         senders, when = np.divmod(asked, len(times_ns))
         rows = np.array([self._from(*each) for each in zip(senders.tolist(), times_ns[when].tolist(), strict=True)])
+        rows = rows.astype(np.int64).reshape(len(asked), len(self._members))  # also if there are no messages
         arrivals: IntArray = rows[which.reshape(message.shape), target]
         return arrivals
 

@@ -37,7 +37,7 @@ else:
 
 TABLES: Final = tuple(COLUMNS)
 """The tables of a result, which are not in `result.json` but each in a Parquet file of its name."""
-FILES: Final = RunFiles("result.json", StoredFormat("result", 4, MIGRATIONS), TABLES, "quorbit run")
+FILES: Final = RunFiles("result.json", StoredFormat("result", 5, MIGRATIONS), TABLES, "quorbit run")
 SCHEMA: Final = FILES.format.name
 
 

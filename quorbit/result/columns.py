@@ -194,6 +194,16 @@ def replicas_table(setup: Setup, metrics: BlockMetrics, carried: Carried) -> Tab
     )
 
 
+def messages_table(recorded: Table, end_ns: int) -> Table:
+    """Build the table `messages` from recorded messages: one that is due after the run's end has not arrived."""
+    import pyarrow as pa
+
+    # Through a list: pyarrow's own functions for nulls take longer to import than a short run lasts.
+    due_ns = np.array([-1 if each is None else each for each in recorded["due_ns"].to_pylist()], dtype=np.int64)
+    arrived = pa.array(due_ns, mask=(due_ns < 0) | (due_ns > end_ns))
+    return recorded.set_column(recorded.schema.get_field_index("due_ns"), "due_ns", arrived)
+
+
 def events_table(disturbances: Sequence[Disturbance], turns: Mapping[int, Turn] | None) -> Table:
     """The table `events`, in order of time; `turns` are the choices of links."""
     import pyarrow as pa

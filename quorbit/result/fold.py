@@ -43,6 +43,7 @@ from quorbit.result.columns import (
     events_table,
     links_table,
     loads_table,
+    messages_table,
     records_table,
     replicas_table,
 )
@@ -138,7 +139,7 @@ def fold(setup: Setup, watch: Watch, mempool: Pool, account: EngineReport) -> Re
         links=links_table(account.carried),
         loads=loads_table(account.carried),
         replicas=replicas_table(setup, metrics, account.carried),
-        messages=messages,
+        messages=messages_table(messages, account.reached_ns),
         events=events_table(watch.recorder.disturbances, turns),
         records=records_table(account.records),
     )

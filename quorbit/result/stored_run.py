@@ -6,7 +6,9 @@ A folder has the run's numbers as JSON, a Parquet file for each table, and the s
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+import tomllib
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from hashlib import blake2b
 from importlib.metadata import version
 from pathlib import Path
@@ -15,9 +17,10 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from quorbit.measure.report_part import ReportPart
+from quorbit.result.table_checks import find_layout_damage, find_value_damage
 from quorbit.scenario import Scenario, ScenarioError, stored_scenario
 from quorbit.scenario.portable import SCENARIO_FILE, Portable
-from quorbit.stored_format import StoredFormat
+from quorbit.stored_format import StoredFormat, UnreadableRunError
 from quorbit.whole_files import whole_folder
 from quorbit.written_text import command_line
 
@@ -28,29 +31,30 @@ LARGE_BYTES: Final = 2**20
 """Size of a file from which on a table is read only when it is used."""
 
 
-class UnreadableRunError(ValueError):
-    """A run's folder is not whole, or holds files of several runs."""
-
-    def __init__(self, folder: Path, why: str, command: str) -> None:
-        """`command` makes such runs of a scenario."""
-        again = command_line(*command.split(), folder / SCENARIO_FILE)
-        super().__init__(f"{folder}: is not whole: {why}; make it again: {again}")
-
-
 class LaterTable:
     """A large table that is read when it is first used, also if its file has been replaced or deleted by then."""
 
-    def __init__(self, file: Path) -> None:
-        """Raises OSError."""
+    def __init__(self, file: Path, damaged: Callable[[str], Exception]) -> None:
+        """`damaged` makes the error for a description of damage. Raises OSError and pyarrow's errors."""
         import pyarrow
-
-        self._file = pyarrow.memory_map(str(file))
-
-    def read(self) -> Table:
-        """The whole table."""
         from pyarrow import parquet
 
-        return parquet.read_table(self._file)
+        self._name, self._damaged, self._file = file.name, damaged, pyarrow.memory_map(str(file))
+        self.schema = parquet.read_schema(self._file)
+        self.num_rows: int = parquet.read_metadata(self._file).num_rows
+        self.find_damage: Callable[[Table], str | None] = lambda table: None
+
+    def read(self) -> Table:
+        """Read the table. Raises `UnreadableRunError` if it is damaged."""
+        from pyarrow import ArrowException, parquet
+
+        try:
+            table = parquet.read_table(self._file)
+        except (OSError, ArrowException) as error:
+            raise self._damaged(f"{self._name} cannot be decoded") from error
+        if (damage := self.find_damage(table)) is not None:
+            raise self._damaged(damage)
+        return table
 
     def __reduce__(self) -> tuple[object, tuple[Table]]:
         """In another process it is the table itself."""
@@ -86,7 +90,8 @@ class RunFiles(msgspec.Struct, frozen=True):
 
     def not_whole(self, folder: Path, why: str) -> UnreadableRunError:
         """The error about a folder in which something is missing or broken."""
-        return UnreadableRunError(folder, why, self.command)
+        again = command_line(*self.command.split(), folder / SCENARIO_FILE)
+        return UnreadableRunError(f"{folder}: is not whole: {why}; make it again: {again}")
 
     def write(self, folder: Path, content: Mapping[str, Any], tables: Mapping[str, Table], scenario: Scenario) -> None:
         """Write everything, which replaces the files of an earlier run together, once all are written.
@@ -123,7 +128,7 @@ class RunFiles(msgspec.Struct, frozen=True):
         file = folder / self.numbers
         try:
             found = json.loads(file.read_text(encoding="utf-8"))
-        except ValueError:
+        except (ValueError, RecursionError):
             found = None
         if not isinstance(found, dict):
             raise self.not_whole(folder, f"{self.numbers} ends too early, or is no JSON")
@@ -132,30 +137,71 @@ class RunFiles(msgspec.Struct, frozen=True):
         found |= {name: table for name in self.tables if (table := self._table(folder, name, digest)) is not None}
         try:
             found = self.format.current(found, file)
-            found["scenario"] = stored_scenario(folder / SCENARIO_FILE)
         except KeyError as error:
-            raise self.not_whole(folder, f"{self.numbers} has no {error}") from error
-        except ScenarioError as error:
-            raise self.not_whole(folder, f"{SCENARIO_FILE} is missing or broken") from error
-        if missing := [name for name in self.tables if name not in found]:
+            lacks = f"{error.args[0]}.parquet is missing" if error.args[0] in self.tables else None
+            raise self.not_whole(folder, lacks or f"{self.numbers} or a table has no {error.args[0]!r}") from error
+        except (TypeError, AttributeError, ArithmeticError, ValueError) as error:
+            if isinstance(error, UnreadableRunError):
+                raise
+            raise self.not_whole(folder, f"{self.numbers} or a table has a value of the wrong type") from error
+        self._check_tables(folder, found)
+        return found | {"scenario": self._scenario(folder, found.get("scenario"))}
+
+    def _check_tables(self, folder: Path, found: Mapping[str, Any]) -> None:
+        """Raise `UnreadableRunError` if a table is missing or damaged. The values of a large table are checked when it
+        is first used."""
+        if missing := [name for name in self.tables if not hasattr(found.get(name), "num_rows")]:
             raise self.not_whole(folder, f"{missing[0]}.parquet is missing")
-        return found
+        rows = {name: found[name].num_rows for name in self.tables}
+        for name in self.tables:
+            table = found[name]
+            damage = find_layout_damage(name, table.schema, rows)
+            if isinstance(table, LaterTable):
+                table.find_damage = partial(find_value_damage, name, rows=rows)
+            elif damage is None:
+                damage = find_value_damage(name, table, rows)
+            if damage is not None:
+                raise self.not_whole(folder, damage)
+
+    def _scenario(self, folder: Path, copy: object) -> Scenario:
+        """Read a run's scenario. Its `copy` among the numbers shows if the file has lost something."""
+        file = folder / SCENARIO_FILE
+        try:
+            scenario, tables = stored_scenario(file), tomllib.loads(file.read_text(encoding="utf-8-sig"))
+        except (ScenarioError, OSError, ValueError, TypeError, AttributeError, RecursionError) as error:
+            raise self.not_whole(folder, f"{SCENARIO_FILE} is missing or broken") from error
+        if (key := _find_lost_key(copy, tables)) is not None:
+            raise self.not_whole(folder, f"{SCENARIO_FILE} has lost `{key.lstrip('.')}`, which {self.numbers} has")
+        return scenario
 
     def _table(self, folder: Path, name: str, digest: object) -> Table | LaterTable | None:
         """The table in a run's folder; None if it is not there. Raises `UnreadableRunError` for one of another run."""
         from pyarrow import ArrowException, parquet
 
-        file = folder / f"{name}.parquet"
+        file, damaged = folder / f"{name}.parquet", partial(self.not_whole, folder)
         if not file.exists():
             return None
         try:
             about = parquet.read_schema(file).metadata or {}
-            found = parquet.read_table(file) if file.stat().st_size < LARGE_BYTES else LaterTable(file)
-        except (OSError, ArrowException) as error:
+            found = parquet.read_table(file) if file.stat().st_size < LARGE_BYTES else LaterTable(file, damaged)
+        except (OSError, ArrowException, ValueError) as error:
             raise self.not_whole(folder, f"{file.name} ends too early, or is no table") from error
         if about.get(b"digest", str(digest).encode()) != str(digest).encode():
             raise self.not_whole(folder, f"{file.name} belongs to another run than {self.numbers}")
         return found
+
+
+def _find_lost_key(copy: object, written: object, key: str = "") -> str | None:
+    """Find a key of a scenario's `copy` in JSON that its TOML file lacks, or has with a value of another type."""
+    if isinstance(copy, dict) and isinstance(written, dict):
+        inner = [(value, written.get(name), f"{key}.{name}") for name, value in copy.items()]
+    elif isinstance(copy, list) and isinstance(written, list) and len(copy) <= len(written):
+        inner = [(value, written[number], f"{key}[{number}]") for number, value in enumerate(copy)]
+    elif isinstance(copy, str):  # also dates and infinity
+        return key if written is None or isinstance(written, dict | list) else None
+    else:
+        return None if copy is None or (isinstance(copy, int | float) and isinstance(written, int | float)) else key
+    return next(filter(None, (_find_lost_key(*each) for each in inner)), None)
 
 
 def attributes(kind: type[msgspec.Struct], found: Mapping[str, Any], typed: Sequence[str]) -> dict[str, Any]:

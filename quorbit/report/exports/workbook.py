@@ -25,6 +25,10 @@ if TYPE_CHECKING:
 
 MOST_ROWS: Final = 1_048_576
 """Number of rows that a sheet can have."""
+LARGEST_STORED: Final = 2**53
+"""Largest integer that a cell stores exactly. Larger ones are written as text."""
+LARGEST_SHOWN: Final = 10**15 - 1
+"""Largest integer that spreadsheets show with all digits. It applies to the sheet `result`, whose seed is copied."""
 _WIDEST: Final = 50
 """Greatest width of a column in characters."""
 _AS_IT_IS: Final = dict.fromkeys(("strings_to_formulas", "strings_to_numbers", "strings_to_urls"), False)
@@ -40,9 +44,9 @@ def workbook_of(result: Result, tables: Iterable[str]) -> bytes:
     stream = BytesIO()
     with Workbook(stream, {"constant_memory": True, **_AS_IT_IS}) as book:
         book.set_properties({"created": _ANY_DAY})
-        _fill(book.add_worksheet("result"), [("key", "value", "unit", "meaning"), *_numbers(result)])
+        _fill(book.add_worksheet("result"), [("key", "value", "unit", "meaning"), *_numbers(result)], LARGEST_SHOWN)
         for name in tables:
-            _fill(book.add_worksheet(name), _rows(name, getattr(result, name)))
+            _fill(book.add_worksheet(name), _rows(name, getattr(result, name)), LARGEST_STORED)
     return stream.getvalue()
 
 
@@ -81,15 +85,15 @@ def _leaves(key: str, value: object, unit: str, meaning: str) -> Iterator[Row]:
         yield key, value, unit, meaning
 
 
-def _fill(sheet: Worksheet, rows: Sequence[Row]) -> None:
-    """Write the rows, of which the first stays in sight."""
+def _fill(sheet: Worksheet, rows: Sequence[Row], largest: int) -> None:
+    """Write the rows, of which the first stays in sight. Infinity and integers above `largest` become text."""
     sheet.freeze_panes(1, 0)
     for place in range(len(rows[0])):
         widest = max(len(str(row[place])) for row in rows[:100] if place < len(row))
         sheet.set_column(place, place, min(widest + 2, _WIDEST))
     for number, row in enumerate(rows):
         for place, value in enumerate(row):
-            if isinstance(value, float) and not math.isfinite(value):
+            if (isinstance(value, float) and not math.isfinite(value)) or (type(value) is int and abs(value) > largest):
                 value = str(value)
             if value is not None and value != "":
                 sheet.write(number, place, value)

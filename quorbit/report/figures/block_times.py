@@ -61,4 +61,5 @@ def at_shares(times_ms: FloatArray, base: BoolArray, shares: FloatArray) -> Floa
 
 def is_mined(result: Result) -> bool:
     """True if blocks are found by chance: they fork, and none is final by certainty."""
-    return result.consensus.reversals is not None
+    # The first stored runs have no reversals.
+    return result.consensus.reversals is not None or "a longest chain" in result.bound.check

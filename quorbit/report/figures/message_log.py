@@ -76,9 +76,10 @@ def message_log(result: Result) -> MessageLog:
     block = np.nan_to_num(table["block"].to_numpy().astype(np.float64), nan=-1).astype(np.int64)
     about = np.where(np.isin(block, rows), np.searchsorted(rows, block), -1)
     kept = (sender < len(replicas)) | (about >= 0)
-    # What has not arrived when the run ends may still be on its way.
+    # A message without an arrival may still be under way. It is drawn as lost if it is overdue and the run lost any.
     lost, longest_ms = np.isnan(travel_ms), np.nanmax(travel_ms, initial=0.0)
-    kept &= ~lost | (sent_ms + longest_ms < result.engine.virtual_s * 1e3)
+    overdue = sent_ms + longest_ms < result.engine.virtual_s * 1e3
+    kept &= ~lost | (overdue & any(result.network.drops.values()))
     few = []
     for number, name in enumerate(kinds):
         share = MOST_LINES * max(1, len(rows)) / max(1, int((kept & (kind == number)).sum()))
