@@ -45,7 +45,6 @@ from typing import ClassVar
 import msgspec
 from msgspec.structs import replace
 
-from quorbit.consensus.chain import blocks_in
 from quorbit.consensus.effects import (
     Broadcast,
     CancelTimer,
@@ -87,8 +86,6 @@ TIMEOUT_DELTAS = 5.0
 and its proposal takes Δ; from votes to a decision on the slow path it takes 4Δ."""
 MAX_DOUBLINGS = 10
 CUTS_PER_ANSWER = 1024
-ASKED_IN_VAIN = 3
-"""Times that every member is asked for a batch that perhaps nobody has, before it is given up."""
 _NEXT, _FETCH = "next", "fetch"
 _SLOT, _REPORT, _CONFIRM = "slot ", "report ", "confirm "
 
@@ -143,6 +140,8 @@ class _Slot:
     """A slot that is under way."""
 
     promise: Promise
+    leads: bool
+    """True if I lead its first view."""
     gave_up: dict[ReplicaId, GiveUp] = field(default_factory=dict)
     """The latest word of each member that has given up a view."""
     waiting: tuple[ReplicaId, Prepare] | None = None
@@ -221,6 +220,8 @@ class Autobahn(LaneReplica):
         self._timeout_ns = timeout_ns(seat, TIMEOUT_DELTAS)
         self._slots: dict[int, _Slot] = {}
         self.decided: dict[int, Proven] = {}
+        self._next: dict[int, int] = {}
+        """Slots that are `parallel_slots` apart form a chain. By its first slot: the one after its latest decision."""
         self._known = LaneCut(Height(0), GENESIS.id, (EMPTY,) * seat.committee.n)
         """The cut of the latest slot in which I know of one, decided or not."""
         self._early: dict[ReplicaId, Prepare] = {}
@@ -257,17 +258,15 @@ class Autobahn(LaneReplica):
     def on_start(self, recovered: Recovered) -> None:
         ordered, values = recovered.get("ordered"), recovered.values()
         self._to_repeat = 0 if ordered is None else ordered.count
-        self._last = recovered.get("made")
-        for block in sorted(blocks_in(recovered), key=lambda block: block.height):
-            self.lanes.add(block)
-            self.lanes.newest[block.proposer] = self.lanes.acknowledged[block.proposer] = Tip(block.height, block.id)
+        self._recover_lanes(recovered)
         self.decided = {each.cut.slot: each for each in values if isinstance(each, Proven)}
-        promises = [each for each in values if isinstance(each, Promise)]
-        open_ = {each.view // self._stride: _Slot(each) for each in promises}
-        self._slots = {slot: each for slot, each in open_.items() if slot not in self.decided}
-        for cut in (*(each.cut for each in self.decided.values()), *(each.voted for each in promises)):
-            if cut is not None and cut.slot > self._known.slot:
-                self._known = cut
+        for slot in sorted(self.decided):
+            self._follow_chain(self.me, self.decided[slot].cut)
+        for promise in (each for each in values if isinstance(each, Promise)):
+            if self._may_begin(slot := promise.view // self._stride):
+                self._slots[slot] = _Slot(promise, self.leader(self._first_view(slot)) == self.me)
+                if promise.voted is not None and slot > self._known.slot:
+                    self._known = promise.voted
         self._order()
         for slot in self._slots:
             self._await(slot)
@@ -317,23 +316,29 @@ class Autobahn(LaneReplica):
     def _first_view(self, slot: int) -> View:
         return View(slot * self._stride)
 
+    def _next_in_chain(self, slot: int) -> int:
+        """Return the slot that follows the latest decision in a slot's chain. All before it there are decided."""
+        first = (slot - 1) % self.parameters.parallel_slots + 1
+        return self._next.get(first, first)
+
     def _may_begin(self, slot: int) -> bool:
-        """True for a slot that is not decided, if the one is that limits how many are under way."""
-        before = slot - self.parameters.parallel_slots
-        return slot not in self.decided and (before < 1 or before in self.decided)
+        """True for one slot of each chain, so that the promises of a chain can share a key in the store."""
+        return slot == self._next_in_chain(slot)
 
     def _begin(self) -> None:
-        """Begin the slots for which that is allowed, if the one before each is at least proposed."""
-        # One may have been missed, or forgotten in a crash, while others went on.
-        first = self._known.slot + 2 - 2 * self.parameters.parallel_slots
-        for slot in range(max(first, self._ordered + 1), self._known.slot + 2):
-            if slot not in self._slots and self._may_begin(slot):
+        """Begin the next slot of each chain, if the slot before it or a later one was proposed.
+
+        Chains may be far apart: a Byzantine leader need not wait for the slots before its own.
+        """
+        firsts = range(1, min(self.parameters.parallel_slots, self._known.slot + 1) + 1)
+        for slot in sorted(map(self._next_in_chain, firsts)):
+            if slot not in self._slots and slot <= self._known.slot + 1:
                 self._open(slot)
                 self._go_on()
 
     def _open(self, slot: int) -> None:
         view = self._first_view(slot)
-        self._slots[slot] = _Slot(Promise(view, View(view - 1)))
+        self._slots[slot] = _Slot(Promise(view, View(view - 1)), self.leader(view) == self.me)
         self.emit(Entered(view))
         self._await(slot)
 
@@ -358,23 +363,25 @@ class Autobahn(LaneReplica):
 
     def _go_on(self) -> None:
         """Vote where a batch was unknown until now. If it is my turn, propose, after all that comes in this instant."""
-        for state in self._slots.values():
+        for slot, state in self._slots.items():
             if state.waiting is not None:
                 self.handle_later(*state.waiting)
                 state.waiting = None
-        if self.leader(self._first_view(self._known.slot + 1)) == self.me:
-            self.emit(SetTimer(_NEXT, 0))
+            if state.leads and self._owes_proposal(slot):
+                self.emit(SetTimer(_NEXT, 0))
+
+    def _owes_proposal(self, slot: int) -> bool:
+        promise = self._slots[slot].promise
+        return max(promise.given_up, promise.proposed_in) < promise.view == self._first_view(slot)
 
     def _propose(self) -> None:
-        """Propose a cut for the next slot, once a quorum of lanes has moved."""
-        slot = self._known.slot + 1
-        view, state = self._first_view(slot), self._slots.get(slot)
-        if self.leader(view) != self.me or state is None or state.promise.view > view:
-            return
+        """Propose a cut for the next slot once a quorum of lanes has moved, and at once for a slot that was skipped."""
         tips = self._tips()
         moved = [lane for lane, tip in enumerate(tips) if tip.height > self._known.tips[lane].height]
-        if max(state.promise.given_up, state.promise.proposed_in) < view and self._covers(moved):
-            self._lead(slot, view, tips)
+        last = self._known.slot + 1 if self._covers(moved) else self._known.slot
+        for slot, state in self._slots.items():
+            if state.leads and slot <= last and self._owes_proposal(slot):
+                self._lead(slot, self._first_view(slot), tips)
 
     def _covers(self, lanes: Iterable[int]) -> bool:
         return self.committee.votes([ReplicaId(lane) for lane in lanes]) >= self.committee.quorum
@@ -426,19 +433,21 @@ class Autobahn(LaneReplica):
             self.reject(sender, Reason.MALFORMED)
         elif sender != self.leader(view):
             self.reject(sender, Reason.WRONG_LEADER)
-        elif slot in self.decided:
+        elif slot < self._next_in_chain(slot):
             return
         elif not self._may_begin(slot):
             self._early[sender] = message
         elif fault := self._fault_in_proposal(message):
             self.reject(sender, fault)
         elif self._follows(slot, view):
-            promise = self._slots[slot].promise
-            self._learn(cut)
-            if promise.voted_in < view:
-                self._vote(sender, message)
-            elif promise.voted != cut:
+            state = self._slots[slot]
+            first = state.promise.voted if state.promise.voted_in >= view else state.waiting and state.waiting[1].cut
+            if first not in (None, cut):
                 self.reject(sender, Reason.EQUIVOCATION)
+                return
+            self._learn(cut)
+            if state.promise.voted_in < view:
+                self._vote(sender, message)
 
     def _fault_in_proposal(self, message: Prepare) -> Reason | None:
         cut, view = message.cut, message.view
@@ -526,7 +535,7 @@ class Autobahn(LaneReplica):
     def _fault_in_report(self, message: GiveUp) -> bool:
         """True if a report is not what an honest member can say."""
         slot, seen = message.view // self._stride, message.seen
-        if message.voted_in > message.view or (message.voted is not None and message.voted.slot != slot):
+        if slot < 1 or message.voted_in > message.view or (message.voted is not None and message.voted.slot != slot):
             return True
         if seen is None:
             return False
@@ -542,7 +551,7 @@ class Autobahn(LaneReplica):
         slot = message.view // self._stride
         if message.replica != sender or self._fault_in_report(message):
             self.reject(sender, Reason.MALFORMED)
-        elif slot in self.decided:
+        elif slot < self._next_in_chain(slot):
             self._tell(sender, slot)
         elif slot in self._slots:
             state = self._slots[slot]
@@ -570,7 +579,7 @@ class Autobahn(LaneReplica):
 
     def _tell(self, sender: ReplicaId, slot: int) -> None:
         """Prove a decision to a member that lacks it, or a later one that names it."""
-        for later in range(slot, self._known.slot + 1):
+        for later in range(slot, self._next_in_chain(slot), self.parameters.parallel_slots):
             proven = self.decided.get(later)
             if sender != self.me and proven is not None and proven.certificate is not None:
                 self.emit(Send(sender, Commit(proven.cut, proven.certificate)))
@@ -587,27 +596,33 @@ class Autobahn(LaneReplica):
     def _decide(self, source: ReplicaId, proven: Proven) -> None:
         """Take a decision for granted, and the one that it names."""
         cut = proven.cut
-        slot, before = cut.slot, cut.slot - self.parameters.parallel_slots
-        self.decided[slot] = proven
-        self.emit(Persist(f"cut {slot}", proven))
-        self._named.pop(slot, None)
-        if self._slots.pop(slot, None) is not None:
+        self.decided[cut.slot] = proven
+        self.emit(Persist(f"cut {cut.slot}", proven))
+        self._follow_chain(source, cut)
+        for slot in [slot for slot in self._slots if slot < self._next_in_chain(slot)]:
+            del self._slots[slot]
             self.emit(CancelTimer(f"{_SLOT}{slot}"))
-        if before > 0 and before not in self.decided:
-            if not self._named:
-                self._ask_cuts = (source, self.now_ns)
-                self._ask_at(self.now_ns)
-            self._named[before] = cut.before
         if proven.certificate is not None:
             for lane, tip in self.lanes.lacking(cut.tips):
                 self._want(lane, tip, source, self.now_ns)
-        if slot > self._known.slot:
-            self._known = cut
         self._begin()
         for sender, message in list(self._early.items()):
-            if self._may_begin(message.cut.slot) or message.cut.slot in self.decided:
+            if message.cut.slot <= self._next_in_chain(message.cut.slot):
                 self.handle_later(sender, self._early.pop(sender))
         self._order()
+
+    def _follow_chain(self, source: ReplicaId, cut: LaneCut) -> None:
+        """Advance the chain of a decided cut, and request the decision that the cut names if it is missing."""
+        apart = self.parameters.parallel_slots
+        self._next[(cut.slot - 1) % apart + 1] = max(self._next_in_chain(cut.slot), cut.slot + apart)
+        if cut.slot > self._known.slot:
+            self._known = cut
+        self._named.pop(cut.slot, None)
+        if cut.slot > apart and cut.slot - apart not in self.decided:
+            if not self._named:
+                self._ask_cuts = (source, self.now_ns)
+                self._ask_at(self.now_ns)
+            self._named[cut.slot - apart] = cut.before
 
     def _order(self) -> None:
         """Commit what is decided, slot by slot, as far as all batches are here."""
@@ -656,13 +671,14 @@ class Autobahn(LaneReplica):
     def _ask(self) -> None:
         """Ask for all that should have come: for each batch one member after the other, first who named it."""
         self._asking_ns, asked_again_ns = -1, self.now_ns + 2 * self.delta_ns
-        for name, missing in list(self.lanes.missing.items()):
-            if not missing.can_be_had and missing.asked > ASKED_IN_VAIN * self.committee.n:
-                del self.lanes.missing[name]
+        proposed = [state.waiting[1].cut.tips for state in self._slots.values() if state.waiting is not None]
+        for (lane, tip), missing in list(self.lanes.missing.items()):
+            if not missing.can_be_had and not any(tips[lane] == tip for tips in proposed):
+                del self.lanes.missing[lane, tip]
             elif missing.ask_ns <= self.now_ns:
-                above = min(self.lanes.top[missing.lane], missing.tip.height - 1)
-                to = self._ask_one(missing.ask, FetchBatches(missing.tip, Height(above)))
-                missing.ask, missing.ask_ns, missing.asked = to, asked_again_ns, missing.asked + 1
+                above = min(self.lanes.top[lane], tip.height - 1)
+                to = self._ask_one(missing.ask, FetchBatches(tip, Height(above)))
+                missing.ask, missing.ask_ns = to, asked_again_ns
         if self._named and self._ask_cuts[1] <= self.now_ns:
             to = self._ask_one(self._ask_cuts[0], self._question(max(self._named) + 1))
             self._ask_cuts = (to, asked_again_ns)

@@ -14,7 +14,7 @@ from quorbit.consensus.effects import (
     Send,
     SetTimer,
 )
-from quorbit.consensus.messages import GENESIS, Block, Message
+from quorbit.consensus.messages import GENESIS, NO_BLOCK, Block, Message
 from quorbit.consensus.protocols.autobahn_messages import (
     EMPTY,
     Acknowledge,
@@ -24,26 +24,30 @@ from quorbit.consensus.protocols.autobahn_messages import (
     FetchBatches,
     Tip,
 )
-from quorbit.consensus.replica import Replica, Seat
+from quorbit.consensus.replica import Recovered, Replica, Seat
 from quorbit.consensus.types import BlockId, Height, ReplicaId, View
 
 BATCHES_PER_ANSWER = 1024
 _LANE = "lane"
+
+Claim = tuple[ReplicaId, Tip]
+"""A batch as a peer names it: lane, height and id. A Byzantine peer may give a real id the wrong lane or height."""
+
+
+def _claim_of(block: Block) -> Claim:
+    return block.proposer, Tip(block.height, block.id)
 
 
 @dataclass(slots=True)
 class _Missing:
     """A batch that others refer to and that is not here."""
 
-    lane: ReplicaId
-    tip: Tip
     ask: ReplicaId
     """The member to ask for it next."""
     ask_ns: int
     """The time at which to ask that member: messages may take Δ, and most batches come by themselves."""
     can_be_had: bool
     """True if f+1 members have said that they hold it."""
-    asked: int = 0
 
 
 class HeldLanes:
@@ -56,7 +60,7 @@ class HeldLanes:
         """Batches that lack something below."""
         self._children: dict[BlockId, list[Block]] = {}
         """Early batches, by parent."""
-        self.missing: dict[BlockId, _Missing] = {}
+        self.missing: dict[Claim, _Missing] = {}
         self.cars: dict[BlockId, Car] = {}
         """Batches that are not ordered yet, as their members have signed them."""
         self._places: set[tuple[ReplicaId, Height]] = set()
@@ -77,15 +81,16 @@ class HeldLanes:
 
     def vouches_for(self, lane: int, tip: Tip) -> bool:
         """True if this is a batch of the lane that can surely be had: because it is here, or others hold it."""
-        block, missing = self.get(tip.block), self.missing.get(tip.block)
+        block = self.get(tip.block)
         if block is not None:
             return tip == EMPTY or (block.proposer, block.height) == (lane, tip.height)
-        return missing is not None and missing.can_be_had and (missing.lane, missing.tip) == (lane, tip)
+        missing = self.missing.get((ReplicaId(lane), tip))
+        return missing is not None and missing.can_be_had
 
     def has_rival(self, block: Block) -> bool:
         """True if another batch has its place, and nobody refers to this one."""
         taken = (block.proposer, block.height) in self._places
-        return taken and self.get(block.id) is None and block.id not in self.missing
+        return taken and self.get(block.id) is None and _claim_of(block) not in self.missing
 
     def note(self, car: Car) -> None:
         """Remember what a car tells of its lane."""
@@ -98,7 +103,8 @@ class HeldLanes:
 
     def add(self, block: Block) -> list[Block]:
         """Take in a batch; returns those that are held now and were not before, lowest first."""
-        self.missing.pop(block.id, None)
+        if self.missing:
+            self.missing.pop(_claim_of(block), None)
         self._places.add((block.proposer, block.height))
         if block.parent not in self.held:
             self.early[block.id] = block
@@ -161,6 +167,24 @@ class LaneReplica(Replica):
     def _ask_at(self, at_ns: int) -> None:
         """Schedule the requests for what is missing."""
 
+    def _recover_lanes(self, recovered: Recovered) -> None:
+        """Rebuild the lanes from the persisted batches, and request those that were still missing below them."""
+        self._last = recovered.get("made")
+        lanes = self.lanes
+        for key, kept in recovered.items():
+            if not isinstance(key, bytes):
+                continue
+            if isinstance(kept, Car):
+                lanes.note(kept)
+            for block in lanes.add(kept.block if isinstance(kept, Car) else kept):
+                height = lanes.acknowledged[block.proposer].height
+                if block.height >= height:
+                    # Where a lane has forked, it is not known which of the two batches was acknowledged.
+                    name = block.id if block.height > height else NO_BLOCK
+                    lanes.acknowledged[block.proposer] = Tip(block.height, name)
+        for block in lanes.early.values():
+            self._want(block.proposer, Tip(Height(block.height - 1), block.parent), block.proposer, self.now_ns)
+
     def on_message(self, sender: ReplicaId, message: Message) -> None:
         if type(message) is Acknowledge:
             self._on_acknowledge(sender, message)
@@ -208,7 +232,7 @@ class LaneReplica(Replica):
         if message.lane != self.me:
             self.reject(sender, Reason.MALFORMED)
             return
-        mine = self._last is not None and self._last.block.id == message.tip.block
+        mine = self._last is not None and _claim_of(self._last.block) == (message.lane, message.tip)
         if mine and sender not in self._acknowledged and not self._can_be_had():
             self._acknowledged[sender] = message.signature
             if self._can_be_had():
@@ -245,8 +269,8 @@ class LaneReplica(Replica):
             if gap:
                 self._come_back(sender)
             self._go_on()
-        elif self.lanes.acknowledged[block.proposer].block == block.id:
-            # Its member says it again, so my acknowledgement was lost.
+        elif block.id in self.lanes.held:
+            # My acknowledgement was lost, or the batch was fetched without its car.
             self._acknowledge(block)
 
     def _fault_in(self, car: Car) -> Reason | None:
@@ -261,27 +285,32 @@ class LaneReplica(Replica):
         return None if proven else Reason.WEAK_CERTIFICATE
 
     def _add(self, block: Block, source: ReplicaId, ask_ns: int) -> None:
+        # A vote may promise a batch before those below it have come, and other voters will ask for its car.
+        self.emit(Persist(block.id, self.lanes.cars.get(block.id, block)))
         joined = self.lanes.add(block)
         if not joined:
             self._want(block.proposer, Tip(Height(block.height - 1), block.parent), source, ask_ns)
+            return
+        self.emit(*map(Held, joined))
         for each in joined:
-            self.emit(Persist(each.id, each), Held(each))
-            if each.id in self.lanes.cars and each.height > self.lanes.acknowledged[each.proposer].height:
+            if each.id in self.lanes.cars:
                 self._acknowledge(each)
-        if joined:
-            self._order()
+        self._order()
 
     def _acknowledge(self, block: Block) -> None:
-        tip = self.lanes.acknowledged[block.proposer] = Tip(block.height, block.id)
-        self.emit(Send(block.proposer, Acknowledge(block.proposer, tip)))
+        """Acknowledge a held batch, unless another one of its lane was acknowledged at that height or above."""
+        last = self.lanes.acknowledged[block.proposer]
+        if block.height > last.height or block.id == last.block:
+            tip = self.lanes.acknowledged[block.proposer] = Tip(block.height, block.id)
+            self.emit(Send(block.proposer, Acknowledge(block.proposer, tip)))
 
     def _want(self, lane: ReplicaId, tip: Tip, source: ReplicaId, ask_ns: int, *, can_be_had: bool = True) -> None:
         """Note that a batch is missing. Unless it comes by itself, ask for it at that time, first whoever named it."""
         if self.lanes.get(tip.block) is not None:
             return
-        missing = self.lanes.missing.get(tip.block)
+        missing = self.lanes.missing.get((lane, tip))
         if missing is None or (can_be_had and not missing.can_be_had):
-            self.lanes.missing[tip.block] = _Missing(lane, tip, source, ask_ns, can_be_had)
+            self.lanes.missing[lane, tip] = _Missing(source, ask_ns, can_be_had)
             self._ask_at(ask_ns)
 
     def _send_batches(self, sender: ReplicaId, question: FetchBatches) -> None:
@@ -297,11 +326,13 @@ class LaneReplica(Replica):
         if message.car is not None:
             self._take_in(sender, message.car, self.now_ns)
         for block in message.blocks:
-            missing = self.lanes.missing.get(block.id)
-            if missing is not None and missing.can_be_had:
-                # What is left comes in further parts.
-                self._add(block, sender, self.now_ns)
-            elif self.lanes.get(block.id) is None:
+            if self.lanes.get(block.id) is not None:
+                continue
+            missing = self.lanes.missing.get(_claim_of(block))
+            if missing is None:
                 self.reject(sender, Reason.UNREQUESTED)
-                return
+            if missing is None or not missing.can_be_had:
+                # A batch that only a proposal names counts with its car, which the sender may not have.
+                break
+            self._add(block, sender, self.now_ns)
         self._go_on()

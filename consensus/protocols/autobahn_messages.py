@@ -8,7 +8,7 @@ from hashlib import blake2b
 
 import msgspec
 
-from quorbit.consensus.messages import GENESIS, Block, Certificate, Evidence, Message, QuorumCertificate
+from quorbit.consensus.messages import GENESIS, Block, CastVote, Certificate, Evidence, Message, QuorumCertificate
 from quorbit.consensus.types import BlockId, Height, ReplicaId, View
 
 PREPARE, CONFIRM = "prepare", "confirm"
@@ -35,6 +35,9 @@ class Acknowledge(Message, frozen=True, array_like=True, tag=True):
     lane: ReplicaId
     tip: Tip
 
+    def votes(self) -> Iterator[CastVote]:
+        yield f"acknowledgement in lane {self.lane}", View(self.tip.height), self.tip.height, self.tip.block
+
 
 class Availability(msgspec.Struct, frozen=True, array_like=True):
     """The acknowledgements of f+1 members, one of which at least is honest: a batch can be had."""
@@ -42,6 +45,10 @@ class Availability(msgspec.Struct, frozen=True, array_like=True):
     tip: Tip
     signers: tuple[ReplicaId, ...]
     signatures: tuple[bytes, ...]
+
+    def __post_init__(self) -> None:
+        if len(self.signers) != len(self.signatures):
+            raise ValueError("a proof of availability needs one signature per signer")
 
     def evidence(self, lane: ReplicaId) -> Iterator[Evidence]:
         """Each signature with the statement it covers."""
@@ -57,6 +64,10 @@ class Car(Message, frozen=True, array_like=True, tag=True):
 
     def proposes(self) -> Block:
         return self.block
+
+    def votes(self) -> Iterator[CastVote]:
+        """An honest replica makes one batch for each height of its lane."""
+        yield "batch", self.block.view, self.block.height, self.block.id
 
     def evidence(self) -> Iterator[Evidence]:
         if self.before is not None:

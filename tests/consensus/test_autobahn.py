@@ -118,6 +118,52 @@ def test_a_lane_grows_when_f_plus_1_have_acknowledged_its_last_batch() -> None:
     assert (second.before.tip, second.before.signers) == (tip(first.block), (0, 2))
 
 
+@pytest.mark.parametrize("height", [0, 2])
+def test_an_acknowledgement_under_a_wrong_height_does_not_count(height: int) -> None:
+    """Its signature would go into the next car, which would then verify nowhere."""
+    replica = Autobahn(seat(0, AutobahnParameters()))
+    (first,) = said(replica.start({}, 0), Car)
+    tell(replica, 0, Acknowledge(ReplicaId(0), tip(first.block)))
+    assert not said(tell(replica, 3, Acknowledge(ReplicaId(0), Tip(Height(height), first.block.id))), Car)
+    (second,) = said(tell(replica, 2, Acknowledge(ReplicaId(0), tip(first.block))), Car)
+    assert second.before.signers == (0, 2)
+
+
+def test_a_proof_of_availability_has_one_signature_per_signer() -> None:
+    with pytest.raises(ValueError, match="one signature per signer"):
+        Availability(EMPTY, (ReplicaId(0), ReplicaId(1)), (b"",))
+
+
+def test_a_batch_that_was_fetched_without_its_car_is_acknowledged_when_the_car_comes() -> None:
+    replica, (car,), decided = member(), lane(1, 1), cut(1, 0, 1, 0, 0)
+    tell(replica, 2, Commit(decided, votes(CONFIRM, decided)))
+    assert not said(tell(replica, 2, Batches((car.block,))), Acknowledge)
+    assert said(tell(replica, 1, car), Acknowledge) == [Acknowledge(ReplicaId(1), tip(car.block))]
+
+
+@pytest.mark.parametrize(("wrong_lane", "wrong_height"), [(3, 7), (0, 1)])
+def test_a_batch_that_is_first_named_in_a_wrong_place_is_still_requested_in_the_right_one(
+    wrong_lane: int, wrong_height: int
+) -> None:
+    replica, (car,) = member(), lane(3, 1)
+    tips = [EMPTY] * 4
+    tips[wrong_lane] = Tip(Height(wrong_height), car.block.id)
+    tell(replica, 1, Prepare(view(1), LaneCut(Height(1), GENESIS.id, tuple(tips))))
+    tell(replica, 2, Prepare(view(2), cut(2, 0, 0, 0, 1)))
+    assert Send(ReplicaId(2), FetchBatches(tip(car.block), Height(0))) in replica.fire("fetch", DELTA_NS)
+    assert [vote.height for vote in said(tell(replica, 2, Batches((car.block,), car)), Vote)] == [2]
+
+
+def test_a_leader_cannot_keep_a_replica_requesting_batches_that_do_not_exist() -> None:
+    replica = member()
+    tell(replica, 1, Prepare(view(1), cut(1, 0, 0, 0, 1)))
+    assert tell(replica, 1, Prepare(view(1), cut(1, 0, 0, 0, 2))) == [Rejected(ReplicaId(1), Reason.EQUIVOCATION)]
+    assert len(said(replica.fire("fetch", DELTA_NS), FetchBatches)) == 1
+    decided = cut(1, 0, 0, 0, 0)
+    tell(replica, 2, Commit(decided, votes(CONFIRM, decided, 1)))
+    assert not said(replica.fire("fetch", 3 * DELTA_NS), FetchBatches)
+
+
 def test_a_batch_that_nobody_acknowledges_is_sent_again() -> None:
     replica = Autobahn(seat(0, AutobahnParameters()))
     first = said(replica.start({}, 0), Car)
@@ -327,6 +373,24 @@ def test_a_slot_waits_for_the_one_that_many_before() -> None:
     assert [vote.height for vote in said(effects, Vote)] == [2]
 
 
+def run_ahead(replica: Autobahn) -> list[Effect]:
+    """Tell a replica that slots 4, 8 and so on up to 40 are decided, and no others."""
+    return [effect for each in chain(40)[3::4] for effect in tell(replica, 0, Commit(each, votes(CONFIRM, each)))]
+
+
+def test_the_slots_that_a_leader_has_skipped_begin() -> None:
+    replica = member(3)
+    run_ahead(replica)
+    first = chain(1)[0]
+    assert SetTimer("slot 5", 5 * DELTA_NS) in tell(replica, 1, Commit(first, votes(CONFIRM, first)))
+
+
+def test_the_leader_of_a_skipped_slot_proposes_without_a_timeout() -> None:
+    replica = member(2)
+    assert SetTimer("next", 0) in run_ahead(replica)
+    assert [each.view for each in said(replica.fire("next", 0), Prepare)] == [view(2)]
+
+
 # View changes
 
 A, B = cut(1, 0, 1, 0, 0), cut(1, 0, 0, 1, 0)
@@ -402,7 +466,64 @@ def test_whoever_gives_up_a_decided_slot_is_told() -> None:
     assert tell(replica, 2, GiveUp(view(1), ReplicaId(2), None, None, View(0))) == [Send(ReplicaId(2), commit)]
 
 
+def test_a_decision_whose_proof_is_dropped_is_proved_by_one_of_its_own_chain() -> None:
+    replica = member()
+    for each in chain(40):
+        tell(replica, 1, Commit(each, votes(CONFIRM, each)))
+    (answer,) = said(tell(replica, 2, GiveUp(view(2), ReplicaId(2), None, None, View(0))), Commit)
+    assert answer.cut.slot == 26
+
+
 # Crashes
+
+
+def restarted(effects: Sequence[Effect], me: int = 0) -> Autobahn:
+    """Start a replica with what these effects have persisted."""
+    return member(me, {effect.key: effect.value for effect in effects if isinstance(effect, Persist)})
+
+
+def test_a_missing_decision_is_requested_after_a_restart() -> None:
+    latest = chain(8)[-1]
+    again = restarted(tell(member(), 1, Commit(latest, votes(CONFIRM, latest))))
+    assert [each.below for each in said(again.fire("fetch", 1), FetchCuts)] == [5]
+
+
+def test_a_batch_above_a_gap_survives_a_restart_with_its_car_and_the_gap_is_requested() -> None:
+    """The replica may have voted for it, and be the only honest one that has it."""
+    cars = lane(1, 3)
+    again = restarted(tell(member(), 1, cars[2]))
+    assert said(again.fire("fetch", 1), FetchBatches) == [FetchBatches(tip(cars[1].block), Height(0))]
+    (answer,) = said(tell(again, 2, FetchBatches(tip(cars[2].block), Height(2))), Batches)
+    assert answer == Batches((cars[2].block,), cars[2])
+
+
+def test_a_store_with_batches_and_no_cars_is_read() -> None:
+    """That is how release 0.2.0 kept them."""
+    cars = lane(1, 3)
+    again = member(store={car.block.id: car.block for car in cars[:2]})
+    assert [each.tip.height for each in said(tell(again, 1, cars[2]), Acknowledge)] == [3]
+
+
+def test_a_restarted_replica_does_not_acknowledge_the_other_side_of_a_fork() -> None:
+    replica, (first,), (rival,) = member(), lane(1, 1), lane(1, 1, count=1)
+    effects = tell(replica, 1, first)
+    effects += tell(
+        replica, 1, Prepare(view(1), LaneCut(Height(1), GENESIS.id, (EMPTY, tip(rival.block), EMPTY, EMPTY)))
+    )
+    effects += tell(replica, 1, rival)
+    assert [each.tip for each in said(effects, Acknowledge)] == [tip(first.block)]
+    assert not said(tell(restarted(effects), 1, rival), Acknowledge)
+
+
+def test_the_timeout_of_an_old_slot_does_not_overwrite_the_vote_in_a_later_one() -> None:
+    """Slots 1 and 9 share a key in the store, and the decision of slot 5 is the first that this replica hears."""
+    replica, cuts = member(), chain(9)
+    effects = tell(replica, 1, Commit(cuts[4], votes(CONFIRM, cuts[4])))
+    effects += tell(replica, 2, lane(2, 1)[0])
+    effects += tell(replica, 1, Prepare(view(9), cuts[8]))
+    assert said(effects, Vote)
+    effects += replica.fire("slot 1", 5 * DELTA_NS)
+    assert not said(tell(restarted(effects), 1, Prepare(view(9), cut(9, 0, 0, 1, 0, before=cuts[4]))), Vote)
 
 
 def test_slots_that_were_under_way_begin_again() -> None:
