@@ -1,43 +1,44 @@
 """Tables out of files, as people, spreadsheets and other programs write them.
 
-`TableFile` finds the rows, whatever separates their cells, and the columns that a reader asks for, whatever their
-letter case and whatever stands above them. What is wrong is a `TableError` that names the file and the line.
+`TableFile` finds the rows, whatever the format, and the columns that a reader asks for, whatever their spelling and
+whatever stands above them. A mistake is a `TableError` that names the file and the line. Columns that the reader does
+not use are listed in one warning.
 """
 
 from __future__ import annotations
 
 import csv
+import math
 import re
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
-from difflib import get_close_matches
-from itertools import dropwhile, islice, takewhile
+from collections.abc import Callable, Iterator, Sequence
+from itertools import chain, islice, takewhile
 from pathlib import Path
-from typing import Final, TypeAlias
-from unicodedata import normalize
+from typing import Final
 
+from quorbit.network.table_columns import Column, Header, Layout, Match, Units, name_key
+from quorbit.network.table_formats import FORMATS, FormatError, convert_table
+from quorbit.network.table_formats import Row as Row
 from quorbit.network.text_files import read_text
 from quorbit.network.written_numbers import UnclearNumberError, WrittenNumbers
 
-Row: TypeAlias = tuple[int, list[str]]
-"""A line number, from 1, and the cells on that line without surrounding spaces."""
-
-_SEPARATORS: Final = "\t;,"
+_SEPARATORS: Final = "\t;,|"
 _SAMPLE: Final = 50
 """Rows by which the separator is found."""
 _ABOVE: Final = 20
 """Rows among which the names of the columns are looked for."""
+_TITLE_CELLS: Final = 2
+"""Filled cells that a title may have above a table without a header."""
 _SAID: Final = re.compile(r'\s*"?sep=(.)"?[\s,;]*', re.IGNORECASE)
 """A first line that tells a spreadsheet what separates cells."""
 _ERROR: Final = re.compile(r"#([NН]/?[ADVД]|[^\s_a-zа-я,;]+[!?])")
 """An error of a spreadsheet, in any of its languages: #N/A, #DIV/0!, #NV, #¿NOMBRE?"""
-_COMMENT: Final = re.compile(rf"(?!{_ERROR.pattern}([\s,;\"]|$))#")
-_CLOSE: Final = 0.8
-"""Likeness of two names, from 0 to 1, from which one may be a slip for the other."""
-
-_LONG_ENOUGH: Final = 5
-"""Letters of a name from which likeness means something."""
+_COMMENT: Final = re.compile(rf"(?!{_ERROR.pattern}([\s,;\"]|$))#.*")
+_WITH_UNIT: Final = re.compile(r"(.*[\d.]) *+([a-zA-Zµμ°][a-zA-Z°/ ]*+)")
+_ROUNDING: Final = 1e-3
+"""Relative difference that rounding may cause between two columns that give one value in different units."""
+_END: Final = "\0"
+"""A line that is fed to the CSV reader after the text. It ends up inside a cell if a quote is never closed."""
 
 
 class TableError(ValueError):
@@ -48,72 +49,73 @@ class TableError(ValueError):
         self.path, self.line, self.text = path, line, text
 
 
-@dataclass(frozen=True)
-class Column:
-    """A column that a reader knows. In names, letter case, blanks, underscores and brackets do not count."""
-
-    name: str
-    also: tuple[str, ...] = ()
-    """Other names that surely mean the same, the likeliest first."""
-    perhaps: tuple[str, ...] = ()
-    """Names that may mean the same or something else: such a column is not read, and a warning says so."""
-    needed: bool = False
-
-
-@dataclass(frozen=True)
-class Layout:
-    """The columns of a published kind of file that has no names above them."""
-
-    names: Sequence[str]
-    """The name of each column; empty for those that may hold anything."""
-    words: Sequence[str] = ()
-    """Those that hold no numbers. All others with a name do."""
-
-
-@dataclass(frozen=True)
-class Header:
-    """The names of a table's columns, as written, and the place of each known one that is there, by its own name."""
-
-    line: int
-    names: Sequence[str]
-    places: dict[str, int]
-
-
 class TableFile:
     """The rows of a file. Empty ones are left out, and so are comments, which begin with #.
 
-    `number` gives the number in a cell, or raises ValueError. `warnings` has a sentence for whatever was guessed.
+    `number` gives the number in a cell, or raises ValueError. Readers add a sentence to `warnings` for whatever they
+    guess, and the names of columns that they leave out to `unread`, each with a hint that may be empty.
     """
 
     number: Callable[[str], float]
 
-    def __init__(self, file: Path) -> None:
-        """Raises TableError if the file cannot be read as text."""
+    def __init__(self, file: Path, *, trailing_comments: bool = False) -> None:
+        """With `trailing_comments`, a # begins a comment anywhere in a line. Raises TableError."""
         self.file = file
         try:
             read = read_text(file)
-        except (OSError, ValueError) as error:
-            raise unreadable(file, error) from error
+            self._converted = convert_table(read.text)
+        except FormatError as error:
+            raise TableError(file, error.line, str(error)) from None
+        except OSError as error:
+            raise TableError(file, 1, f"cannot be read as a table: {error.strerror}") from error
+        except ValueError as error:
+            raise TableError(file, 1, f"cannot be read as a table: it {error}; {FORMATS}") from error
         self.warnings = [] if read.warning is None else [read.warning]
-        said = _SAID.fullmatch(read.text.partition("\n")[0])
-        # An empty line in its place keeps the numbers of the others.
-        self._text = read.text if said is None else read.text[said.end() :]
-        self._separator = self._likeliest_separator() if said is None else said[1]
+        self.unread: dict[str, str] = {}
+        self.is_cloudping = self._converted is not None and self._converted.is_cloudping
+        if self._converted is not None:
+            self.warnings += [f"{file}:{line}: {text}" for line, text in self._converted.warnings]
+            self.unread = dict.fromkeys(self._converted.unread_keys, "")
+            # JSON has no decimal commas.
+            rows = [] if self._converted.is_json else self._converted.rows
+            self._text, self._separator = "\n".join("\t".join(cells) for _, cells in rows), "\t"
+        else:
+            said = _SAID.fullmatch(read.text.partition("\n")[0])
+            # An empty line in its place keeps the numbers of the others.
+            self._text = read.text if said is None else read.text[said.end() :]
+            if trailing_comments:
+                self._text = _COMMENT.sub("", self._text)
+            self._separator = self._likeliest_separator() if said is None else said[1]
         self.number = WrittenNumbers(self._text, self._separator).read
 
-    def rows(self) -> Iterator[Row]:
-        """Every row that is neither empty nor a comment."""
-        return self._split(self._separator)
+    def all_warnings(self) -> tuple[str, ...]:
+        """Return the warnings about the file, with one that lists all columns that were not read."""
+        if not self.unread:
+            return tuple(self.warnings)
+        names = ", ".join(f'"{name}" ({hint})' if hint else f'"{name}"' for name, hint in self.unread.items())
+        these = "this column is" if len(self.unread) == 1 else "these columns are"
+        return (*self.warnings, f"{self.file}: {these} not read: {names}")
 
-    def _split(self, separator: str, comments: bool = False) -> Iterator[Row]:
-        reader = csv.reader(_lines(self._text), delimiter=separator, skipinitialspace=True)
+    def rows(self, *, comments: bool = False) -> Iterator[Row]:
+        """Yield every row that is not empty; those that are comments only on request."""
+        if self._converted is not None:
+            return ((line, list(cells)) for line, cells in self._converted.rows if any(cells))
+        return self._split(self._separator, comments=comments, check_quotes=True)
+
+    def _split(self, separator: str, *, comments: bool = False, check_quotes: bool = False) -> Iterator[Row]:
+        line = 0
         try:
+            reader = csv.reader(chain(_lines(self._text), [_END]), delimiter=separator, skipinitialspace=True)
             for written in reader:
-                cells = [cell.strip() for cell in written]
+                if written and written[-1].endswith(_END):
+                    written[-1] = written[-1].removesuffix(_END)
+                    if check_quotes and "\n" in written[-1].strip():
+                        raise TableError(self.file, line + 1, "opens a quote that is never closed")
+                cells, line = [cell.strip() for cell in written], reader.line_num
                 if any(cells) and (comments or not _is_comment(cells)):
-                    yield reader.line_num, cells
+                    yield line, cells
         except csv.Error as error:
-            raise TableError(self.file, reader.line_num, f"cannot be read as CSV: {error}") from error
+            raise TableError(self.file, line + 1, f"cannot be read as CSV: {error}") from error
 
     def _likeliest_separator(self) -> str:
         """What divides most rows into equally many cells; blanks if nothing else divides any."""
@@ -126,48 +128,112 @@ class TableFile:
         divided = any(alike[separator] for separator in _SEPARATORS)
         return max(_SEPARATORS, key=alike.__getitem__) if divided else " " if alike[" "] else ","
 
-    def find(self, columns: Sequence[Column], layouts: Iterable[Layout] = ()) -> Header | None:
-        """Where the columns are; None if a needed one is missing.
+    def find(self, columns: Sequence[Column], layouts: Sequence[Layout] = ()) -> Header | None:
+        """Find the columns; None if a needed one is missing.
 
-        That is the first row that names them, else a comment above the table that does. A file without names may have
-        one of the `layouts`.
+        The header is the first row that names them, else a comment above the table that does. A file without a header
+        may have one of the `layouts`.
         """
-        above = list(islice(self._split(self._separator, comments=True), _ABOVE))
-        rows = [row for row in above if not _is_comment(row[1])]
-        comments = takewhile(lambda row: _is_comment(row[1]), above)
-        uncommented = [(line, [cells[0].lstrip("# "), *cells[1:]]) for line, cells in comments]
-        needed = {column.name for column in columns if column.needed}
-        headers = (_header(row, columns) for row in (*rows, *uncommented))
-        found = next((header for header in headers if needed <= header.places.keys()), None)
-        if found is None and rows:
-            layout = next((layout for layout in layouts if self._fits(rows[0][1], layout)), None)
-            found = None if layout is None else _header((rows[0][0] - 1, layout.names), columns)
-        if found is not None:
-            self.warnings += _unread(self.file, found, columns)
-        return found
+        above = list(islice(self.rows(comments=True), _ABOVE))
+        is_comment = _is_comment if self._converted is None else lambda _: False
+        rows = [row for row in above if not is_comment(row[1])]
+        comments = takewhile(lambda row: is_comment(row[1]), above)
+        headers = chain(
+            (Header.of(line, cells, columns, count) for count, (line, cells) in enumerate(rows, start=1)),
+            (Header.of(line, [cells[0].lstrip("# "), *cells[1:]], columns) for line, cells in comments),
+            self._layout_headers(rows, columns, layouts),
+        )
+        return next((header for header in headers if not header.missing), None)
 
-    def header(self, columns: Sequence[Column], layouts: Iterable[Layout] = ()) -> Header:
-        """As `find`. Raises TableError that names the missing columns."""
+    def _layout_headers(
+        self, rows: list[Row], columns: Sequence[Column], layouts: Sequence[Layout]
+    ) -> Iterator[Header]:
+        """Yield a header for each layout that fits the first row under any titles."""
+        titles = sum(1 for _ in takewhile(lambda row: sum(map(bool, row[1])) <= _TITLE_CELLS, rows))
+        for line, cells in rows[titles : titles + 1]:
+            filled = [place for place, cell in enumerate(cells) if cell]
+            for layout in layouts:
+                if self._fits(cells[filled[0] : filled[-1] + 1], layout):
+                    yield Header.of(max(line - 1, 1), [""] * filled[0] + list(layout.names), columns, titles)
+
+    def header(self, columns: Sequence[Column], layouts: Sequence[Layout] = ()) -> Header:
+        """Find the columns as `find` does. Raises TableError that names the missing ones."""
         found = self.find(columns, layouts)
         if found is not None:
             return found
-        headers = [_header(row, columns) for row in islice(self.rows(), _ABOVE)]
+        headers = [Header.of(line, cells, columns) for line, cells in islice(self.rows(), _ABOVE)]
         if not headers:
             raise TableError(self.file, 1, "is empty")
         best = max(headers, key=lambda header: len(header.places))
-        missing = [column.name for column in columns if column.needed and column.name not in best.places]
+        missing = best.missing
         needs = f"a column {missing[0]}" if len(missing) == 1 else f"columns called {', '.join(missing)}"
         # A file that has none of them is no such table. Its content may be private, so that no message shows it.
-        there = f"; it has {', '.join(filter(None, best.names))}" if best.places else ""
-        raise TableError(self.file, best.line, f"needs {needs}{there}")
+        there = f"it has {', '.join(filter(None, best.names))}" if best.places else FORMATS
+        raise TableError(self.file, best.line, f"needs {needs}; {there}")
 
     def below(self, header: Header) -> Iterator[Row]:
-        """The rows under a header. Raises TableError for one that has more cells than there are names."""
+        """Yield the rows under a header, and note the columns that it leaves out in `unread`.
+
+        A number under a name that states another unit than the column's own gets that unit appended, for `quantity`.
+        Raises TableError for a row with more cells than there are names, or with two different values for one column.
+        """
+        self.unread |= header.unread()
         width = len(header.names)
-        for line, cells in dropwhile(lambda row: row[0] <= header.line, self.rows()):
+        # A first column without a name holds the row numbers of R or pandas.
+        unnamed = [place for place, name in enumerate(header.names) if place and not name]
+        unusual = [
+            (header.columns[name], matches)
+            for name, matches in header.matches.items()
+            if len(matches) > 1 or header.columns[name].units.get(matches[0].unit, 1) != 1
+        ]
+        for line, cells in islice(self.rows(), header.rows_above, None):
             if len(cells) > width and any(cells[width:]):
                 raise TableError(self.file, line, f"has {len(cells)} cells under {width} column names")
+            for place in unnamed:
+                if any(cells[place : place + 1]):
+                    self.unread[f"column {place + 1}"] = "it has no name"
+            for column, matches in unusual:
+                cells.extend([""] * (matches[0].place + 1 - len(cells)))
+                cells[matches[0].place] = self._one_cell(header, column, matches, (line, cells))
             yield line, cells
+
+    def _one_cell(self, header: Header, column: Column, matches: Sequence[Match], row: Row) -> str:
+        """Return the value, with its unit, of a column that a table may have more than once."""
+        line, cells = row
+        filled = [
+            (header.names[place], f"{cell} {unit}" if column.units.get(unit, 1) != 1 and self.is_number(cell) else cell)
+            for place, unit in matches
+            for cell in cells[place : place + 1]
+            if cell
+        ]
+        in_one_unit = len({column.units.get(unit, 1) for _, unit in matches}) == 1
+        for name, cell in filled[1:]:
+            if not self._agree(filled[0][1], cell, column.units, 1e-9 if in_one_unit else _ROUNDING):
+                both = f'"{filled[0][1]}" under "{filled[0][0]}" and "{cell}" under "{name}"'
+                raise TableError(
+                    self.file, line, f"has {both}, which both mean {column.name}; remove one of the columns"
+                )
+        return filled[0][1] if filled else ""
+
+    def _agree(self, one: str, other: str, units: Units, tolerance: float) -> bool:
+        try:
+            return one == other or math.isclose(
+                self.quantity(one, units), self.quantity(other, units), rel_tol=tolerance
+            )
+        except ValueError:
+            return one.casefold() == other.casefold()
+
+    def quantity(self, cell: str, units: Units) -> float:
+        """Return the number in a cell, converted to the first of the units if it ends in one. Raises ValueError."""
+        try:
+            return self.number(cell)
+        except ValueError:
+            found = _WITH_UNIT.fullmatch(cell)
+            size = None if found is None else units.get(name_key(found[2]))
+            if found is None or size is None:
+                raise
+        number = self.number(found[1])
+        return number if size == 1 else float(f"{number * size:.15g}")  # 1.005 km is 1005 m, not 1004.9999999999999
 
     def is_number(self, cell: str) -> bool:
         """True if there is a number in a cell."""
@@ -181,7 +247,7 @@ class TableFile:
         """The error of a cell that is not as its column wants it; `wanted` completes "must be …"."""
         unclear = ""
         try:
-            self.number(cell)
+            self.number(found[1] if (found := _WITH_UNIT.fullmatch(cell)) else cell)
         except UnclearNumberError as error:
             unclear = f"; it {error}"
         except ValueError:
@@ -190,63 +256,17 @@ class TableFile:
 
     def _fits(self, cells: list[str], layout: Layout) -> bool:
         return len(cells) == len(layout.names) and all(
-            self.is_number(cell) != (name in layout.words)
-            for name, cell in zip(layout.names, cells, strict=True)
-            if name
+            self.is_number(cell) != (name in layout.words) for name, cell in zip(layout.names, cells, strict=True)
         )
 
 
-SOURCE: Final = Column("source", also=("from", "src", "origin"), needed=True)
-TARGET: Final = Column("target", also=("to", "dst", "dest", "destination"), needed=True)
-
-
-def unreadable(file: Path, error: OSError | ValueError) -> TableError:
-    """The error of a file that `read_text` cannot read."""
-    why = error.strerror if isinstance(error, OSError) else f"it {error}"
-    return TableError(file, 1, f"cannot be read as a table: {why}")
+SOURCE: Final = Column("source", fallbacks=("from", "src", "origin"), needed=True)
+TARGET: Final = Column("target", fallbacks=("to", "dst", "dest", "destination"), needed=True)
 
 
 def is_error(cell: str) -> bool:
     """True for an error of a spreadsheet, such as #N/A, which is no name."""
     return _ERROR.fullmatch(cell) is not None
-
-
-def read_two_names(file: Path) -> list[tuple[int, list[str]]]:
-    """The names on each line of a file that has two in a line, after its number; others are for the reader to tell.
-
-    Commas, semicolons or blanks stand between them, and what follows a # is a comment. The first line may name the
-    columns: then there may be others than `source` and `target`. Raises OSError, and ValueError if it holds no text.
-    """
-    rows = []
-    for line, text in enumerate(read_text(file).text.split("\n"), start=1):
-        written = _uncommented(text)
-        cells = re.split(r"[\t;,]" if re.search(r"[\t;,]", written) else r"\s+", written)
-        cells = [_whole_number(cell.strip(' "')) for cell in cells]
-        while cells and not cells[-1]:
-            cells.pop()
-        if cells:
-            rows.append((line, cells))
-    if not rows or any(cell.isdecimal() or re.search("[/#]", cell) for cell in rows[0][1]):
-        return rows
-    places = _header(rows[0], (SOURCE, TARGET)).places
-    if len(places) < 2:
-        return rows[1:]
-    return [(line, [cells[place] for place in places.values() if place < len(cells)]) for line, cells in rows[1:]]
-
-
-def _uncommented(text: str) -> str:
-    comment = _COMMENT.search(text)
-    return text[: comment.start()].strip() if comment is not None else text.strip()
-
-
-def _whole_number(cell: str) -> str:
-    """A cell in which 12 may stand as 12.0 or 1.2E+01."""
-    if cell.isascii() and cell.isdecimal():
-        return cell
-    try:
-        return f"{float(cell):.0f}" if float(cell).is_integer() else cell
-    except ValueError:
-        return cell
 
 
 def _lines(text: str) -> Iterator[str]:
@@ -263,36 +283,3 @@ def _is_comment(cells: Sequence[str]) -> bool:
     if not cells[0].startswith("#"):
         return False
     return not (_ERROR.fullmatch(cells[0]) or (not cells[0].strip("#") and any(cells[1:])))
-
-
-def _key(name: str) -> str:
-    """What counts in the name of a column."""
-    return re.sub(r"[\W_]+", "", normalize("NFKC", name).casefold())
-
-
-def _header(row: tuple[int, Sequence[str]], columns: Iterable[Column]) -> Header:
-    """The known columns that a row names. Of several that mean the same, the one with the likeliest name counts."""
-    line, names = row
-    keys = [_key(name) for name in names]
-    places = {}
-    for column in columns:
-        if column.name in names:
-            places[column.name] = names.index(column.name)
-            continue
-        also = [key for key in map(_key, (column.name, *column.also)) if key in keys]
-        if also:
-            places[column.name] = keys.index(also[0])
-    return Header(line, names, places)
-
-
-def _unread(file: Path, header: Header, columns: Iterable[Column]) -> Iterator[str]:
-    """A warning for each column that is not read, though its name is close to one that would be."""
-    perhaps = {_key(name): column.name for column in columns for name in column.perhaps}
-    missing = [column for column in columns if column.name not in header.places]
-    slips = {_key(name): column.name for column in missing for name in (column.name, *column.also)}
-    read = set(header.places.values())
-    for place, name in enumerate(header.names):
-        close = get_close_matches(_key(name), slips, n=1, cutoff=_CLOSE) if len(_key(name)) >= _LONG_ENOUGH else []
-        meant = perhaps.get(_key(name)) or (slips[close[0]] if close else None)
-        if meant is not None and place not in read and meant not in header.places:
-            yield f'{file}:{header.line}: column "{name}" is not read; call it {meant} if it is that'

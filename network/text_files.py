@@ -65,6 +65,8 @@ def read_text(file: Path, *, keep_blanks: bool = False) -> Text:
     for start, why in _NO_TEXT.items():
         if data.startswith(start):
             raise ValueError(why)
+    if b"\0" not in data.rstrip(b"\0") and data.endswith(b"\0\0"):
+        data = data.rstrip(b"\0")  # padding after the text
     mark = next((mark for mark in _MARKS if data.startswith(mark)), b"")
     encoding = _MARKS[mark] if mark else _unmarked(data)
     warning = line = None

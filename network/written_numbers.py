@@ -8,10 +8,13 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from typing import Final
-from unicodedata import normalize
 
 _OTHER: Final = {",": ".", ".": ","}
 """The two decimal marks. Where one is, the other may set thousands apart."""
+_PLAIN: Final = {code: code - 0xFEE0 for code in range(0xFF01, 0xFF5F)} | str.maketrans("\u2212\u2009\u3000", "-  ")
+"""Full-width characters, the typographic minus and thin spaces, with their ASCII forms. Superscripts, fractions and
+circled digits are not among them: `5²` is a number with a footnote, not 52."""
+_UNIT: Final = "(?:[mnuµμ]?s|k?m|ft|deg|[kMG]bps)?"
 _UNCLEAR: Final = re.compile(r"[-+]?[1-9]\d{0,2}[.,]\d{3}")
 """A number that may have thousands or decimals."""
 _GROUPED: Final = {
@@ -56,12 +59,12 @@ class WrittenNumbers:
 
 def _plain(cell: str) -> str:
     """A cell with the digits and the minus of programs, where people may have typed full-width or typographic ones."""
-    return normalize("NFKC", cell).replace("\u2212", "-")
+    return cell.translate(_PLAIN)
 
 
 def _has_commas(text: str, separator: str) -> bool:
     """True if a cell is a number with a comma, for whatever it stands."""
-    begin = '"' if separator == "," else f'(?:^|{separator}|")'
+    begin = '"' if separator == "," else f'(?:^|{re.escape(separator)}|")'
     with_thousands = re.compile(rf"{begin} *[-+\u2212]?\d{{1,3}}(?:,\d{{3}})+\.\d", re.MULTILINE)
     return any(_numbers(text, separator, ",")) or with_thousands.search(text) is not None
 
@@ -78,9 +81,10 @@ def _numbers(text: str, separator: str, mark: str) -> Iterator[str]:
     """The cells that are numbers and end in this mark and digits; those of coordinates may name a side: 59,91° N."""
 
     def written(signs: str) -> str:
-        return rf" *([-+\u2212]?(?:\d[\d{signs}]*)?[{mark}]\d+(?:[eE][-+]?\d+)?) *(?:° *)?[NSEWO]? *"
+        return rf" *([-+\u2212]?(?:\d[\d{signs}]*)?[{mark}]\d+(?:[eE][-+]?\d+)?) *(?:° *)?[NSEWO]?{_UNIT} *"
 
     pattern = f'"{written("., ")}"'
     if mark != separator:
-        pattern += f"|(?:^|{separator}){written('., '.replace(separator, ''))}(?=$|{separator})"
+        between = re.escape(separator)
+        pattern += f"|(?:^|{between}){written('., '.replace(separator, ''))}(?=$|{between})"
     return (_plain(found[found.lastindex or 0]) for found in re.finditer(pattern, text, re.MULTILINE))

@@ -31,7 +31,9 @@ FORMS: Final = "TLE with two or three lines for each satellite, and OMM as CSV, 
 MISTAKES_SHOWN: Final = 5
 """Number of a file's mistakes that are shown: a wrong file is often wrong everywhere."""
 
-_KVN: Final = re.compile(r"^\s*(CCSDS_OMM_VERS|MEAN_MOTION)\s*=", re.MULTILINE)
+_TLE: Final = re.compile(r"^1 .{67}[ \t]*\n2 .{67}[ \t]*$", re.MULTILINE)
+_WEB_PAGE: Final = re.compile(r"<(!doctype\s+)?html", re.IGNORECASE)
+_KVN: Final = re.compile(r"^[ \t]*(CCSDS_OMM_VERS|MEAN_MOTION)\s*=", re.MULTILINE)
 _TABLE: Final = re.compile(r"^(?=.*\bMEAN.?MOTION\b)(?=.*\bINCLINATION\b)", re.MULTILINE | re.IGNORECASE)
 
 
@@ -88,9 +90,11 @@ def _findings(file: Path) -> tuple[Findings, Sequence[str]]:
     cannot be read as a whole."""
     content = read_text(file)
     begin = content.text.lstrip()
-    if begin[:9].lower() in ("<!doctype", "<html"):
+    if _TLE.search(begin):  # whatever names and remarks stand around the lines
+        found = read_tle(content.text)
+    elif _WEB_PAGE.match(begin):
         raise ValueError("is a web page; if it shows element sets, save the page as text, not as HTML")
-    if begin.startswith("<"):
+    elif begin.startswith("<"):
         found = read_omm(xml_records(begin))
     elif begin.startswith(("{", "[")):
         found = read_omm(json_records(begin))
@@ -98,7 +102,7 @@ def _findings(file: Path) -> tuple[Findings, Sequence[str]]:
         found = read_omm(kvn_records(begin))
     elif _TABLE.search(begin):
         table = TableFile(file)
-        return read_omm(csv_records(table)), table.warnings
+        return read_omm(csv_records(table)), table.all_warnings()
     else:
         found = read_tle(content.text)
     return found, [] if content.warning is None else [content.warning]

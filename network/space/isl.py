@@ -15,10 +15,10 @@ from typing import TYPE_CHECKING, Final, Literal
 import numpy as np
 
 from quorbit.network.arrays import NO_PLANE, BoolArray, FloatArray, IntArray, dots
+from quorbit.network.pair_files import read_pair_rows
 from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
 from quorbit.network.space.strides import Strides
 from quorbit.network.space.walker import WalkerShell
-from quorbit.network.table_files import read_two_names
 
 if TYPE_CHECKING:
     from scipy.spatial import cKDTree
@@ -297,9 +297,9 @@ def _candidates(
 def read_pairs(file: Path, constellation: Constellation, shell: int) -> IntArray:
     """Pairs from a file with two endpoints, or two indices of the shell's satellites, per line.
 
-    `read_two_names` says how they may be written. An index counts in plane-major order, in element sets in file order;
+    `read_pair_rows` says how they may be written. An index counts in plane-major order, in element sets in file order;
     links of satellites that were left out are left out too. Raises ValueError with the first mistakes, each naming file
-    and line, and OSError if the file cannot be read.
+    and line.
     """
     own = constellation.satellites_of(constellation.shells[shell].name)
     walker = isinstance(constellation.shells[shell], WalkerShell)
@@ -307,7 +307,7 @@ def read_pairs(file: Path, constellation: Constellation, shell: int) -> IntArray
     indices = range(len(own)) if walker else constellation.index_in_plane[own].tolist()
     number_at = {str(index): int(number) for index, number in zip(indices, own, strict=True)}
     mistakes, pairs = [], []
-    rows = read_two_names(file)
+    rows = read_pair_rows(file).rows
     if not rows:
         raise ValueError(f'{file}: names no satellites; a shell without links has isl = "none"')
     for line, names in rows:

@@ -37,6 +37,7 @@ NUMBERS: Final = (*_FRACTIONS, *_WHOLE_NUMBERS)
 _OPTIONAL: Final[Record] = {"OBJECT_ID": "", "NORAD_CAT_ID": 0, "EPHEMERIS_TYPE": 0, "BSTAR": 0.0}
 _UNUSED: Final[Record] = {
     "CLASSIFICATION_TYPE": "U",
+    "EPHEMERIS_TYPE": 0,
     "ELEMENT_SET_NO": 0,
     "REV_AT_EPOCH": 0,
     "MEAN_MOTION_DOT": 0.0,
@@ -44,21 +45,24 @@ _UNUSED: Final[Record] = {
 }
 """What SGP4 is given, but takes no notice of: its drag is in BSTAR."""
 _ONLY: Final = {
-    "CENTER_NAME": ("EARTH",),
+    "CENTER_NAME": ("EARTH", "399"),
     "REF_FRAME": ("TEME", "TEMEOFDATE"),
     "TIME_SYSTEM": ("UTC",),
-    "MEAN_ELEMENT_THEORY": ("SGP4", "SGP/SGP4", "SGP"),
+    "MEAN_ELEMENT_THEORY": ("SGP4", "SGPSGP4", "SGP", "SDP4", "SGP4SDP4", "TLE"),
 }
-"""What SGP4 takes for granted: the first is what it is called."""
+"""What SGP4 takes for granted: the first is what it is called. Only letters and digits count."""
 _MICROSECONDS: Final = "EPOCH_MICROSECONDS"
-"""A field of Space-Track's older files, whose epochs end at the second."""
+"""A field of Space-Track's older files. Their epochs either end at the second, or have this fraction already."""
 TEXTS: Final = ("OBJECT_NAME", "OBJECT_ID", "EPOCH", _MICROSECONDS, *_ONLY)
 """The fields that hold something else."""
 
 _EPOCH: Final = re.compile(
-    r"(?P<year>\d{4})[-/](?:(?P<month_day>\d\d[-/]\d\d)|(?P<day>\d{3}))[T ](?P<time>\d\d:\d\d:\d\d)"
-    r"(?:[.,](?P<fraction>\d*))?\s*(?P<zone>Z|[+-]\d\d:?\d\d)?"
+    r"(?P<year>\d{4})[-/](?:(?P<month_day>\d\d?[-/] ?\d\d?)|(?P<day>\d{3}))[T ](?P<time>\d\d?:\d\d?:\d\d?)"
+    r"(?:[.,](?P<fraction>\d*))?\s*(?P<zone>Z|[+-]\d\d:?\d\d)?",
+    re.IGNORECASE,
 )
+_YEARS: Final = range(1001, 9999)
+"""Years that still have four digits after a change of time zone."""
 
 
 class OmmSatellite(Satrec):  # type: ignore[misc]
@@ -73,7 +77,11 @@ def read_omm(records: Iterable[tuple[str, Record | None]]) -> Findings:
     warning."""
     found = Findings()
     for place, fields in records:
-        record = {_key(key): value for key, value in (fields or {}).items() if _is_there(value)}
+        given = {key: value for key, value in (fields or {}).items() if _is_there(value)}
+        # The standard's own spelling wins over a field such as "epoch" that another program has added.
+        record = {_key(key): value for key, value in given.items()} | {
+            key: given[key] for key in given if key == _key(key)
+        }
         if any(key in record for key in ORBIT):
             model, wrong = _satellite(record)
             if model is not None and "BSTAR" not in record:
@@ -106,7 +114,7 @@ def _satellite(record: Record) -> tuple[Satrec | None, list[str]]:
     wrong = [
         f"has {key} = {record[key]}, where only {allowed[0]} can be flown"
         for key, allowed in _ONLY.items()
-        if key in record and str(record[key]).strip().upper() not in allowed
+        if key in record and re.sub(r"[\W_]", "", str(record[key])).upper() not in allowed
     ]
     fields = {**_OPTIONAL, **record}
     missing = [key for key in ORBIT if key not in fields]
@@ -115,8 +123,7 @@ def _satellite(record: Record) -> tuple[Satrec | None, list[str]]:
     try:
         whole = {key: _whole(key, fields[key]) for key in _WHOLE_NUMBERS}
         numbers = {key: _number(key, fields[key]) for key in _FRACTIONS}
-        after = f".{_whole(_MICROSECONDS, fields[_MICROSECONDS]):06d}" if _MICROSECONDS in fields else ""
-        epoch = _epoch(f"{fields['EPOCH']}{after}")
+        epoch = _epoch(str(fields["EPOCH"]), fields.get(_MICROSECONDS, 0))
     except ValueError as error:
         return None, [str(error)]
     if what := theory_mistake(whole["EPHEMERIS_TYPE"]):
@@ -125,7 +132,7 @@ def _satellite(record: Record) -> tuple[Satrec | None, list[str]]:
     satellite.satnum = whole["NORAD_CAT_ID"]
     designator = str(fields["OBJECT_ID"]).strip()
     known = {"OBJECT_ID": designator, "EPOCH": epoch, "NORAD_CAT_ID": 0}
-    omm.initialize(satellite, {**_UNUSED, **whole, **numbers, **known})
+    omm.initialize(satellite, {**_UNUSED, **numbers, **known})
     what = orbit_mistake(satellite)
     return (None, [what]) if what else (satellite, [])
 
@@ -145,18 +152,23 @@ def _whole(key: str, value: object) -> int:
     return int(number)
 
 
-def _epoch(text: str) -> str:
-    """The one spelling that sgp4 reads: with a fraction of a second, and without a zone, as it is UTC."""
+def _epoch(text: str, microseconds: object) -> str:
+    """Return an epoch in the one spelling that sgp4 reads: in UTC, with a fraction of a second, and without a zone.
+
+    `microseconds` is that fraction if the text has none.
+    """
     found = _EPOCH.fullmatch(text.strip())
+    fraction = "" if found is None else (found["fraction"] or "")[:6]
+    if not fraction.strip("0"):
+        fraction = f"{_whole(_MICROSECONDS, microseconds):06d}"
+        if len(fraction) > 6 or not fraction.isdecimal():
+            raise ValueError(f"has {microseconds!r} where {_MICROSECONDS} should be from 0 to 999,999")
     try:
-        if found is None:
+        if found is None or int(found["year"]) not in _YEARS:
             raise ValueError
-        day = f"{found['year']}-{found['month_day']}".replace("/", "-")
-        if found["day"]:
-            day = datetime.strptime(f"{found['year']}-{found['day']}", "%Y-%j").date().isoformat()
-        fraction = (found["fraction"] or "0")[:6].ljust(6, "0")
-        zone = (found["zone"] or "Z").replace("Z", "+00:00")
-        epoch = datetime.fromisoformat(f"{day}T{found['time']}.{fraction}{zone}").astimezone(UTC)
+        day, day_format = (found["day"], "%j") if found["day"] else (found["month_day"].replace("/", "-"), "%m-%d")
+        written = f"{found['year']}-{day} {found['time']}.{fraction}{(found['zone'] or 'Z').upper()}"
+        epoch = datetime.strptime(written, f"%Y-{day_format} %H:%M:%S.%f%z").astimezone(UTC)
     except ValueError:
         example = "2022-09-14T13:35:34.200383"
         raise ValueError(f"has {text!r} where EPOCH should be a time in UTC, such as {example}") from None

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-import json
 import re
 import xml.etree.ElementTree as ElementTree
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from typing import Final
 
+from quorbit.network.nested_text import NestingError, parse_json
 from quorbit.network.space.omm import NUMBERS, ORBIT, TEXTS, Record
-from quorbit.network.table_files import Column, TableFile
+from quorbit.network.table_columns import DEGREES, Column, name_key
+from quorbit.network.table_files import TableFile
 
 _UNIT: Final = re.compile(r"\s*\[[^]]*\]$")
 _ALSO: Final[Mapping[str, tuple[str, ...]]] = {
@@ -17,22 +19,36 @@ _ALSO: Final[Mapping[str, tuple[str, ...]]] = {
     "ARG_OF_PERICENTER": ("argument of pericenter", "argument of perigee", "arg of perigee"),
     "NORAD_CAT_ID": ("norad id", "catalog number"),
 }
-_COLUMNS: Final = tuple(Column(name, _ALSO.get(name, ()), needed=name in ORBIT) for name in (*TEXTS, *NUMBERS))
+_ANGLES: Final = ("INCLINATION", "RA_OF_ASC_NODE", "ARG_OF_PERICENTER", "MEAN_ANOMALY")
+_COLUMNS: Final = tuple(
+    Column(name, fallbacks=_ALSO.get(name, ()), units=DEGREES if name in _ANGLES else {}, needed=name in ORBIT)
+    for name in (*TEXTS, *NUMBERS)
+)
+_WITHOUT_EFFECT: Final = frozenset(
+    name_key(name)
+    for name in """
+        CCSDS_OMM_VERS COMMENT CREATION_DATE ORIGINATOR CLASSIFICATION_TYPE ELEMENT_SET_NO REV_AT_EPOCH MEAN_MOTION_DOT
+        MEAN_MOTION_DDOT SEMIMAJOR_AXIS PERIOD APOAPSIS PERIAPSIS APOGEE PERIGEE OBJECT_TYPE OBJECT_NUMBER RCS_SIZE
+        COUNTRY_CODE LAUNCH_DATE SITE DECAY_DATE DECAYED FILE GP_ID ORDINAL INTLDES TLE_LINE0 TLE_LINE1 TLE_LINE2
+    """.split()  # noqa: SIM905
+)
+"""Columns of CelesTrak and Space-Track that have no effect on an orbit in SGP4, and need no warning."""
 
 
 def json_records(text: str) -> Iterator[tuple[str, Record | None]]:
     """The objects of a list, which may be the only list in an object; or a single object. Raises ValueError if the text
     is something else."""
-    records: object
     try:
-        records = json.loads(text)
+        records = parse_json(text)
+    except NestingError:
+        raise
     except ValueError as error:
         raise ValueError(f"is not JSON: {error}") from None
     if isinstance(records, dict):
         lists = [
             value for value in records.values() if isinstance(value, list) and value and isinstance(value[0], dict)
         ]
-        records = lists[0] if len(lists) == 1 else [records]
+        records = lists[0] if len(lists) == 1 and "MEAN_MOTION" not in records else [records]
     if not all(record is None or isinstance(record, dict) for record in records):
         raise ValueError("must be a list of objects, one for each satellite")
     return _numbered(records)
@@ -64,8 +80,12 @@ def csv_records(table: TableFile) -> Iterator[tuple[str, Record | None]]:
         record: dict[str, object] = {}
         for name, place in header.places.items():
             cell = cells[place] if place < len(cells) else ""
-            record[name] = table.number(cell) if name in NUMBERS and table.is_number(cell) else cell
+            record[name] = cell
+            if name in NUMBERS:
+                with suppress(ValueError):  # `read_omm` reports the text
+                    record[name] = table.quantity(cell, header.columns[name].units)
         yield str(line), record
+    table.unread = {name: hint for name, hint in table.unread.items() if name_key(name) not in _WITHOUT_EFFECT}
 
 
 def kvn_records(text: str) -> Iterator[tuple[str, Record | None]]:

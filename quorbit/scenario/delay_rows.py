@@ -1,6 +1,7 @@
 """Delays out of a table that has a row for each pair of places: one way, in ns, by the names of the two."""
 
 import math
+import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -8,38 +9,46 @@ from difflib import get_close_matches
 from itertools import chain
 from typing import Final, TypeAlias
 
-from quorbit.network.table_files import SOURCE, TARGET, Column, Header, Layout, Row, TableError, TableFile, is_error
+from quorbit.network.table_columns import MILLISECONDS, SECONDS, Column, Header, Layout, name_key
+from quorbit.network.table_files import SOURCE, TARGET, Row, TableError, TableFile, is_error
 from quorbit.scenario.place_names import first_spellings
+from quorbit.scenario.quantities import ETERNITY_S
 
 _SPREADS: Final = {"std": None, "p90": math.log(10), "p95": math.log(20), "p99": math.log(100)}
 """Columns that say how far delays spread, and the percentile of an exponential distribution of mean 1 in each."""
-_ALSO: Final = {"std": ("stddev_ms", "stddev", "stdev_ms", "stdev")}
+_ALSO: Final = {"std": ("stddev", "stdev")}
 _DELAY_COLUMNS: Final = (
     SOURCE,
     TARGET,
-    Column("one_way_ms", also=("one_way",)),
-    Column("one_way_p50_ms", also=("one_way_median_ms",)),
+    Column("one_way_ms", also=("one_way", "one_way_delay", "one_way_latency", "owd"), units=MILLISECONDS),
+    Column("one_way_p50_ms", also=("one_way_median",), units=MILLISECONDS),
     Column(
-        "rtt_ms", also=("rtt", "round_trip_ms", "avg_rtt_ms", "rtt_avg_ms", "mean_rtt_ms", "rtt_mean_ms", "ping_ms")
+        "rtt_ms",
+        also=("rtt", "round_trip", "round_trip_time"),
+        fallbacks=("avg_rtt", "rtt_avg", "mean_rtt", "rtt_mean", "ping"),
+        units=MILLISECONDS,
     ),
-    Column("rtt_p50_ms", also=("rtt_median_ms", "median_rtt_ms")),
+    Column("rtt_p50_ms", also=("rtt_median", "median_rtt"), units=MILLISECONDS),
     *(
-        Column(f"{kind}_{name}_ms", also=(f"{name}_ms", name, *_ALSO.get(name, ())))
+        Column(f"{kind}_{name}_ms", fallbacks=(name, *_ALSO.get(name, ())), units=MILLISECONDS)
         for kind in ("one_way", "rtt")
         for name in _SPREADS
     ),
-    Column("at_s"),
+    Column("at_s", units=SECONDS),
 )
 _PING_COLUMNS: Final = (
     SOURCE,
     TARGET,
-    Column("rtt_ms", also=("avg",), needed=True),
+    Column("rtt_ms", fallbacks=("avg",), units=MILLISECONDS, needed=True),
     Column("mdev", needed=True),
     Column("timestamp", needed=True),
 )
-_PING_LAYOUT: Final = Layout(("source", "target", "timestamp", "min", "rtt_ms", "max", "mdev"), words=("timestamp",))
+_WINDOW: Final = re.compile(r"(start|begin|end|stop|until)(time)?(m?s)?")
+"""The `name_key` of a column that says when a link exists."""
+_PING_LAYOUT: Final = Layout(("source", "target", "timestamp", "min", "avg", "max", "mdev"), words=("timestamp",))
 """What `ping` says of each pair of servers every hour, as WonderNetwork publishes it."""
 NS_PER_MS = 1_000_000
+MAX_DELAY_MS: Final = ETERNITY_S * 1000
 
 _CLOSE, _LONG_ENOUGH = 0.8, 5
 """Likeness of two places' names from which one may be a slip for the other, and the letters that this takes."""
@@ -57,6 +66,8 @@ class TabledDelays:
     places: list[str]
     pairs: Pairs
     labelled: bool = True
+    round_trips: bool = False
+    """True for a matrix of round trips, in which a pair given one way holds both ways."""
 
 
 def delays_in_rows(table: TableFile) -> TabledDelays | None:
@@ -83,9 +94,10 @@ class _Measured:
 
 def _long(table: TableFile, header: Header) -> TabledDelays:
     columns, repeated = _delay_columns(table, header), "timestamp" in header.places
+    header = header.only({"source", "target", "at_s", "timestamp", *columns.names})
     source_at, target_at = header.places["source"], header.places["target"]
     found: dict[tuple[str, str], _Measured] = {}
-    for line, cells in _first_instant(header, table.below(header)):
+    for line, cells in _first_instant(table, header):
         if len(cells) < len(header.names):
             raise TableError(table.file, line, f"has {len(cells)} cells under {len(header.names)} column names")
         pair = cells[source_at], cells[target_at]
@@ -93,12 +105,21 @@ def _long(table: TableFile, header: Header) -> TabledDelays:
             raise TableError(table.file, line, f'needs a source and a target, and has "{pair[0]}" and "{pair[1]}"')
         measured = found.setdefault(pair, _Measured(line))
         if measured.count and not repeated:
-            raise TableError(table.file, line, f"gives {pair[0]} to {pair[1]} a second time")
+            raise _given_twice(table, line, pair)
         if cells[columns.centre]:
             measured.add(1, *columns.delay(table, line, cells))
     if not found:
         raise TableError(table.file, header.line, "has no rows under its header")
+    for name in table.unread:
+        if _WINDOW.fullmatch(name_key(name)):
+            table.unread[name] = "every link exists for the whole run"
     return _united(table, found, repeated)
+
+
+def _given_twice(table: TableFile, line: int, pair: tuple[str, str]) -> TableError:
+    names = ", ".join(f'"{name}"' for name in table.unread)
+    why = f"; a pair has one delay for the whole run, and these columns are not read: {names}" if names else ""
+    return TableError(table.file, line, f"gives {pair[0]} to {pair[1]} a second time{why}")
 
 
 def _united(table: TableFile, found: dict[tuple[str, str], _Measured], repeated: bool) -> TabledDelays:
@@ -112,7 +133,7 @@ def _united(table: TableFile, found: dict[tuple[str, str], _Measured], repeated:
         pair = spelled[source], spelled[target]
         before = united.setdefault(pair, _Measured(each.line))
         if before.count and each.count and not repeated:
-            raise TableError(table.file, each.line, f"gives {pair[0]} to {pair[1]} a second time")
+            raise _given_twice(table, each.line, pair)
         before.add(each.count, each.least_ns, each.jitter_ns)
     pairs = {
         pair: ((each.least_ns + each.count // 2) // each.count, (each.jitter_ns + each.count // 2) // each.count)
@@ -144,6 +165,7 @@ class _DelayColumns:
     ln 2 and the value that a share p does not exceed -ln(1 - p).
     """
 
+    names: tuple[str, ...]
     centre: int
     above_least: float
     """The mean or median of the jitter, in means."""
@@ -175,7 +197,10 @@ def _delay_columns(table: TableFile, header: Header) -> _DelayColumns:
         for centre, above_least in ((f"{kind}_ms", 1.0), (f"{kind}_p50_ms", math.log(2))):
             if centre in header.places:
                 spread = next((name for name in _SPREADS if f"{kind}_{name}_ms" in header.places), None)
+                names = (centre,) if spread is None else (centre, f"{kind}_{spread}_ms")
+                _check_units(table, header, names)
                 return _DelayColumns(
+                    names=names,
                     centre=header.places[centre],
                     above_least=above_least,
                     spread=None if spread is None else header.places[f"{kind}_{spread}_ms"],
@@ -185,21 +210,45 @@ def _delay_columns(table: TableFile, header: Header) -> _DelayColumns:
     raise TableError(table.file, header.line, "needs a column one_way_ms or rtt_ms beside source and target")
 
 
-def _first_instant(header: Header, rows: Iterator[Row]) -> Iterator[Row]:
-    """The rows of the first `at_s`; all of them where there is no such column."""
+def _check_units(table: TableFile, header: Header, names: Sequence[str]) -> None:
+    """Refuse a column without a unit beside one that is not in ms: it may be in either."""
+    matches = [header.matches[name][0] for name in names]
+    bare = [header.names[place] for place, unit in matches if not unit]
+    other = [header.names[place] for place, unit in matches if MILLISECONDS.get(unit, 1) != 1]
+    if bare and other:
+        raise TableError(table.file, header.line, f'needs a unit in the name "{bare[0]}", as "{other[0]}" has one')
+
+
+def _first_instant(table: TableFile, header: Header) -> Iterator[Row]:
+    """Yield the rows of the first `at_s`, and warn of the others; all rows where there is no such column."""
     if "at_s" not in header.places:
-        return rows
-    column = header.places["at_s"]
-    first = next(rows, None)
-    if first is None:
-        return rows
-    return chain([first], (row for row in rows if row[1][column : column + 1] == first[1][column : column + 1]))
+        yield from table.below(header)
+        return
+    place = header.places["at_s"]
+    first, skipped = None, []
+    for line, cells in table.below(header):
+        cell = "".join(cells[place : place + 1])
+        first = cell if first is None else first
+        if cell == first or (
+            table.is_number(cell) and table.is_number(first) and table.number(cell) == table.number(first)
+        ):
+            yield line, cells
+        else:
+            skipped.append(line)
+    if skipped:
+        table.warnings.append(
+            f"{table.file}:{skipped[0]}: delays do not change over time: those at {header.names[place]} = {first} hold"
+            f" for the whole run, and the rows of other instants ({len(skipped):,}) are not read"
+        )
 
 
 def nanoseconds(table: TableFile, line: int, cell: str, scale: float) -> int:
-    """The delay in a cell, in ns; `scale` is how many a millisecond of the table has. Raises TableError."""
-    written = cell.removesuffix("ms").rstrip()
-    milliseconds = table.number(written) if table.is_number(written) else math.nan
-    if not 0 <= milliseconds < math.inf:
-        raise table.refusal(line, "delay", cell, "a number of ms, 0 or more")
+    """Convert the delay in a cell to ns; `scale` is how many a millisecond of the table has. Raises TableError."""
+    try:
+        milliseconds = table.quantity(cell, MILLISECONDS)
+    except ValueError:
+        milliseconds = math.nan
+    if not 0 <= milliseconds < MAX_DELAY_MS:
+        limit = f" and less than {MAX_DELAY_MS:g}" if MAX_DELAY_MS <= milliseconds < math.inf else ""
+        raise table.refusal(line, "delay", cell, f"a number of ms, 0 or more{limit}")
     return round(milliseconds * scale)

@@ -1,20 +1,36 @@
 """Delays out of a square of numbers, with the names of the places around it, over it, or nowhere."""
 
+import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from typing import Final
 
+from quorbit.network.table_columns import MILLISECONDS, name_key
 from quorbit.network.table_files import Row, TableError, TableFile
+from quorbit.network.table_formats import FORMATS
 from quorbit.scenario.delay_rows import NS_PER_MS, TabledDelays, nanoseconds
 from quorbit.scenario.place_names import first_spellings
 
+_ONE_WAY: Final = re.compile(r"\b(one ?way|owd)\b|\bhalf\b.*\b(rtt|round|ping)|\brtt ?/ ?2\b")
+_ROUND_TRIP: Final = re.compile(r"\b(rtts?|round ?trips?|pings?|two ?way)\b")
+_DELAY: Final = re.compile(r"\b(latenc|latenz|delay|time|rtt|round|ping|one ?way|owd)")
+_BLANK_DIAGONAL: Final = frozenset({"-", "--", "\u2013", "\u2014", "x", "n/a", "na"})
+"""What people write for the delay from an endpoint to itself."""
+
 
 def delays_in_square(table: TableFile, round_trips: bool) -> TabledDelays:
-    """All delays of such a table; round trips are halved, and places may then lack a row or a column. Raises
-    TableError."""
-    rows = _without_surroundings(table, list(table.rows()))
+    """Read all delays of such a table. Raises TableError.
+
+    Round trips are halved, and a label may then lack its row or its column. A corner label that names the kind of
+    delay counts more than `round_trips`, as the name of a column does in a table with a row for each pair.
+    """
+    titles, rows = _without_surroundings(table, list(table.rows()))
     if len(rows) < 2:
-        raise TableError(table.file, 1, "has no rows under its header")
+        raise TableError(table.file, 1, f"has no rows under its header; {FORMATS}")
+    first = rows[0][1]
     head, columns, rows, labelled = _with_labels(table, rows)
+    corner = first[0] if len(first) > len(columns) else ""
+    round_trips, unit = _kind_and_unit(table, (head, corner), titles, round_trips)
     spelled = first_spellings((*columns, *(cells[0] for _, cells in rows)))
     if len({spelled[column] for column in columns}) == len(set(columns)):
         columns = [spelled[column] for column in columns]
@@ -24,16 +40,54 @@ def delays_in_square(table: TableFile, round_trips: bool) -> TabledDelays:
         raise TableError(table.file, head, "needs a different label over each column")
     if not set(columns) & set(labels):
         long = "or columns source, target, and one_way_ms or rtt_ms"
-        raise TableError(table.file, head, f"needs the same labels over the columns and before the rows, {long}")
+        raise TableError(
+            table.file, head, f"needs the same labels over the columns and before the rows, {long}; {FORMATS}"
+        )
     missing = [label for label in columns if label not in labels]
-    pairs = dict(_pairs(table, columns, rows, round_trips))
+    pairs = dict(_pairs(table, columns, rows, round_trips, unit))
     if missing and not round_trips:
         raise TableError(table.file, rows[-1][0], f'needs a row for the column "{missing[0]}"')
-    return TabledDelays(list(dict.fromkeys((*columns, *labels))), pairs, labelled)
+    return TabledDelays(list(dict.fromkeys((*columns, *labels))), pairs, labelled, round_trips)
+
+
+def _kind_and_unit(table: TableFile, corner: tuple[int, str], titles: list[Row], round_trips: bool) -> tuple[bool, str]:
+    """Decide whether the numbers are round trips, and their unit. Warn if a title or the format suggests otherwise."""
+    line, label = corner
+    stated_kind, stated_unit = _stated(label)
+    round_trips, unit = round_trips if stated_kind is None else stated_kind, stated_unit or "ms"
+    read_as = f"the numbers are read as {'round trips' if round_trips else 'one-way delays'} in {unit}"
+    if not stated_unit and re.search(r"[(\[] ?(km|mi|miles|m|min|h|hops|%|[kmg]bps) ?[)\]]", label.casefold()):
+        table.warnings.append(f'{table.file}:{line}: the corner says "{label}", but {read_as}')
+    remedy = 'say what they are in the corner, such as "RTT (ms)" or "one way (us)"'
+    if not round_trips:
+        remedy = f"set network.round_trips = true, or {remedy}"
+    for line, cells in titles:
+        title = " ".join(filter(None, cells))
+        kind, other = _stated(title)
+        if (stated_kind is None and kind not in (None, round_trips)) or (
+            not stated_unit and MILLISECONDS.get(other, 1) != 1
+        ):
+            table.warnings.append(f'{table.file}:{line}: the title says "{title}", but {read_as}; {remedy}')
+    if table.is_cloudping and not round_trips:
+        why = "has the layout of cloudping.co, which publishes round trips"
+        table.warnings.append(f"{table.file}: {why}, but {read_as}; set network.round_trips = true to halve them")
+    return round_trips, unit
+
+
+def _stated(label: str) -> tuple[bool | None, str]:
+    """Return whether a label names round trips, None if it names no kind of delay, and the unit that it states."""
+    text = re.sub(r"[-_\s]+", " ", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", label)).casefold()
+    kind = False if _ONE_WAY.search(text) else True if _ROUND_TRIP.search(text) else None
+    # "Region(s)" and "Latency in the US" state no unit.
+    words = [name_key(word) for word in re.findall(r"(?<!['’])(?<![^\W_])[^\W_]+(?![^\W_]|-)", label) if word != "US"]
+    units = [word for word in words if word in MILLISECONDS]
+    if not units or not (_DELAY.search(text) or len(words) == 1):
+        return kind, ""
+    return kind, next((unit for unit in units if MILLISECONDS[unit] == 1), units[0])
 
 
 def _pairs(
-    table: TableFile, columns: list[str], rows: list[Row], round_trips: bool
+    table: TableFile, columns: list[str], rows: list[Row], round_trips: bool, unit: str
 ) -> Iterator[tuple[tuple[str, str], tuple[int, int]]]:
     times, scale = Counter(cells[0] for _, cells in rows), NS_PER_MS / (2 if round_trips else 1)
     for line, (source, *cells) in rows:
@@ -42,24 +96,30 @@ def _pairs(
         if len(cells) != len(columns):
             raise TableError(table.file, line, f"has {len(cells)} delays under {len(columns)} labels")
         for target, cell in zip(columns, cells, strict=True):
-            if cell:
-                yield (source, target), (nanoseconds(table, line, cell, scale), 0)
+            if cell and not (source == target and cell.casefold() in _BLANK_DIAGONAL):
+                written = f"{cell} {unit}" if MILLISECONDS[unit] != 1 and table.is_number(cell) else cell
+                yield (source, target), (nanoseconds(table, line, written, scale), 0)
 
 
-def _without_surroundings(table: TableFile, rows: list[Row]) -> list[Row]:
-    """The rows without titles above them and columns of another kind, and with their labels in front."""
-    width = max((len(cells) for _, cells in rows), default=0)
-    while len(rows) > 2 and _is_title(table, rows[0][1], rows[1][1], width):
-        rows = rows[1:]
+def _without_surroundings(table: TableFile, rows: list[Row]) -> tuple[list[Row], list[Row]]:
+    """Return the titles above a matrix, and its rows with their labels in front and without columns of remarks."""
+    width, top = max((len(cells) for _, cells in rows), default=0), 0
+    while len(rows) - top > 2 and _is_title(table, rows[top][1], rows[top + 1][1], width):
+        top += 1
+    titles, rows = rows[:top], rows[top:]
     if not rows:
-        return rows
+        return titles, rows
     columns = [[cells[place] if place < len(cells) else "" for _, cells in rows] for place in range(width)]
     places = list(range(width))
     if _holds_words(table, columns[-1][1:]) and not any(_holds_words(table, column[1:]) for column in columns[:-1]):
         places.reverse()  # written from right to left
     labels = columns[places[0]]
     kept = [places[0], *(place for place in places[1:] if not _is_foreign(table, columns[place], labels))]
-    return [(line, [cells[place] for place in kept if place < len(cells)]) for line, cells in rows]
+    for place in sorted(set(places) - set(kept)):
+        if any(columns[place]):
+            name = columns[place][0]
+            table.unread[name or f"column {place + 1}"] = "" if name else "it has no name"
+    return titles, [(line, [cells[place] for place in kept if place < len(cells)]) for line, cells in rows]
 
 
 def _is_title(table: TableFile, cells: Sequence[str], below: Sequence[str], width: int) -> bool:
@@ -70,7 +130,15 @@ def _is_title(table: TableFile, cells: Sequence[str], below: Sequence[str], widt
 
 def _holds_words(table: TableFile, cells: Sequence[str]) -> bool:
     """True if something stands in these cells, and nowhere a number."""
-    return any(cells) and not any(table.is_number(cell.removesuffix("ms").rstrip()) for cell in cells)
+    return any(cells) and not any(_is_delay(table, cell) for cell in cells)
+
+
+def _is_delay(table: TableFile, cell: str) -> bool:
+    try:
+        table.quantity(cell, MILLISECONDS)
+    except ValueError:
+        return False
+    return True
 
 
 def _is_foreign(table: TableFile, column: Sequence[str], labels: Sequence[str]) -> bool:

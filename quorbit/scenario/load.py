@@ -1,13 +1,12 @@
 """From a TOML file to a `Scenario`, or to all the mistakes in it at once."""
 
 import re
-import sys
-import tomllib
 from collections.abc import Mapping, Sequence
 from copy import deepcopy
 from pathlib import Path
 
 from quorbit.example_menu import Example, example_names, shipped_study
+from quorbit.network.nested_text import NestingError, parse_toml
 from quorbit.network.table_files import TableError
 from quorbit.network.text_files import read_text
 from quorbit.scenario.access_presets import fill_in_access
@@ -50,9 +49,9 @@ def load_scenario(
     path = _find(Path(path))
     text = _read_text(path)
     try:
-        tables, lines = tomllib.loads(text), index_lines(text)
-    except RecursionError:
-        raise ScenarioError([f"{path}: has too many brackets in brackets"]) from None
+        tables, lines = parse_toml(text), index_lines(text)
+    except NestingError as error:
+        raise ScenarioError([f"{path}: {error}"]) from None
     except ValueError as error:
         raise ScenarioError([_not_toml(path, text, error)]) from None
     if not to_run:
@@ -68,7 +67,7 @@ def stored_scenario(path: Path) -> Scenario:
     now. Raises ScenarioError for a file that is none.
     """
     try:
-        tables = tomllib.loads(_read_text(path))
+        tables = parse_toml(_read_text(path))
     except ValueError:
         raise ScenarioError([f"{path}: is not whole"]) from None
     _fill_in_rates(tables)
@@ -239,8 +238,6 @@ def _not_toml(path: Path, text: str, error: ValueError) -> str:
     if _ELEMENT_SET.search(text):
         how = f'[[shell]] with pattern = "elements" and file = "{path.name}"'
         return f"{path}: holds element sets, not a scenario; a scenario can name them: {how}"
-    if not isinstance(error, tomllib.TOMLDecodeError):
-        return f"{path}: has a number of more than {sys.get_int_max_str_digits():,} digits"
     why = re.sub(r" \(at .*\)$", "", str(error))
     found = re.search(r"at line (\d+), column (\d+)", str(error))
     line, column = found.groups() if found else (str(text.count("\n") + 1), "")

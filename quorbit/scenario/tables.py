@@ -8,7 +8,7 @@ import math
 import re
 from array import array
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 from typing import Final
@@ -17,44 +17,73 @@ import numpy as np
 
 from quorbit.network.arrays import UNREACHABLE, IntArray
 from quorbit.network.delivery.internet import MS_OFF_THE_MEAN, Regions
-from quorbit.network.table_files import (
+from quorbit.network.pair_files import read_pair_rows
+from quorbit.network.table_columns import (
+    BYTES,
+    DEGREES,
+    DEGREES_EAST,
+    DEGREES_NORTH,
+    MEGABITS,
+    METRES,
+    MILLISECONDS,
+    SECONDS,
     Column,
+    Header,
     Layout,
-    TableError,
-    TableFile,
-    is_error,
-    read_two_names,
-    unreadable,
+    Units,
 )
+from quorbit.network.table_files import Row, TableError, TableFile, is_error
 from quorbit.network.text_files import once
 from quorbit.network.written_numbers import UnclearNumberError
 from quorbit.scenario.coordinates import SIDES, degrees, signs_in
-from quorbit.scenario.delay_rows import delays_in_rows
+from quorbit.scenario.delay_rows import MAX_DELAY_MS, delays_in_rows
 from quorbit.scenario.delay_squares import delays_in_square
 from quorbit.scenario.place_names import place_key
 from quorbit.scenario.quantities import ETERNITY_S
 
+
+def _rate_column(direction: str, *, needed: bool = False) -> Column:
+    names = (f"{direction}link", f"{direction}load")
+    return Column(f"{direction}_mbps", fallbacks=names, perhaps=names, units=MEGABITS, needed=needed)
+
+
 _RATES: Final = {"up_mbps": "up", "down_mbps": "down"}
 """The keys of a station's `gsl_rate_mbps`, by the columns that have them."""
+_MASK_NAMES: Final = (
+    *(
+        f"{least} {angle}"
+        for least in ("min", "minimum", "minimal")
+        for angle in ("el", "elev", "elevation", "elevation angle", "horizon")
+    ),
+    *(f"{angle} {limit}" for angle in ("el", "elev", "elevation", "horizon") for limit in ("mask", "min", "cutoff")),
+    *("mask", "mask angle", "elevation mask angle", "cutoff angle", "horizon", "elevation angle", "Mindestelevation"),
+)
 _STATION_COLUMNS: Final = (
-    Column("name", also=("station", "city", "place", "site", "location", "Bodenstation", "Ort", "lieu"), needed=True),
-    Column("latitude_deg", also=("latitude", "lat", "lat_deg", "Breitengrad", "Breite"), needed=True),
     Column(
-        "longitude_deg",
-        also=("longitude", "lon", "lng", "long", "lon_deg", "lng_deg", "Längengrad", "Länge"),
+        "name",
+        fallbacks=(
+            *("station", "station name", "city", "place", "site", "site name", "location", "title", "label"),
+            *("Bodenstation", "Ort", "lieu", "nom"),
+        ),
         needed=True,
+    ),
+    Column("latitude_deg", ("latitude", "lat"), ("Breitengrad", "Breite"), units=DEGREES_NORTH, needed=True),
+    Column(
+        "longitude_deg", ("longitude", "lon", "lng", "long"), ("Längengrad", "Länge"), units=DEGREES_EAST, needed=True
     ),
     Column(
         "altitude_m",
-        also=("altitude", "alt_m", "alt", "elevation_m", "Höhe", "Höhe (m)"),
-        perhaps=("elevation", "height", "hauteur"),
+        also=("altitude", "alt", "elevation", "elev"),
+        fallbacks=("Höhe", "height", "hauteur"),
+        perhaps=("elevation", "elev", "height", "hauteur"),
+        units=METRES,
     ),
-    Column("elevation_mask_deg", also=("elevation_mask", "min_elevation_deg", "minimum_elevation_deg")),
-    Column("access_delay_ms"),
-    Column("access_jitter_ms"),
-    *(Column(name) for name in _RATES),
+    Column("elevation_mask_deg", _MASK_NAMES, ("elevation",), perhaps=("elevation",), units=DEGREES),
+    Column("access_delay_ms", units=MILLISECONDS),
+    Column("access_jitter_ms", units=MILLISECONDS),
+    *(_rate_column(direction) for direction in _RATES.values()),
     Column("weight", perhaps=("stake", "votes", "voting_power")),
-    Column("operator", also=("Betreiber", "opérateur"), perhaps=("owner", "company")),
+    Column("operator", fallbacks=("Betreiber", "opérateur"), perhaps=("owner", "company", "provider")),
     Column("id"),
 )
 _STATION_LAYOUTS: Final = tuple(
@@ -63,10 +92,12 @@ _STATION_LAYOUTS: Final = tuple(
 )
 """Hypatia's `ground_stations.txt`, as people write it and as its own tools do."""
 _TRACE_COLUMNS: Final = (
-    Column("at_s", also=("time_s",), needed=True),
-    Column("bytes", also=("size_bytes", "size", "length_bytes", "length", "byte")),
+    Column("at_s", also=("time",), perhaps=("time",), units=SECONDS, needed=True),
+    Column("bytes", also=("size", "byte"), fallbacks=("length",), units=BYTES),
 )
-_REGION_COLUMNS: Final = tuple(Column(name, needed=True) for name in ("region", "up_mbps", "down_mbps"))
+_REGION_COLUMNS: Final = (Column("region", needed=True), *(_rate_column(each, needed=True) for each in _RATES.values()))
+MAX_LABELS: Final = 15_000
+"""Endpoints in a table of delays. Its two matrices then take 3.6 GB."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -131,11 +162,11 @@ def _read_trace(path: Path, default_bytes: int) -> tuple[IntArray, IntArray, tup
     table = TableFile(path)
     header = table.header(_TRACE_COLUMNS)
     at_ns, size_bytes = array("q"), array("q")
-    at, size_at, number = header.places["at_s"], header.places.get("bytes", len(header.names)), table.number
+    at, size_at = header.places["at_s"], header.places.get("bytes", len(header.names))
     for line, cells in table.below(header):
         written = cells[at] if at < len(cells) else ""
         try:
-            at_s = number(written)
+            at_s = table.quantity(written, SECONDS)
         except ValueError:
             at_s = math.nan
         if not 0 <= at_s < ETERNITY_S:
@@ -148,18 +179,22 @@ def _read_trace(path: Path, default_bytes: int) -> tuple[IntArray, IntArray, tup
         size_bytes.append(count)
     if not at_ns:
         raise TableError(path, header.line, "has no rows under its header")
-    return np.frombuffer(at_ns, np.int64), np.frombuffer(size_bytes, np.int64), tuple(table.warnings)
+    return np.frombuffer(at_ns, np.int64), np.frombuffer(size_bytes, np.int64), table.all_warnings()
 
 
 def _whole(table: TableFile, cell: str) -> int:
     """The whole number in a cell; -1 if there is none."""
     if cell.isdecimal() and len(cell) <= 15:
         return int(cell)
-    return int(table.number(cell)) if table.is_number(cell) and table.number(cell).is_integer() else -1
+    try:
+        number = table.quantity(cell, BYTES)
+    except ValueError:
+        return -1
+    return int(number) if number.is_integer() else -1
 
 
 def read_stations(path: Path) -> StationRows:
-    """Columns name, latitude_deg, longitude_deg and, if wanted, the other numbers of a station; the rest is ignored.
+    """Columns name, latitude_deg, longitude_deg and, if wanted, the other numbers of a station.
 
     Values are not checked here: cells that are no numbers stay text.
     """
@@ -172,7 +207,10 @@ def read_stations(path: Path) -> StationRows:
     signs = {column: signs_in(column, (filled.get(column, "") for _, filled in rows)) for column in SIDES}
     stations: list[tuple[int, dict[str, object]]] = []
     for line, filled in rows:
-        found = {name: _station_value(table, line, name, cell, signs.get(name, {})) for name, cell in filled.items()}
+        found = {
+            name: _station_value(table, line, header.columns[name], cell, signs.get(name, {}))
+            for name, cell in filled.items()
+        }
         rates = {_RATES[name]: found.pop(name) for name in _RATES if name in found}
         stations.append((line, {**found, "gsl_rate_mbps": rates} if rates else {**found}))
     if not stations:
@@ -180,7 +218,9 @@ def read_stations(path: Path) -> StationRows:
     if _is_total(stations):
         table.warnings.append(f"{path}:{stations.pop()[0]}: adds up the rows above it, so that it is no station")
     table.warnings += _told_apart(path, stations)
-    return StationRows(stations, tuple(table.warnings))
+    if tuple(header.names) in (layout.names for layout in _STATION_LAYOUTS):
+        table.unread.clear()  # Hypatia's x, y and z repeat the position
+    return StationRows(stations, table.all_warnings())
 
 
 def _told_apart(path: Path, stations: Iterable[tuple[int, dict[str, object]]]) -> Iterator[str]:
@@ -209,26 +249,25 @@ def _is_total(stations: Sequence[tuple[int, dict[str, object]]]) -> bool:
     return named and any(math.isclose(last, each, abs_tol=1e-6) for each in (sum(numbers), sum(numbers) / len(above)))
 
 
-def _station_value(table: TableFile, line: int, column: str, cell: str, signs: Mapping[str, int]) -> str | float:
-    if column in ("name", "operator"):
+def _station_value(table: TableFile, line: int, column: Column, cell: str, signs: Mapping[str, int]) -> str | float:
+    if column.name in ("name", "operator"):
         if is_error(cell):
-            raise table.refusal(line, column, cell, "a name")
+            raise table.refusal(line, column.name, cell, "a name")
         # endpoints have slashes and links tildes of their own
         return " ".join(re.sub(r"\s*[/~]+\s*", "-", cell).strip("-").split())
-    if column == "id":
+    if column.name == "id":
         return cell
-    if column in SIDES:
+    if column.name in SIDES:
         try:
             found = degrees(cell, signs)
         except KeyError:
-            raise table.refusal(line, column, cell, SIDES[column]) from None
+            raise table.refusal(line, column.name, cell, SIDES[column.name]) from None
         if found is not None:
             return found
-    written = cell.removesuffix(column.rpartition("_")[2]).removesuffix("°").rstrip()
     try:
-        return table.number(written)
+        return table.quantity(cell, column.units)
     except UnclearNumberError:
-        raise table.refusal(line, column, written, "a number") from None
+        raise table.refusal(line, column.name, cell, "a number") from None
     except ValueError:
         return cell
 
@@ -237,11 +276,7 @@ def _station_value(table: TableFile, line: int, column: str, cell: str, signs: M
 def read_peers(path: Path) -> list[tuple[int, int]]:
     """Pairs of replica numbers, two in a line, the smaller first; each pair once."""
     pairs: dict[tuple[int, int], None] = {}
-    try:
-        rows = read_two_names(path)
-    except (OSError, ValueError) as error:
-        raise unreadable(path, error) from error
-    for line, cells in rows:
+    for line, cells in read_pair_rows(path).rows:
         numbers = [int(cell) if cell.isdecimal() and len(cell) <= 15 else -1 for cell in cells]
         if len(numbers) != 2 or min(numbers) < 0 or numbers[0] == numbers[1]:
             raise TableError(path, line, "must be two different replica numbers")
@@ -251,9 +286,14 @@ def read_peers(path: Path) -> list[tuple[int, int]]:
     return list(pairs)
 
 
-@once
 def read_regions(path: Path) -> Regions:
-    """Columns region, up_mbps, down_mbps, and for each region the mean latency to it in ms."""
+    """Read the columns region, up_mbps, down_mbps, and for each region the mean latency to it in ms."""
+    return read_region_table(path)[0]
+
+
+@once
+def read_region_table(path: Path) -> tuple[Regions, tuple[str, ...]]:
+    """Read regions as `read_regions` does, and return them with the warnings about the file."""
     table = TableFile(path)
     header = table.header(_REGION_COLUMNS)
     rows = list(table.below(header))
@@ -267,34 +307,51 @@ def read_regions(path: Path) -> Regions:
     names = [cells[header.places["region"]] for _, cells in rows]
     if len(set(map(place_key, names))) < len(names):
         raise TableError(path, header.line, "needs a different name for each region")
-    columns = {place_key(name): place for place, name in enumerate(header.names)}
-    if missing := [name for name in names if place_key(name) not in columns]:
-        raise TableError(path, header.line, f"needs a column for each region, and has none for {missing[0]}")
-
-    def numbers(column: str, least: float) -> tuple[float, ...]:
-        place = columns[place_key(column)]
-        return tuple(_more_than(least, table, line, column, cells[place]) for line, cells in rows)
-
-    to_each = [numbers(name, MS_OFF_THE_MEAN) for name in names]
-    return Regions(tuple(names), tuple(zip(*to_each, strict=True)), numbers("up_mbps", 0), numbers("down_mbps", 0))
+    to_each = [_latencies_to(name, table, header, rows) for name in names]
+    up_mbps, down_mbps = (
+        tuple(_within(0, math.inf, MEGABITS, table, line, name, cells[header.places[name]]) for line, cells in rows)
+        for name in _RATES
+    )
+    return Regions(tuple(names), tuple(zip(*to_each, strict=True)), up_mbps, down_mbps), table.all_warnings()
 
 
-def _more_than(least: float, table: TableFile, line: int, column: str, cell: str) -> float:
-    if not table.is_number(cell) or not least < table.number(cell) < math.inf:
-        raise table.refusal(line, column, cell, f"a number, more than {least:g}")
-    return table.number(cell)
+def _latencies_to(region: str, table: TableFile, header: Header, rows: Sequence[Row]) -> tuple[float, ...]:
+    """Read the column of a region, and take it off the list of unread columns."""
+    places = [place for place, name in enumerate(header.names) if place_key(name) == place_key(region)]
+    if not places:
+        raise TableError(table.file, header.line, f"needs a column for each region, and has none for {region}")
+    for place in places:
+        table.unread.pop(header.names[place], None)
+    latencies = []
+    for line, cells in rows:
+        values = {_within(MS_OFF_THE_MEAN, MAX_DELAY_MS, MILLISECONDS, table, line, region, cells[at]) for at in places}
+        if len(values) > 1:
+            raise TableError(table.file, line, f"has different values in two columns for {region}; remove one of them")
+        latencies.append(values.pop())
+    return tuple(latencies)
+
+
+def _within(least: float, most: float, units: Units, table: TableFile, line: int, column: str, cell: str) -> float:
+    try:
+        number = table.quantity(cell, units)
+    except ValueError:
+        number = math.nan
+    if not least < number < most:
+        limit = f" and less than {most:g}" if most <= number < math.inf else ""
+        raise table.refusal(line, column, cell, f"a number, more than {least:g}{limit}")
+    return number
 
 
 @once
 def read_delays(path: Path) -> DelayMatrix:
     """A matrix of delays in ms, long or wide.
 
-    Long: columns source and target (or from and to), and one_way_ms or rtt_ms, which is halved; of several at_s only
-    the first is taken. Such a delay is a mean; one_way_p50_ms and rtt_p50_ms are medians. If there is a column of their
-    spread as well, such as rtt_std_ms or rtt_p90_ms, each message draws its delay. Pings, as WonderNetwork publishes
-    them, are round trips, of which the mean counts.
-    Wide: a label row and a label column around one-way delays, or neither. A pair that is missing or blank has no link;
-    asymmetry is kept.
+    Long: columns source and target (or from and to), and one_way_ms or rtt_ms, which is halved. Of several at_s only
+    the first is taken, with a warning. Such a delay is a mean; one_way_p50_ms and rtt_p50_ms are medians. If there is a
+    column of their spread as well, such as rtt_std_ms or rtt_p90_ms, each message draws its delay. Pings, as
+    WonderNetwork publishes them, are round trips, of which the mean counts.
+    Wide: a label row and a label column around one-way delays, or neither. A corner label such as "RTT (ms)" makes
+    them round trips, as in `read_rtts`. A pair that is missing or blank has no link; asymmetry is kept.
     """
     return _read_matrix(path, round_trips=False)
 
@@ -306,20 +363,22 @@ def read_rtts(path: Path) -> DelayMatrix:
     A round trip has no direction, so a pair given one way only holds both ways, and a place may lack its row or its
     column.
     """
-    matrix = _read_matrix(path, round_trips=True)
-    one_way = matrix.delay_ns == UNREACHABLE
-    delay_ns, jitter_ns = (np.where(one_way, each.T, each) for each in (matrix.delay_ns, matrix.jitter_ns))
-    return replace(matrix, delay_ns=delay_ns, jitter_ns=jitter_ns)
+    return _read_matrix(path, round_trips=True)
 
 
 def _read_matrix(path: Path, round_trips: bool) -> DelayMatrix:
     table = TableFile(path)
     found = delays_in_rows(table) or delays_in_square(table, round_trips)
     row = {label: index for index, label in enumerate(found.places)}
+    if len(row) > MAX_LABELS:
+        raise TableError(path, 1, f"has {len(row):,} different names; at most {MAX_LABELS:,} are possible")
     delay_ns = np.full((len(row), len(row)), UNREACHABLE, dtype=np.int64)
     jitter_ns = np.zeros_like(delay_ns)
     np.fill_diagonal(delay_ns, 0)
     for (source, target), (least_ns, mean_ns) in found.pairs.items():
         delay_ns[row[source], row[target]] = least_ns
         jitter_ns[row[source], row[target]] = mean_ns
-    return DelayMatrix(tuple(row), delay_ns, jitter_ns, found.labelled, tuple(table.warnings))
+    if round_trips or found.round_trips:
+        missing = delay_ns == UNREACHABLE
+        delay_ns, jitter_ns = (np.where(missing, each.T, each) for each in (delay_ns, jitter_ns))
+    return DelayMatrix(tuple(row), delay_ns, jitter_ns, found.labelled, table.all_warnings())

@@ -7,6 +7,8 @@ from collections.abc import Iterator
 from decimal import Decimal, InvalidOperation
 from typing import Final
 
+from quorbit.network.nested_text import MAX_DIGITS
+
 MOST_VALUES: Final = 10_000
 """Greatest number of values in one text."""
 _RANGE: Final = re.compile(r"(?P<first>[^.]+(?:\.\d+)?)\.\.(?P<last>[^:]+)(?::(?P<step>.+))?")
@@ -51,6 +53,8 @@ def _expanded(part: str) -> list[str]:
         first, last, step = (Decimal(found[name] or 1) for name in ("first", "last", "step"))
     except InvalidOperation:
         return [part]  # a text with two dots in it
+    if not all(number.is_finite() and abs(number.adjusted()) < MAX_DIGITS for number in (first, last, step)):
+        raise ValueError(f"{part} must have finite numbers of at most {MAX_DIGITS} digits")
     if step <= 0 or last < first:
         raise ValueError(f"{part} must go up, as 10..100:10 does")
     count = int((last - first) / step) + 1

@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 
 from quorbit.network.arrays import UNREACHABLE
+from quorbit.network.pair_files import read_pair_rows
 from quorbit.network.space.constants import SPEED_OF_LIGHT_KM_S
 from quorbit.network.space.terrestrial import MILLISECOND_NS, great_circle_km
 from quorbit.network.spreading.gossip import GossipRules
-from quorbit.network.text_files import read_text
 from quorbit.scenario.load import station_warnings
 from quorbit.scenario.places import Places
-from quorbit.scenario.tables import read_rtts, read_transactions
+from quorbit.scenario.tables import read_region_table, read_rtts, read_transactions
 from quorbit.world.plans import stations_of, terrestrial_delays_ns
 
 if TYPE_CHECKING:
@@ -38,11 +38,11 @@ def file_warnings(scenario: Scenario) -> Iterator[str]:
         yield from _round_trip_warnings(scenario, network.terrestrial)
     for trace in {client.trace: None for client in scenario.client if client.trace is not None}:
         yield from read_transactions(trace, scenario.workload.transaction_bytes).warnings
-    pairs = [shell.isl for shell in scenario.shell if isinstance(shell.isl, Path)]
-    for file in (network.regions_file, network.rules(GossipRules).peers_file, *pairs):
-        warning = None if file is None else read_text(file).warning
-        if warning is not None:
-            yield warning
+    if network.regions_file is not None:
+        yield from read_region_table(network.regions_file)[1]
+    pairs = [network.rules(GossipRules).peers_file, *(shell.isl for shell in scenario.shell)]
+    for file in dict.fromkeys(file for file in pairs if isinstance(file, Path)):
+        yield from read_pair_rows(file).warnings
 
 
 def _round_trip_warnings(scenario: Scenario, file: Path) -> Iterator[str]:

@@ -137,8 +137,8 @@ def test_places_of_one_name_are_numbered(write):
 def test_a_column_that_may_be_a_slip_is_named(write):
     file = write("name,lat,lon,acess_delay_ms,elevation,population\noslo,59.91,10.75,4,30,700000\n")
     assert read_stations(file).warnings == (
-        f'{file}:1: column "acess_delay_ms" is not read; call it access_delay_ms if it is that',
-        f'{file}:1: column "elevation" is not read; call it altitude_m if it is that',
+        f'{file}: these columns are not read: "acess_delay_ms" (call it access_delay_ms, in ms, if it is that),'
+        ' "elevation" (call it altitude_m, in m, or elevation_mask_deg, in deg, if it is that), "population"',
     )
 
 
@@ -277,7 +277,7 @@ def test_warnings_about_files_reach_the_run(write):
     stations = write("name,latitude_deg,longitude_deg,wieght\noslo,59.9,10.7,2\n", "stations.csv")
     scenario = make_scenario({"committee": [{"on": "terrestrial"}], "ground_stations": str(stations)})
     assert build_world(scenario).warnings == (
-        f'{stations}:1: column "wieght" is not read; call it weight if it is that',
+        f'{stations}: this column is not read: "wieght" (call it weight if it is that)',
     )
     assert read_rtts(write(",a,b\na,0,4\nb,4,0\n")).warnings == ()
 

@@ -1,0 +1,73 @@
+"""Parsers for JSON and TOML that report deep nesting and huge integers in a sentence, not in a traceback."""
+
+from __future__ import annotations
+
+import json
+import re
+import tomllib
+from collections.abc import Callable
+from typing import Any, Final
+
+MAX_DEPTH: Final = 64
+"""Levels of nesting. Code that copies, validates or prints a value recurses once or more for each level."""
+MAX_DIGITS: Final = 308
+"""Digits of an integer that can still be converted to a float."""
+
+_TOO_LARGE: Final = 10**MAX_DIGITS
+_DOTTED_KEY: Final = re.compile(
+    rf"""^[ \t\[]*+(?:(?:[\w-]++|"[^"\n]*+"|'[^'\n]*+')[ \t]*+\.[ \t]*+){{{MAX_DEPTH}}}""", re.MULTILINE
+)
+"""A TOML key with too many parts, for which `tomllib` needs quadratic time and memory."""
+
+
+class NestingError(ValueError):
+    """A value is nested too deeply, or holds an integer that is too large. The message lacks only its subject."""
+
+
+_TOO_DEEP: Final = f"has brackets or keys that are nested more than {MAX_DEPTH} levels deep"
+_TOO_LONG: Final = f"has a number of more than {MAX_DIGITS} digits"
+
+
+def parse_toml(text: str) -> dict[str, Any]:
+    """Parse a TOML document. Raises NestingError, or `tomllib.TOMLDecodeError` for a syntax error."""
+    if _DOTTED_KEY.search(text):
+        raise NestingError(_TOO_DEEP)
+    tables: dict[str, Any] = _parse(lambda: tomllib.loads(text))
+    return tables
+
+
+def parse_json(text: str, **options: Any) -> Any:
+    """Parse a JSON document with the options of `json.loads`. Raises NestingError, or `json.JSONDecodeError` for a
+    syntax error."""
+    return _parse(lambda: json.loads(text, **options))
+
+
+def check_nesting(value: object) -> None:
+    """Raise NestingError if dicts and lists are nested too deeply in a value, or if it holds a huge integer."""
+    level = [value]
+    for _ in range(MAX_DEPTH):
+        below: list[object] = []
+        for item in level:
+            if isinstance(item, dict):
+                below += item.values()
+            elif isinstance(item, list | tuple):
+                below += item
+            elif isinstance(item, int) and abs(item) >= _TOO_LARGE:
+                raise NestingError(_TOO_LONG)
+        if not below:
+            return
+        level = below
+    raise NestingError(_TOO_DEEP)
+
+
+def _parse(parse: Callable[[], object]) -> Any:
+    try:
+        value = parse()
+    except RecursionError:
+        raise NestingError(_TOO_DEEP) from None
+    except (json.JSONDecodeError, tomllib.TOMLDecodeError):
+        raise
+    except ValueError:  # Python's own limit on the digits of an integer
+        raise NestingError(_TOO_LONG) from None
+    check_nesting(value)
+    return value

@@ -1,0 +1,67 @@
+"""Tables with two names in each row: satellites that are linked, or replicas that are peers."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, replace
+from itertools import dropwhile
+from pathlib import Path
+from typing import Final
+
+from quorbit.network.table_files import SOURCE, TARGET, Row, TableFile, is_error
+from quorbit.network.text_files import once
+
+_ENDS: Final = ("sat", "satellite", "node", "peer", "replica", "")
+_COLUMNS: Final = tuple(
+    replace(
+        column, fallbacks=(*column.fallbacks, *(end + mark for end in _ENDS for mark in marks if end or mark > "9"))
+    )
+    for column, marks in ((SOURCE, "1a"), (TARGET, "2b"))
+)
+_NAME: Final = re.compile(r"[-+]?\d+|(sat|gs|net|replica)/.*")
+
+
+@dataclass(frozen=True)
+class PairRows:
+    """The rows of a table of pairs. The caller reports those that do not have exactly two valid names."""
+
+    rows: list[Row]
+    warnings: tuple[str, ...]
+
+
+@once
+def read_pair_rows(file: Path) -> PairRows:
+    """Read the columns `source` and `target`, or all cells of a table without them. Raises TableError.
+
+    The text after a # is a comment, and lines may differ in what separates their two names.
+    """
+    table = TableFile(file, trailing_comments=True)
+    header = table.find(_COLUMNS)
+    rows = [(line, _names(table, cells)) for line, cells in (table.rows() if header is None else table.below(header))]
+    if header is None:
+        rows = [(line, list(filter(None, names))) for line, names in rows]
+        rows = list(dropwhile(lambda row: _is_title(row[1]), rows))
+    else:
+        places = header.places.values()
+        rows = [(line, [name for place in places for name in names[place : place + 1] if name]) for line, names in rows]
+    return PairRows(rows, table.all_warnings())
+
+
+def _names(table: TableFile, cells: list[str]) -> list[str]:
+    if cells[0] and not any(cells[1:]):
+        cells = [cell.strip('"') for cell in re.split(r"[\s,;]+", cells[0])]
+    return [_integer(table, cell) for cell in cells]
+
+
+def _integer(table: TableFile, cell: str) -> str:
+    """Rewrite 12.0 or 1.2E+01 as 12, and leave any other cell as it is."""
+    if (cell.isascii() and cell.isdecimal()) or not table.is_number(cell):
+        return cell
+    number = table.number(cell)
+    return f"{number:.0f}" if number.is_integer() and abs(number) < 1e15 else cell
+
+
+def _is_title(names: list[str]) -> bool:
+    """Tell whether a row above the first pair is a title or a header, and not a pair with a mistake."""
+    valid = [bool(_NAME.fullmatch(name)) or is_error(name) for name in names]
+    return not (all(valid) or all(valid[:2]) or (len(names) == 2 and any(valid)))

@@ -1,0 +1,197 @@
+"""The columns of a table: which names a reader knows, which units they state, and where they are in a header row."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from difflib import get_close_matches
+from functools import cached_property
+from typing import Final, NamedTuple, TypeAlias
+from unicodedata import normalize
+
+Units: TypeAlias = Mapping[str, float]
+"""The size of each unit, by its `name_key`. The first is the unit in which values are returned, and has size 1."""
+
+
+def _units(*sizes: tuple[str, float]) -> Units:
+    return {name: size for names, size in sizes for name in names.split()}
+
+
+METRES: Final = _units(
+    ("m meter meters metre metres masl mamsl", 1),
+    ("km kilometer kilometers kilometre kilometres", 1000),
+    ("ft feet foot", 0.3048),
+)
+DEGREES: Final = _units(("deg degree degrees dd grad", 1), ("rad radian radians", 180 / math.pi))
+DEGREES_NORTH: Final = {**DEGREES, **_units(("degn degreesn degreesnorth", 1), ("degs degreessouth", -1))}
+DEGREES_EAST: Final = {**DEGREES, **_units(("dege degreese degreeseast", 1), ("degw degreeswest", -1))}
+MILLISECONDS: Final = _units(
+    ("ms msec millis millisecond milliseconds", 1),
+    ("s sec secs second seconds", 1000),
+    ("us μs usec micros microsecond microseconds", 1e-3),
+    ("ns nsec nanos nanosecond nanoseconds", 1e-6),
+)
+SECONDS: Final = {"s": 1.0, **{name: size / 1000 for name, size in MILLISECONDS.items()}}
+MEGABITS: Final = _units(
+    ("mbps mbits mbitps", 1),
+    ("gbps gbits gbitps", 1000),
+    ("kbps kbits kbitps", 1e-3),
+    ("bps bits", 1e-6),
+    ("mbytes mbyteps", 8),
+    ("gbytes gbyteps", 8000),
+    ("kbytes kbyteps", 8e-3),
+)
+BYTES: Final = _units(("bytes byte b", 1), ("kb", 1000), ("mb", 1e6), ("kib", 1024), ("mib", 1024**2))
+
+_CLOSE: Final = 0.8
+"""Similarity of two names, from 0 to 1, from which one may be a misspelling of the other."""
+_LONG_ENOUGH: Final = 5
+"""Letters of a name from which similarity means something."""
+
+
+def name_key(name: str) -> str:
+    """Reduce the name of a column or unit to what identifies it: its letters and digits, in lower case."""
+    return "".join(_words(name))
+
+
+def _words(name: str) -> list[str]:
+    """Split a name at punctuation and at capitals: `altKm`, `alt_km` and `Alt (km)` have the same two words."""
+    name = re.sub(r"(?<=[kKMG])B(?=ps|/s)", "byte", normalize("NFKC", name)).replace("°", " deg ")
+    return re.findall(r"[^\W_]+", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name).casefold())
+
+
+@dataclass(frozen=True)
+class Column:
+    """A column that a reader knows. In names, letter case, blanks, underscores and brackets do not count.
+
+    With `units`, any of the names may be followed by a unit, and `name` itself ends in the first of them.
+    """
+
+    name: str
+    also: tuple[str, ...] = ()
+    """Other names for the same thing. If a table has several of them, their values must agree."""
+    fallbacks: tuple[str, ...] = ()
+    """Names that are read only if the table has none of those above, the likeliest first."""
+    perhaps: tuple[str, ...] = ()
+    """Names that are ambiguous as they stand, without a unit: such a column is not read, and gets a hint."""
+    units: Units = field(default_factory=dict)
+    needed: bool = False
+
+    @cached_property
+    def stem(self) -> str:
+        """The name without its unit."""
+        return self.name.removesuffix(f"_{self.unit}") if self.units else self.name
+
+    @property
+    def unit(self) -> str:
+        """The unit in which values are returned; empty for a column without units."""
+        return next(iter(self.units), "")
+
+    @cached_property
+    def _ranks(self) -> dict[str, int]:
+        """The preference for each name: 0 for synonyms, and more for each fallback."""
+        ranks = {name_key(name): rank for rank, name in enumerate(self.fallbacks, start=1)}
+        return ranks | {name_key(name): 0 for name in (self.stem, *self.also)}
+
+    @cached_property
+    def _whole_names(self) -> dict[str, tuple[int, str]]:
+        """The preference and the unit for each name that is recognised without splitting it into words."""
+        bare = {name_key(name) for name in (*self.also, *self.fallbacks) if name not in self.perhaps}
+        with_unit = {key + self.unit: (rank, self.unit) for key, rank in self._ranks.items()}
+        return {name_key(self.name): (0, self.unit)} | with_unit | {key: (self._ranks[key], "") for key in bare}
+
+    def match(self, words: Sequence[str]) -> tuple[int, str] | None:
+        """Return the preference for a name, lowest first, and the unit that it states; None for another column's."""
+        whole = self._whole_names.get("".join(words))
+        if whole is not None or not self.units:
+            return whole
+        for cut in range(max(1, len(words) - 4), len(words)):
+            stem, unit = "".join(words[:cut]), "".join(words[cut + (words[cut] == "in") :])
+            if stem in self._ranks and unit in self.units:
+                return self._ranks[stem], unit
+        return None
+
+
+@dataclass(frozen=True)
+class Layout:
+    """The columns of a published kind of file that has no header row."""
+
+    names: Sequence[str]
+    """The name of each column."""
+    words: Sequence[str] = ()
+    """Those that hold no numbers. All others do."""
+
+
+class Match(NamedTuple):
+    """The position of a known column in a header row, and the unit that its name states, if any."""
+
+    place: int
+    unit: str
+
+
+@dataclass(frozen=True)
+class Header:
+    """The names of a table's columns as written, and where the known ones are."""
+
+    line: int
+    names: Sequence[str]
+    columns: Mapping[str, Column]
+    """All columns that were looked for, by their own names."""
+    matches: Mapping[str, Sequence[Match]]
+    """For each column that is there, all positions that have it."""
+    rows_above: int = 0
+    """Number of the table's rows that precede its data."""
+
+    @classmethod
+    def of(cls, line: int, names: Sequence[str], columns: Iterable[Column], rows_above: int = 0) -> Header:
+        """Find the known columns among the names of a row."""
+        known, words = {column.name: column for column in columns}, [_words(name) for name in names]
+        matches = {}
+        for column in known.values():
+            found = [(match, place) for place, each in enumerate(words) if (match := column.match(each))]
+            if found:
+                best = min(rank for (rank, _), _ in found)
+                same = [Match(place, unit) for (rank, unit), place in found if rank == best]
+                matches[column.name] = sorted(same, key=lambda match: names[match.place] != column.name)
+        return cls(line, names, known, matches, rows_above)
+
+    @cached_property
+    def places(self) -> dict[str, int]:
+        """The position from which each column that is there is read, by its own name."""
+        return {name: matches[0].place for name, matches in self.matches.items()}
+
+    @property
+    def missing(self) -> list[str]:
+        """The names of the needed columns that are not there."""
+        return [name for name, column in self.columns.items() if column.needed and name not in self.matches]
+
+    def only(self, names: Collection[str]) -> Header:
+        """Return the header of a reader that uses only these of the known columns."""
+        return replace(self, matches={name: found for name, found in self.matches.items() if name in names})
+
+    def unread(self) -> Iterator[tuple[str, str]]:
+        """Yield the name of each column that is not read, with a hint if it resembles one that is missing."""
+        read = {match.place for matches in self.matches.values() for match in matches}
+        missing = [column for name, column in self.columns.items() if name not in self.matches]
+        spellings = {
+            name_key(name) + unit: _hint(column, unit or column.unit)
+            for column in missing
+            for name in (column.stem, *column.also)
+            for unit in ("", *(unit for unit in column.units if len(unit) <= 4))
+        }
+        for place, name in enumerate(self.names):
+            if place in read or not name:
+                continue
+            key = name_key(name)
+            hints = [_hint(column, column.unit) for column in missing if key in map(name_key, column.perhaps)]
+            is_known = any(column.match(_words(name)) for column in self.columns.values())
+            if not hints and not is_known and len(key) >= _LONG_ENOUGH:
+                hints = [spellings[close] for close in get_close_matches(key, spellings, n=1, cutoff=_CLOSE)]
+            yield name, f"call it {' or '.join(hints)} if it is that" if hints else ""
+
+
+def _hint(column: Column, unit: str) -> str:
+    """Suggest a name, and spell out its unit: renaming a column does not convert its values."""
+    return column.name if column.stem == column.name else f"{column.stem}_{unit}, in {unit},"

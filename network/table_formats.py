@@ -1,0 +1,258 @@
+"""Tables that are not delimited text: JSON, GeoJSON (RFC 7946) and Markdown, converted to rows of cells.
+
+The content of a file decides its format, not its name.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from itertools import takewhile
+from typing import Any, Final, TypeAlias
+
+from quorbit.network.nested_text import NestingError, parse_json
+
+Row: TypeAlias = tuple[int, list[str]]
+"""A line number, from 1, and the cells on that line without surrounding spaces."""
+
+FORMATS: Final = "tables are read from CSV, TSV, Markdown, JSON and GeoJSON"
+
+_JSON: Final = re.compile(r'\s*(\{\s*["}]|\[\s*[\[{\]])')
+_JSON_TOKEN: Final = re.compile(r'"(?:[^"\\]++|\\.)*+"|[{}\n]')
+_MARKUP: Final = re.compile(r"\s*<(\?xml|!--|!doctype|(\w+:)?(kml|gpx|html|table)\b)", re.IGNORECASE)
+_CONTACT_PLAN: Final = re.compile(r"^[ \t]*a[ \t]+(contact|range)[ \t]+[+\d]\S*[ \t]+[+\d]", re.MULTILINE)
+_MARKDOWN_RULE: Final = re.compile(r"^(?=.*\|)[ \t]*+\|?+(?:[ \t]*+:?-++:?[ \t]*+(?:\||$))++[ \t]*+$", re.MULTILINE)
+"""The line of dashes under the header row of a Markdown table."""
+_EMPHASIS: Final = re.compile(r"(\*{1,3}|_{1,3}|`)(.+)\1|\[(.+)\]\(\S*\)")
+_NESTED_PLACES: Final = ("location", "position", "coordinates", "coords", "geo")
+"""Keys of a JSON record whose object holds more of the record's own columns."""
+
+
+class FormatError(ValueError):
+    """A text is not a table in any format that is read. The message lacks only its subject."""
+
+    def __init__(self, line: int, text: str) -> None:
+        super().__init__(text)
+        self.line = line
+
+
+@dataclass
+class ConvertedTable:
+    """The rows of a table, with its header row if it has one, and what the file holds beside them."""
+
+    rows: list[Row] = field(default_factory=list)
+    is_json: bool = True
+    is_cloudping: bool = False
+    """True for a matrix in the layout of cloudping.co, which publishes round-trip times without saying so."""
+    unread_keys: list[str] = field(default_factory=list)
+    warnings: list[tuple[int, str]] = field(default_factory=list)
+
+
+def convert_table(text: str) -> ConvertedTable | None:
+    """Convert JSON or Markdown to rows; None for delimited text. Raises FormatError, also for other known formats."""
+    if _JSON.match(text):
+        return _json_table(text)
+    if "|" in text and _MARKDOWN_RULE.search(text):
+        return _markdown_table(text)
+    if _MARKUP.match(text):
+        name = re.search(r"<(?:\w+:)?(kml|gpx|html)\b", text, re.IGNORECASE)
+        raise FormatError(1, f"is {name[1].upper() if name else 'XML'}, which is not read; {FORMATS}")
+    if plan := _CONTACT_PLAN.search(text, 0, 100_000):
+        why = "is a contact plan of ION, which is not read: links in a table of delays exist for the whole run"
+        raise FormatError(text.count("\n", 0, plan.start()) + 1, f"{why}; {FORMATS}")
+    return None
+
+
+def _markdown_table(text: str) -> ConvertedTable:
+    """Read the first table of a page. The last line of text above it is kept as a title."""
+    lines, table = text.split("\n"), ConvertedTable(is_json=False)
+    rule, *others = (index for index, line in enumerate(lines) if _MARKDOWN_RULE.match(line))
+    head = max(rule - 1, 0)
+    titles = [(index + 1, [line.strip("# \t")]) for index, line in enumerate(lines[:head]) if line.strip("# \t")]
+    body = list(takewhile(lambda index: "|" in lines[index], range(rule + 1, len(lines))))
+    rows = ((index + 1, _markdown_cells(lines[index])) for index in (head, *body) if index not in others)
+    table.rows = [*titles[-1:], *(row for row in rows if any(row[1]))]
+    rest = range(max(body, default=rule) + 1, len(lines))
+    if (more := next((index for index in rest if "|" in lines[index]), None)) is not None:
+        table.warnings.append((more + 1, "only the first table of the page is read, and not the rows from here on"))
+    return table
+
+
+def _markdown_cells(line: str) -> list[str]:
+    cells = []
+    for written in re.split(r"(?<!\\)\|", line.strip().removeprefix("|").removesuffix("|")):
+        cell = written.strip()
+        for _ in range(2):  # a link in bold
+            if found := _EMPHASIS.fullmatch(cell):
+                cell = (found[2] or found[3]).strip()
+        cells.append(re.sub(r"\\([|_*\\])", r"\1", cell))
+    return cells
+
+
+class _Object(dict[str, Any]):
+    """A JSON object with the line on which it begins."""
+
+    line = 1
+
+
+def _json_table(text: str) -> ConvertedTable:
+    document, table = _parse_with_lines(text), ConvertedTable()
+    content = _unwrap(document, table)
+    items = list(content.values()) if isinstance(content, dict) else content
+    if all(isinstance(item, list) for item in items) and isinstance(content, list):
+        table.rows = [(1, [_cell(value) for value in item]) for item in items]
+        return table
+    records = [item for item in items if item is not None]
+    if not all(isinstance(record, _Object) for record in records):
+        raise FormatError(1, "must be a list of objects, one for each row, or an object that has one for each name")
+    if isinstance(content, dict):
+        table.rows = _keyed_rows(content)
+    elif any(record.get("type") == "Feature" for record in records):
+        table.rows = _record_rows(_features(records, table))
+    elif all("region" in record and isinstance(record.get("averages"), list) for record in records):
+        table.rows = _record_rows(_cloudping_averages(records))
+    else:
+        table.rows = _record_rows((record.line, _flatten(record)) for record in records)
+    return table
+
+
+def _parse_with_lines(text: str) -> Any:
+    """Parse JSON into `_Object`s. Raises FormatError, also for a key that has two different values."""
+    objects: list[tuple[_Object, list[tuple[str, Any]]]] = []
+
+    def make_object(pairs: list[tuple[str, Any]]) -> _Object:
+        objects.append((_Object(pairs), pairs))
+        return objects[-1][0]
+
+    try:
+        document = parse_json(text, object_pairs_hook=make_object)
+    except NestingError as error:
+        raise FormatError(1, str(error)) from None
+    except json.JSONDecodeError as error:
+        raise FormatError(error.lineno, f"is not JSON: {error.msg} (column {error.colno}); {FORMATS}") from None
+    for (made, pairs), line in zip(objects, _opening_lines(text), strict=True):
+        made.line = line
+        if twice := [key for key, value in pairs if value is not made[key] and value != made[key]]:
+            raise FormatError(line, f'has the key "{twice[0]}" twice, with different values; keep one of them')
+    return document
+
+
+def _opening_lines(text: str) -> Iterator[int]:
+    """Yield the first line of each object, in the order in which objects end, as the parser creates them."""
+    line, opened = 1, []
+    for token in _JSON_TOKEN.findall(text):
+        if token == "\n":
+            line += 1
+        elif token == "{":
+            opened.append(line)
+        elif token == "}":
+            yield opened.pop()
+
+
+def _unwrap(document: Any, table: ConvertedTable) -> Any:
+    """Return the list or object that holds the rows, which APIs wrap in an object with metadata."""
+    if not isinstance(document, _Object):
+        return document
+    if document.get("type") == "Feature":
+        return [document]
+    if document.get("type") == "FeatureCollection" and isinstance(document.get("features"), list):
+        if document.get("crs") and not re.search(r"CRS84|4326|4979", json.dumps(document["crs"])):
+            raise FormatError(1, 'has a "crs" other than WGS 84; export longitudes and latitudes in EPSG:4326')
+        return document["features"]
+    inner = [key for key, value in document.items() if _holds_rows(value)]
+    if len(inner) > 1:
+        raise FormatError(1, f'has several tables, such as "{inner[0]}" and "{inner[1]}"; keep one of them')
+    if not inner:
+        return document if _holds_rows(document) else [document]
+    if any(key in document for key in ("lat", "latitude", "latitude_deg")):
+        return [document]  # one station, with a list of antennas
+    table.unread_keys = [key for key in document if key != inner[0]]
+    table.is_cloudping = inner == ["data"] and isinstance(document["data"], dict)
+    return document[inner[0]] if isinstance(document[inner[0]], list) else _unwrap(document[inner[0]], table)
+
+
+def _holds_rows(value: object) -> bool:
+    if isinstance(value, dict):
+        return bool(value) and all(isinstance(item, dict) for item in value.values())
+    return isinstance(value, list) and any(isinstance(item, dict | list) for item in value)
+
+
+_Fields: TypeAlias = Sequence[tuple[str, Any]]
+
+
+def _flatten(record: _Object) -> _Fields:
+    nested = [key for key in _NESTED_PLACES if isinstance(record.get(key), dict)]
+    own = [(key, value) for key, value in record.items() if key not in nested]
+    inner = ((outer, key, value) for outer in nested for key, value in record[outer].items())
+    return [*own, *((f"{outer}.{key}" if key in record else key, value) for outer, key, value in inner)]
+
+
+def _features(features: Iterable[_Object], table: ConvertedTable) -> Iterator[tuple[int, _Fields]]:
+    """Yield the properties and coordinates of GeoJSON points, whose longitude comes first."""
+    skipped = []
+    for feature in features:
+        geometry, properties = feature.get("geometry") or {"type": "Point"}, feature.get("properties") or {}
+        if not isinstance(geometry, dict) or not isinstance(properties, dict):
+            raise FormatError(feature.line, 'needs an object as "geometry" and as "properties"')
+        position = geometry.get("coordinates", [])
+        if geometry.get("type") == "MultiPoint" and isinstance(position, list) and len(position) == 1:
+            position = position[0]
+        elif geometry.get("type") != "Point":
+            skipped.append(feature.line)
+            continue
+        if not isinstance(position, list):
+            raise FormatError(feature.line, 'needs "coordinates" as [longitude, latitude]')
+        # Converters write a height of 0 where there is none, and a property may have the real one.
+        position = position[:2] if position[2:3] == [0] else position
+        fields = list(zip(("longitude_deg", "latitude_deg", "altitude_m"), position, strict=False))
+        if "id" in feature and "id" not in properties:
+            fields.append(("id", feature["id"]))
+        yield feature.line, [*fields, *properties.items()]
+    if skipped:
+        table.warnings.append((skipped[0], f"features that are not points are not read: {len(skipped):,} in all"))
+
+
+def _cloudping_averages(regions: Iterable[_Object]) -> Iterator[tuple[int, _Fields]]:
+    """Yield the round-trip times of cloudping.co's older API, `/averages`."""
+    names = {"regionTo": "target", "average": "rtt_ms"}
+    for region in regions:
+        for average in region["averages"]:
+            if not isinstance(average, _Object):
+                raise FormatError(region.line, 'needs objects with "regionTo" and "average" in "averages"')
+            fields = [(names.get(key, key), value) for key, value in average.items()]
+            yield average.line, [("source", region["region"]), *fields]
+
+
+def _keyed_rows(content: dict[str, _Object]) -> list[Row]:
+    """Make a row of each object, with its key in the first column: a matrix, or records by their names."""
+    keys = {key.lower() for record in content.values() for key in record}
+    corner = next((name for name in ("name", "id") if name not in keys), "")
+    records = [(record.line, [(corner, key), *_flatten(record)]) for key, record in content.items()]
+    inner = {key for record in content.values() for key in record}
+    return _record_rows(records, first=[corner, *(key for key in content if key in inner)])
+
+
+def _record_rows(records: Iterable[tuple[int, _Fields]], first: Iterable[str] = ()) -> list[Row]:
+    """Make a header row of all keys, and a row of each record. A key that a record has twice gets two columns."""
+    places = {(name, 0): place for place, name in enumerate(first)}
+    filled = []
+    for line, fields in records:
+        cells: dict[int, str] = {}
+        for name, value in fields:
+            place = places.setdefault((name, 0), len(places))
+            cells[places.setdefault((name, 1), len(places)) if place in cells else place] = _cell(value)
+        filled.append((line, cells))
+    if not filled:
+        return []
+    if len(filled) * len(places) > 50_000_000:
+        raise FormatError(1, f"has {len(filled):,} objects with {len(places):,} different keys, which is no table")
+    rows = [(line, [cells.get(place, "") for place in range(len(places))]) for line, cells in filled]
+    return [(1, [_cell(name) for name, _ in places]), *rows]
+
+
+def _cell(value: object) -> str:
+    if isinstance(value, str):
+        return value.strip().encode(errors="replace").decode()  # JSON can escape half of a surrogate pair
+    return "" if value is None or value != value else json.dumps(value)  # pandas writes NaN for an empty cell
