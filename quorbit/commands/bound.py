@@ -2,7 +2,7 @@
 
 from quorbit.commands.options import AsJson, ScenarioFile, Seed, Sets, settings_of
 from quorbit.commands.progress import ProgressLine
-from quorbit.commands.terminal import DONE, print_json, print_table, sentences_for_mistakes
+from quorbit.commands.terminal import DONE, print_json, print_table, sentences_for_mistakes, warn
 
 
 @sentences_for_mistakes
@@ -16,6 +16,7 @@ def bound(scenario: ScenarioFile, seed: Seed = None, sets: Sets = None, as_json:
 
     with ProgressLine("working out the bound"):
         found = scenario_bound(loaded)
+    warn(found.warnings)
     if as_json:
         print_json(found.to_dict())
     else:

@@ -99,6 +99,8 @@ class ScenarioBound(ReportPart, frozen=True, kw_only=True):
     """Standard error of `finality_ms`; only if delays are random."""
     draws: int | None = None
     """Number of draws of all delays from which `finality_ms` is the mean; only if delays are random."""
+    warnings: tuple[str, ...] = ()
+    """Warnings about the scenario and its files, as a run would give them."""
 
 
 class MonteCarlo(NamedTuple):
@@ -221,6 +223,7 @@ def scenario_bound(scenario: Scenario) -> ScenarioBound:
         protocol=facts.name,
         replicas=n,
         mean_delay_ms=None if mean_s is None else mean_s * 1e3,
+        warnings=world.warnings,
     )
     if isinstance(facts.shape, Lottery):
         interval_s = parameters.block_interval_s

@@ -61,7 +61,7 @@ def render(result: Result) -> RenderableType:
 
 def bound_table(found: ScenarioBound) -> RenderableType:
     """A scenario's bound as tables: single values, then statistics over leaders in one unit."""
-    _, *reported = found.reported()
+    reported = [(key, value) for key, value in found.reported() if key not in ("title", "warnings")]
     unit = _common_unit([value for _, value in reported if isinstance(value, Summary)])
     title = Text(found.title or "bound", "bold")
     single = Table(show_header=False, box=None)

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import os
 import re
-import tomllib
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from quorbit.network.nested_text import MAX_DEPTH, NestingError, check_nesting, parse_toml
 from quorbit.scenario.lines import KeyPath
 from quorbit.scenario.mistakes import key_text
 
@@ -80,6 +80,9 @@ def _apply(tables: dict[str, object], setting: Setting, arrays: frozenset[str]) 
     names = re.sub(r"\[(\w+)\]", r".\1", setting.key).split(".")
     if not all(names):
         raise ValueError("must be key=value, such as consensus.delta_ms=250")
+    if len(names) > MAX_DEPTH:
+        raise ValueError(f"has a key of more than {MAX_DEPTH} parts")
+    check_nesting(setting.value)
     holder: Any = tables
     path: KeyPath = ()
     for name in names[:-1]:
@@ -131,8 +134,10 @@ def _index_named(holder: list[object], name: str) -> int:
 
 def _value(written: str) -> object:
     try:
-        value = tomllib.loads(f"value = {written}")
-    except (ValueError, RecursionError):  # a number of thousands of digits, or thousands of brackets
+        value = parse_toml(f"value = {written}")
+    except ValueError as error:
+        if isinstance(error, NestingError) and not _BARE_WORD.fullmatch(written):
+            raise
         value = {"value": written} if _BARE_WORD.fullmatch(written) else {}
     if value.keys() != {"value"}:
         raise ValueError(f"{written!r} is not a TOML value; text needs quotes if it has spaces or signs")

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Annotated, Any, Final, Literal, get_args
 
 from pydantic import (
+    AfterValidator,
     BeforeValidator,
     Field,
     GetCoreSchemaHandler,
@@ -302,7 +303,13 @@ LocalTime = Annotated[
 Spacing = Annotated[float, Strict(), Field(gt=0, le=180), Allowed("more than 0 and at most 180 degrees")]
 Strides = Annotated[tuple[Count, ...], Allowed("", kind="a list of whole numbers from 1 on, such as [1, 3, 9]")]
 Latitude = Annotated[float, Strict(), Field(ge=-90, le=90), Allowed("between -90 and 90 degrees")]
-Longitude = Annotated[float, Strict(), Field(ge=-180, le=180), Allowed("between -180 and 180 degrees")]
+Longitude = Annotated[
+    float,
+    Strict(),
+    Field(ge=-180, le=360),
+    Allowed("between -180 and 360 degrees"),
+    AfterValidator(lambda east_deg: round(east_deg - 360, 12) if east_deg > 180 else east_deg),
+]
 Elevation = Annotated[float, Strict(), Field(ge=0, lt=90), Allowed("from 0 to less than 90 degrees")]
 PolarCutoff = Annotated[float, Strict(), Field(gt=0, le=90), Allowed("more than 0 and at most 90 degrees")]
 Angle = Annotated[float, Strict(), Field(ge=-360, le=360), Allowed("between -360 and 360 degrees")]
@@ -312,8 +319,8 @@ StationAltitude = Annotated[
 Range = Annotated[float, Strict(), Field(gt=0), Allowed("more than 0 km (inf: no limit)")]
 Grazing = Annotated[float, Strict(), _FINITE_OR_ZERO, Allowed("0 km or more above a sphere of 6,378.137 km")]
 
-TABLE_ENDINGS: Final = (".csv", ".tsv", ".txt")
-ENDING: Final = " (a file name ending in .csv, .tsv or .txt)"
+TABLE_ENDINGS: Final = (".csv", ".tsv", ".txt", ".md", ".json")
+ENDING: Final = " (a file name ending in .csv, .tsv, .txt, .md or .json)"
 Terrestrial = Annotated[
     Literal["none", "fibre"] | Path,
     PathOr(("none", "fibre"), f"a table of round-trip times{ENDING}", TABLE_ENDINGS),

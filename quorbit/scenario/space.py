@@ -239,7 +239,7 @@ class GroundStationTable(Table):
     latitude_deg: Latitude
     """Geodetic latitude in degrees, north positive."""
     longitude_deg: Longitude
-    """Longitude in degrees, east positive."""
+    """Longitude in degrees, east positive; 243 is the same as -117."""
     altitude_m: StationAltitude = 0.0
     """Height in metres above the ellipsoid."""
     elevation_mask_deg: Elevation = 25.0
@@ -427,7 +427,7 @@ class Network(_WithDeclared):
     time on top."""
     round_trips: Flag = False
     """model = "matrix": If true, the numbers of a matrix with labels are round-trip times, which are halved, and a pair
-    given one way holds both ways."""
+    given one way holds both ways. A corner label such as "RTT (ms)" or "one way (ms)" counts more than this key."""
     regions_file: DataFile | None = None
     """model = "internet": CSV of regions, with the columns region, up_mbps, down_mbps, and a column for each region
     with the mean latency to it in ms. Every message draws its own latency from a Pareto distribution with that mean.

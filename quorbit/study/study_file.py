@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import tomllib
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -11,6 +10,7 @@ from typing import Annotated, Any
 import msgspec
 
 from quorbit.example_menu import shipped_study
+from quorbit.network.nested_text import parse_toml
 from quorbit.network.text_files import read_text
 from quorbit.study.metric import Metric
 from quorbit.study.repetition import check_over
@@ -51,7 +51,7 @@ def read_study(file: Path) -> Study:
     tables: dict[str, Any] = {}
     with suppress(ValueError):  # whoever reads it as a scenario says what is wrong with it
         if file.is_file() and (read := read_text(file, keep_blanks=True)).guessed_line is None:
-            tables = tomllib.loads(read.text)
+            tables = parse_toml(read.text)
     if "study" not in tables:
         return Study(scenario=str(file))
     try:

@@ -248,7 +248,7 @@ BREAKABLE: Final = {
                 "29 ground_station[0].gsl_rate_mbps.donw",
             ),
             ("latitude_deg = 67.86", "latitude_deg = 95", "27 ground_station[0].latitude_deg"),
-            ("longitude_deg = 20.22", "longitude_deg = 200", "28 ground_station[0].longitude_deg"),
+            ("longitude_deg = 20.22", "longitude_deg = 400", "28 ground_station[0].longitude_deg"),
             ("longitude_deg = 20.22", "", "25 ground_station[0].longitude_deg"),
             ("duration_s = 60", "duration_s = inf", "3 duration_s"),
             ("delta_ms = 250", "delta_ms = 1e-300", "7 consensus.delta_ms"),

@@ -77,9 +77,9 @@ def _little_memory(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         (LABORATORY + "[workload]\ntransaction_bytes = 1000000000000000000", "11: workload.transaction_bytes = 1000000000000000000: must be at most 1,000,000,000,000"),
         ("seed = 99999999999999999999\n" + LABORATORY, "1: seed = 99999999999999999999: must fit into 64 bits, as all whole numbers in TOML do"),
         # Text that is no scenario.
-        (f"x = {'[' * 30_000}{']' * 30_000}\n", " has too many brackets in brackets"),
-        (f"x = {'{a=' * 30_000}1{'}' * 30_000}\n", " has too many brackets in brackets"),
-        (f"seed = {DIGITS}\n", " has a number of more than 4,300 digits"),
+        (f"x = {'[' * 30_000}{']' * 30_000}\n", " has brackets or keys that are nested more than 64 levels deep"),
+        (f"x = {'{a=' * 30_000}1{'}' * 30_000}\n", " has brackets or keys that are nested more than 64 levels deep"),
+        (f"seed = {DIGITS}\n", " has a number of more than 308 digits"),
         (TLE, ' holds element sets, not a scenario; a scenario can name them: [[shell]] with pattern = "elements" and file = "s.toml"'),
         # Names without end, and characters that terminals obey.
         (LABORATORY.replace("pbft", "a" * 10_000 + ":B"), f'3: consensus.protocol = "{"a" * 56}...: has 10,002 characters; no text may have more than 4,000'),
