@@ -84,7 +84,7 @@ class Cpu(msgspec.Struct, frozen=True, kw_only=True):
     def _aggregates_ns(self, envelope: Envelope, unseen: Set[bytes]) -> int:
         """Cost of verifying each certificate as a whole, and the other signatures, such as the message's, alone."""
         cost_ns, alone = 0, set(unseen)
-        for signatures in {certificate.signatures for certificate in envelope.message.certificates()}:
+        for signatures in {signatures for _, signatures in envelope.aggregates}:
             if not unseen.isdisjoint(signatures):
                 cost_ns += self.aggregate_base_ns + self.aggregate_ns * len(signatures)
                 alone.difference_update(signatures)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence, Set
+from collections.abc import Iterator, Sequence, Set
+from dataclasses import fields, is_dataclass
 from typing import Final
 
 import msgspec
@@ -13,6 +14,10 @@ from quorbit.consensus.types import ReplicaId
 BLS_SIGNATURE_BYTES: Final = 96
 """Length of a compressed signature of BLS12-381 with public keys of 48 bytes."""
 _encode = msgspec.msgpack.Encoder().encode
+
+Aggregate = tuple[tuple[ReplicaId, ...], tuple[bytes, ...]]
+"""(signers, signatures) of a certificate or another proof, which can be combined into one signature."""
+_AGGREGATE_FIELDS: Final = frozenset({"signers", "signatures"})
 
 
 def encode(message: Message) -> bytes:
@@ -33,6 +38,38 @@ def signed_bytes(statement: Message, domain: bytes) -> bytes:
     return domain + _encode(statement)
 
 
+def aggregates_in(value: object) -> Iterator[Aggregate]:
+    """Yield the signatures of each struct with `signers` and `signatures` in a message, however deeply it is nested."""
+    parts: Sequence[object] = ()
+    if isinstance(value, msgspec.Struct):
+        named = msgspec.structs.asdict(value)
+        if named.keys() >= _AGGREGATE_FIELDS and named["signers"]:
+            yield tuple(named.pop("signers")), tuple(named.pop("signatures"))
+        parts = list(named.values())
+    elif isinstance(value, tuple | list | frozenset | dict):
+        parts = list(value.values() if isinstance(value, dict) else value)
+    elif is_dataclass(value):
+        parts = [getattr(value, field.name) for field in fields(value)]
+    for part in parts:
+        if not isinstance(part, int | bytes | str):
+            yield from aggregates_in(part)
+
+
+def can_aggregate(messages: Sequence[type[Message]]) -> bool:
+    """Return whether `aggregates_in` can find anything in messages of these types."""
+    pending, seen = list(msgspec.inspect.multi_type_info(messages)), set()
+    for kind in pending:
+        if id(kind) in seen:
+            continue
+        seen.add(id(kind))
+        named = {field.name: field.type for field in getattr(kind, "fields", ())}
+        if isinstance(kind, msgspec.inspect.AnyType) or named.keys() >= _AGGREGATE_FIELDS:
+            return True
+        pending += (*named.values(), *getattr(kind, "types", ()), *getattr(kind, "item_types", ()))
+        pending += (getattr(kind, name) for name in ("type", "item_type", "value_type") if hasattr(kind, name))
+    return False
+
+
 class Envelope:
     """A signed message in transit, made once however many receive it. `to` is None for a broadcast.
 
@@ -42,7 +79,7 @@ class Envelope:
     result of verifying them, None before that: all receivers in one process share it.
     """
 
-    __slots__ = ("message", "second_copy", "sender", "signatures", "size_bytes", "to", "valid")
+    __slots__ = ("_aggregates", "message", "second_copy", "sender", "signatures", "size_bytes", "to", "valid")
 
     def __init__(
         self,
@@ -59,27 +96,34 @@ class Envelope:
         self.size_bytes = len(_encode(message)) + message.payload_bytes
         self.signatures = frozenset((message.signature, *(signature for _, _, signature in message.evidence())))
         self.valid: bool | None = None
+        self._aggregates: tuple[Aggregate, ...] | None = None
         if aggregated:
-            self.size_bytes += _longer_if_aggregated(message, self.signatures, aggregated)
+            self.size_bytes += _longer_if_aggregated(self.aggregates, self.signatures, aggregated)
+
+    @property
+    def aggregates(self) -> tuple[Aggregate, ...]:
+        """The groups of signatures in the message that can each be combined into one."""
+        if self._aggregates is None:
+            self._aggregates = tuple(aggregates_in(self.message)) if len(self.signatures) > 1 else ()
+        return self._aggregates
 
     def addressed(self, to: ReplicaId) -> Envelope:
         """The same message in an envelope to one replica."""
         copy = object.__new__(Envelope)
         copy.sender, copy.to, copy.second_copy = self.sender, to, self.second_copy
         copy.message, copy.size_bytes, copy.signatures = self.message, self.size_bytes, self.signatures
-        copy.valid = self.valid
+        copy.valid, copy._aggregates = self.valid, self._aggregates
         return copy
 
 
-def _longer_if_aggregated(message: Message, signatures: Set[bytes], n: int) -> int:
+def _longer_if_aggregated(aggregates: Sequence[Aggregate], signatures: Set[bytes], n: int) -> int:
     """Bytes that a message gains if each certificate has one signature and a bit for each replica; mostly below 0.
 
     Signatures outside certificates grow, because they have to be of the kind that can be combined.
     """
     more_bytes, alone = 0, set(signatures)
-    for certificate in message.certificates():
-        if certificate.signers:
-            alone.difference_update(certificate.signatures)
-            more_bytes += len(_encode((bytes((n + 7) // 8), bytes(BLS_SIGNATURE_BYTES))))
-            more_bytes -= len(_encode((certificate.signers, certificate.signatures)))
+    for signers, combined in aggregates:
+        alone.difference_update(combined)
+        more_bytes += len(_encode((bytes((n + 7) // 8), bytes(BLS_SIGNATURE_BYTES))))
+        more_bytes -= len(_encode((signers, combined)))
     return more_bytes + sum(BLS_SIGNATURE_BYTES - len(signature) for signature in alone)

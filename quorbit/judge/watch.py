@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 
+from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import Dag, Lottery
 from quorbit.consensus.types import Committee, ReplicaId
 from quorbit.judge.checks import (
@@ -30,7 +31,7 @@ from quorbit.network.delivery.traffic import Traffic
 from quorbit.node.keys import Notary
 from quorbit.node.mempool import Pool
 from quorbit.node.trace import Observer
-from quorbit.node.wire import Envelope
+from quorbit.node.wire import Envelope, can_aggregate
 from quorbit.scenario.fault_menu import FAULTS
 from quorbit.world.run_settings import Setup, protocol_parameters
 from quorbit.world.stakes import committee_with, in_stakes
@@ -129,6 +130,18 @@ def setup_warnings(setup: Setup) -> Iterator[str]:
     yield from _too_many_warning(setup)
     yield from _too_few_warning(setup)
     yield from _ample_delta_warning(setup)
+    yield from _verification_warning(setup)
+
+
+def _verification_warning(setup: Setup) -> Iterator[str]:
+    """Warn of a kind of verification that none of the protocol's messages can use."""
+    verification, messages, name = setup.scenario.compute.verification, setup.protocol.messages, setup.facts.name
+    if verification == "aggregate" and not can_aggregate(messages):
+        yield f'compute.verification = "aggregate" only makes signatures longer: {name} sends no certificates'
+    elif verification == "batch" and all(
+        kind.evidence is Message.evidence and kind.certificates is Message.certificates for kind in messages
+    ):
+        yield f'compute.verification = "batch" has no effect: each message of {name} has only one signature'
 
 
 def _quorum_warning(setup: Setup) -> Iterator[str]:

@@ -9,7 +9,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorbit.consensus.protocols.pbft import NewView, ViewChange
+from quorbit.consensus.protocols.autobahn import EMPTY, Availability, Batches, Car
+from quorbit.consensus.protocols.monadbft import FreshProposal, TipTimeout
+from quorbit.consensus.protocols.orbitbft import InPlane
+from quorbit.consensus.protocols.pbft import NewView, StableCheckpoint, ViewChange
 from quorbit.node.cpu import Cpu, Processor, Work
 from quorbit.node.wire import Envelope
 from quorbit.protocol import (
@@ -97,6 +100,27 @@ def test_whoever_has_seen_every_vote_pays_for_the_message_alone(cpu: Cpu) -> Non
 
 def test_the_genesis_certificate_is_nobodys_and_free() -> None:
     assert checked(AGGREGATE, proposal(genesis_certificate("vote"))) == [1_000]
+
+
+CAR = Car(GENESIS, Availability(EMPTY, certificate(5).signers, signatures(5)), signature=b"car")
+TIP = FreshProposal(GENESIS, certificate(5), signature=b"tip")
+
+
+@pytest.mark.parametrize(
+    ("message", "alone"),
+    [
+        (CAR, 1),
+        (Batches((GENESIS,), CAR, signature=b"mine"), 2),
+        (TipTimeout(View(2), genesis_certificate("vote"), tip=TIP, signature=b"mine"), 2),
+        (InPlane(b"group", StableCheckpoint(certificate(5)), certificate(5).signers, signature=b"mine"), 1),
+    ],
+    ids=["autobahn's availability", "in an answer", "in a tip of monadbft", "in a plane of orbitbft"],
+)
+def test_a_proof_is_an_aggregate_wherever_a_message_has_it(message, alone):
+    envelope = Envelope(ReplicaId(0), message, aggregated=8)
+    assert checked(AGGREGATE, envelope) == [alone * 1_000 + 9_000 + 3 * 5]
+    # Each signature alone grows to 96 bytes, and the five become one.
+    assert envelope.size_bytes - Envelope(ReplicaId(0), message).size_bytes < (alone + 1) * 96
 
 
 def test_signatures_outside_certificates_are_no_aggregate() -> None:
