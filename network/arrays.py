@@ -21,6 +21,8 @@ NOWHERE: Final = -1
 """Stands for a node, edge or member where there is none."""
 NO_PLANE: Final = -1
 """The plane of a satellite that flies in none."""
+AFTER_ANY_RUN_NS: Final = 2**61
+"""A time later than the end of any run, 73 years. Longer durations are cut to it, so that their sums fit 64 bits."""
 NEVER_NS: Final = 2**63 - 1
 """The time of what does not happen: later than anything."""
 

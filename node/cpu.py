@@ -26,7 +26,7 @@ import msgspec
 import numpy as np
 
 from quorbit.consensus.messages import Block
-from quorbit.network.arrays import IntArray
+from quorbit.network.arrays import AFTER_ANY_RUN_NS, IntArray
 from quorbit.node.wire import Envelope
 
 SIGNATURES_REMEMBERED = 1 << 12
@@ -252,8 +252,9 @@ class Processor:
 
     def execute(self, now_ns: int) -> int:
         """Execute all committed blocks that are still to be."""
-        self._execute_ns += self.owed_ns
-        self.busy_until_ns = now_ns + self.owed_ns
+        cost_ns = min(self.owed_ns, max(0, AFTER_ANY_RUN_NS - now_ns))
+        self._execute_ns += cost_ns
+        self.busy_until_ns = now_ns + cost_ns
         self.owed_ns = 0
         return self.busy_until_ns
 

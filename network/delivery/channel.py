@@ -12,7 +12,7 @@ from enum import IntEnum
 
 import numpy as np
 
-from quorbit.network.arrays import FloatArray, IntArray
+from quorbit.network.arrays import AFTER_ANY_RUN_NS, FloatArray, IntArray
 from quorbit.network.plan import Plan
 
 
@@ -124,7 +124,7 @@ class Transmission(Channel):
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
         due_ns = self._inner.carry(source, targets, size_bytes, now_ns)
         ns_per_byte = self._plan.at(now_ns).ns_per_byte[source].take(targets)
-        added_ns = np.rint(ns_per_byte * size_bytes).astype(np.int64)
+        added_ns = np.rint(np.minimum(ns_per_byte * size_bytes, AFTER_ANY_RUN_NS)).astype(np.int64)
         arrives = due_ns >= 0
         due_ns[arrives] += added_ns[arrives]
         return due_ns
@@ -133,7 +133,7 @@ class Transmission(Channel):
         """See `Channel.carry_one`."""
         due_ns = self._inner.carry_one(source, target, size_bytes, now_ns)
         ns_per_byte: float = self._plan.at(now_ns).ns_per_byte.item(source, target)
-        return due_ns + round(ns_per_byte * size_bytes) if due_ns >= 0 else due_ns
+        return due_ns + round(min(ns_per_byte * size_bytes, AFTER_ANY_RUN_NS)) if due_ns >= 0 else due_ns
 
 
 class Loss(Channel):

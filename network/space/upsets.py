@@ -1,8 +1,8 @@
-"""Crashes of computers that chance draws: at an even rate, or, on satellites, in proportion to the radiation there."""
+"""Random crashes of computers: at an even rate, or, on satellites, in proportion to the radiation there."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from dataclasses import dataclass
 from random import Random
 from typing import TYPE_CHECKING, Final
 
@@ -21,46 +21,51 @@ _DAY_S: Final = 86_400
 _MS_NS: Final = 1_000_000
 
 
-def draw_crashes(begin_ns: int, end_ns: int, per_day: float, reboot_ns: int, dice: Random) -> list[tuple[int, int]]:
-    """The times [begin, end) in ns at which a computer is down that crashes `per_day` times in a day that it is up."""
-    times_s = np.array([begin_ns, end_ns]) / SECOND_NS
-    return _crashes(times_s, (times_s - times_s[0]) * (per_day / _DAY_S), reboot_ns, dice)
+@dataclass(frozen=True, eq=False)
+class Hazard:
+    """The crashes that one computer would have from the first of `times_s` to each, if it rebooted at once.
 
-
-def draw_upsets(
-    constellation: Constellation,
-    satellites: IntArray,
-    begin_ns: int,
-    end_ns: int,
-    per_day: float,
-    reboot_ns: int,
-    dice: Callable[[int], Random],
-) -> list[list[tuple[int, int]]]:
-    """For each of these satellites the times [begin, end) in ns at which its computer is down because it crashed.
-
-    `per_day` is the mean number of crashes in a day at the flux of `ALSAT_PER_CM2_S`. A computer that is down cannot
-    crash. `dice(satellite)` draw for one satellite.
+    Both arrays are float64[t].
     """
+
+    times_s: FloatArray
+    expected: FloatArray
+
+    def mean_crashes(self, reboot_ns: int) -> float:
+        """Estimate the number of crashes, given that a computer that is down cannot crash."""
+        step_s, crashes = np.diff(self.times_s), np.diff(self.expected)
+        down_s = crashes * reboot_ns / SECOND_NS
+        return float((crashes * step_s / np.maximum(step_s + down_s, 1 / SECOND_NS)).sum())
+
+    def draw(self, reboot_ns: int, rng: Random) -> list[tuple[int, int]]:
+        """Draw the times [begin, end) in ns at which the computer is down."""
+        # Whole milliseconds hide the last bit of a cosine. After a shorter reboot they would take time backwards.
+        unit_ns = _MS_NS if reboot_ns >= _MS_NS else 1
+        found: list[tuple[int, int]] = []
+        up_s = float(self.times_s[0])
+        while True:
+            due = float(np.interp(up_s, self.times_s, self.expected)) + rng.expovariate(1.0)
+            if due >= self.expected[-1]:
+                return found
+            at_ns = round(float(np.interp(due, self.expected, self.times_s)) * SECOND_NS / unit_ns) * unit_ns
+            found.append((at_ns, at_ns + reboot_ns))
+            up_s = (at_ns + reboot_ns) / SECOND_NS
+
+
+def even_hazard(begin_ns: int, end_ns: int, per_day: float) -> Hazard:
+    """Return the hazard of a computer that crashes `per_day` times in a day that it is up."""
+    times_s = np.array([begin_ns, end_ns]) / SECOND_NS
+    return Hazard(times_s, (times_s - times_s[0]) * (per_day / _DAY_S))
+
+
+def radiation_hazards(
+    constellation: Constellation, satellites: IntArray, begin_ns: int, end_ns: int, per_day: float
+) -> list[Hazard]:
+    """Compute the hazard of each satellite's computer, which crashes `per_day` times at the flux `ALSAT_PER_CM2_S`."""
     times_s = np.append(np.arange(begin_ns / SECOND_NS, end_ns / SECOND_NS, STEP_S), end_ns / SECOND_NS)
     flying = constellation.few(satellites)
     flux = np.array([trapped_protons(flying.positions_itrs_km(at_s)) for at_s in times_s.tolist()])
     rate = np.nan_to_num(flux) * (per_day / ALSAT_PER_CM2_S / _DAY_S)
     steps = np.diff(times_s)[:, None] * (rate[1:] + rate[:-1]) / 2
     expected = np.vstack([np.zeros(len(satellites)), steps.cumsum(axis=0)])
-    return [
-        _crashes(times_s, expected[:, place], reboot_ns, dice(satellite))
-        for place, satellite in enumerate(satellites.tolist())
-    ]
-
-
-def _crashes(times_s: FloatArray, expected: FloatArray, reboot_ns: int, dice: Random) -> list[tuple[int, int]]:
-    """The crashes of one computer; `expected` says how many there would be up to each time, float64[t]."""
-    found: list[tuple[int, int]] = []
-    up_s = float(times_s[0])
-    while True:
-        due = float(np.interp(up_s, times_s, expected)) + dice.expovariate(1.0)
-        if due >= expected[-1]:
-            return found
-        at_ns = round(float(np.interp(due, expected, times_s)) * SECOND_NS / _MS_NS) * _MS_NS
-        found.append((at_ns, at_ns + reboot_ns))
-        up_s = (at_ns + reboot_ns) / SECOND_NS
+    return [Hazard(times_s, column) for column in expected.T]

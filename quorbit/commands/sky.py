@@ -1,5 +1,6 @@
 """`quorbit sky`: the network alone, without a protocol."""
 
+import os
 from collections.abc import Sequence
 from dataclasses import asdict, replace
 from itertools import chain, combinations
@@ -31,6 +32,8 @@ if TYPE_CHECKING:
 
 _STEPS_S: Final = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600)
 _MOST_STEPS: Final = 12
+_MOST_CHOICES: Final = 1_000_000
+"""Greatest number of choices of links that are followed: minutes for one satellite, hours for a shell."""
 
 
 @sentences_for_mistakes
@@ -62,13 +65,14 @@ def sky(
     if (out or show) and not view:
         raise typer.BadParameter("goes with --view", param_hint="--out" if out else "--open")
     from quorbit.scenario import load_scenario
+    from quorbit.scenario.quantities import ETERNITY_S
 
     settings = settings_of(seed, sets)
     loaded = load_scenario(scenario, settings, to_run=domains)
     last_s = max(at_s, default=0.0)
     if last_s >= loaded.duration_s and (domains or any(fault.recurs for fault in loaded.fault)):
         # Cuts are shown by a run, and faults that follow the orbit strike until its end.
-        settings += (f"duration_s={last_s + 60:.12g}",)
+        settings += (f"duration_s={min(last_s + 60, ETERNITY_S):.12g}",)
         loaded = load_scenario(scenario, settings, to_run=domains)
     if view:
         from quorbit.commands.sky_files import write_view
@@ -90,7 +94,7 @@ def sky(
 
 def _seconds_of(written: Sequence[str]) -> tuple[float, ...]:
     """Times in seconds, from numbers and from ranges such as 0..86400:3600."""
-    from quorbit.scenario.quantities import ETERNITY_S
+    from quorbit.scenario.quantities import ETERNITY, ETERNITY_S
     from quorbit.scenario.value_lists import values_of
 
     try:
@@ -98,8 +102,9 @@ def _seconds_of(written: Sequence[str]) -> tuple[float, ...]:
     except ValueError as error:
         why = str(error) if any(".." in text for text in written) else "must be seconds, such as 60 or 0..86400:3600"
         raise typer.BadParameter(why, param_hint="'--at'") from None
-    if not all(0 <= instant_s <= ETERNITY_S for instant_s in at_s):
-        raise typer.BadParameter("must be 0 seconds or more", param_hint="'--at'")
+    for instant_s in at_s:
+        if not 0 <= instant_s <= ETERNITY_S:
+            raise typer.BadParameter(f"{instant_s:g}: must be between 0 and {ETERNITY}", param_hint="'--at'")
     return at_s
 
 
@@ -121,11 +126,12 @@ def _show_network(
     from quorbit.world.survey import span_s, survey
 
     with ProgressLine("building the network") as line:
-        world = build_world(scenario, line.begin)
+        until_s = span_s(scenario, at_s)
+        _check_span(scenario, until_s, delays=bool(between))
+        world = build_world(scenario, line.begin, to_run=False)
         plan = _plan_between(world, between) if between else _usual_plan(world)
         if delays is not None:
             _check_senders(plan, "--delays")
-        until_s = span_s(scenario, at_s)
         at_s = at_s or (times_until(until_s) if between and not plan.constant else (0.0,))
         if graph is not None:
             write_links(graph, world, at_s[0])
@@ -154,6 +160,20 @@ def _show_network(
         from quorbit.commands.sky_tables import route_tables, sky_tables
 
         print_table(route_tables(found) if between else sky_tables(found))
+
+
+def _check_span(scenario: "Scenario", until_s: float, *, delays: bool) -> None:
+    """Refuse to follow the links, and the `delays` if asked, through too many changes from the start to `until_s`."""
+    from quorbit.world.needs import LIFT, LIMITS, change_needs, require
+
+    interval_s = scenario.network.reconfiguration_interval_s
+    if scenario.shell and until_s > _MOST_CHOICES * interval_s and os.environ.get(LIMITS) != "off":
+        raise typer.BadParameter(
+            f"the {until_s:g} s from the start have more than {_MOST_CHOICES:,} choices of links; ask for an earlier"
+            f" time, move start, or raise network.reconfiguration_interval_s = {interval_s:g}; {LIFT}",
+            param_hint="'--at'",
+        )
+    require(scenario, change_needs(scenario, until_s, delays=delays))
 
 
 def _contacts(world: "World") -> dict[str, object]:
@@ -207,7 +227,7 @@ def _show_arrivals(scenario: "Scenario", at_s: Sequence[float], places: Sequence
     from quorbit.world.reach import arrival_rows
 
     with ProgressLine("building the network") as line:
-        world = build_world(scenario.model_copy(update={"committee": (), "client": ()}), line.begin)
+        world = build_world(scenario.model_copy(update={"committee": (), "client": ()}), line.begin, to_run=False)
         try:
             rows = arrival_rows(world, places, at_s, line.each)
         except ValueError as error:
@@ -233,10 +253,11 @@ def _export_delays(scenario: "Scenario", at_s: Sequence[float], form: str) -> No
         text = "messages that wait for a contact have no delay that a testbed could keep"
         raise typer.BadParameter(text, param_hint="--export")
     with ProgressLine("building the network") as line:
-        plan = _usual_plan(build_world(scenario, line.begin))
+        last_s = at_s[-1] if len(at_s) > 1 else scenario.duration_s
+        _check_span(scenario, last_s, delays=True)
+        plan = _usual_plan(build_world(scenario, line.begin, to_run=False))
         _check_senders(plan, "--export")
         line.begin("finding delays")
-        last_s = at_s[-1] if len(at_s) > 1 else scenario.duration_s
         try:
             text = TESTBEDS[form](plan, at_s[0] if at_s else 0.0, last_s)
         except ValueError as error:

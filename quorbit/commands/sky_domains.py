@@ -25,7 +25,7 @@ def show_domains(
     coding = _coding_of(data)
     found: dict[str, Any] = {}
     with ProgressLine("building the network") as line:
-        world = build_world(scenario, line.begin, to_run=domains)
+        world = build_world(scenario, line.begin, to_run=False)
         if domains:
             try:
                 found["domains"] = domain_rows(world, coding, at_s, line.each)

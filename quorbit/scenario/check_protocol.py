@@ -6,6 +6,7 @@ from anywhere; should Python find another module of that name first, that is a m
 of the two was meant.
 """
 
+import inspect
 import math
 import os
 import re
@@ -21,7 +22,7 @@ from quorbit.node.protocol_menu import PROTOCOLS, is_kept, load_protocol, protoc
 from quorbit.scenario.lines import KeyPath
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.places import Places
-from quorbit.scenario.quantities import did_you_mean, whole
+from quorbit.scenario.quantities import ETERNITY_S, did_you_mean, whole
 
 _KINDS = {"int": "a whole number", "float": "a number", "bool": "true or false", "str": "text", "object": "a table"}
 
@@ -125,6 +126,8 @@ def _check_parameters(
             yield Mistake((*PARAMETERS, key), "must be a finite number", value)
         elif (why := _refusal(value, fields[key].type)) is not None:
             yield Mistake((*PARAMETERS, key), why, value)
+        elif (most := _most_of(model, key)) is not None and isinstance(value, int | float) and value > most:
+            yield Mistake((*PARAMETERS, key), f"must be at most {most:,.0f}", value)
         else:
             right[key] = value
     if (why := _refusal(right, model)) is not None:
@@ -133,6 +136,17 @@ def _check_parameters(
             yield Mistake((*PARAMETERS, meant[0]), why, right[meant[0]])
         else:
             yield Mistake(PARAMETERS, why)
+
+
+def _most_of(model: type[msgspec.Struct], key: str) -> float | None:
+    """Return the largest value of a parameter that Quorbit's protocols declare, also in a user's subclass.
+
+    It is that of the scenario's own keys with the same unit. A user's own parameters have none.
+    """
+    owner = next(each for each in model.__mro__ if key in inspect.get_annotations(each))
+    if not owner.__module__.startswith("quorbit.consensus."):
+        return None
+    return {"s": ETERNITY_S, "ms": ETERNITY_S * 1e3, "deltas": ETERNITY_S * 1e3}.get(key.rpartition("_")[2])
 
 
 def _refusal(value: object, kind: object) -> str | None:
@@ -166,6 +180,13 @@ def check_quorum(places: Places) -> Iterator[Mistake]:
     elif quorum > places.replicas and not places.weighted:
         text = f"must be at most {places.replicas}, the size of the committee"
         yield Mistake(("consensus", "quorum"), text, quorum)
+    elif (
+        quorum == 1 < places.replicas and not places.weighted and name in PROTOCOLS and "window" in parameters_of(name)
+    ):
+        parameters = places.draft.consensus.parameters
+        if not parameters.get("block_interval_ms") and parameters.get("propose_empty", True):
+            text = f"lets the leader of {name} commit alone without end; set consensus.parameters.block_interval_ms"
+            yield Mistake(("consensus", "quorum"), text, quorum)
 
 
 def check_leaders(places: Places) -> Iterator[Mistake]:

@@ -98,6 +98,8 @@ class Allowed:
     most: tuple[float, str] | None = None
     """The largest value that can be counted with, and in words; no key is meant to come near it, so the reference
     leaves it out."""
+    least: tuple[float, str] | None = None
+    """The same for the smallest value above 0."""
 
     def __get_pydantic_core_schema__(self, source: object, handler: GetCoreSchemaHandler) -> CoreSchema:
         return core_schema.no_info_wrap_validator_function(self._check, handler(source))
@@ -105,6 +107,8 @@ class Allowed:
     def _check(self, value: object, inner: core_schema.ValidatorFunctionWrapHandler) -> object:
         if self.most is not None and isinstance(value, int | float) and value > self.most[0]:
             raise mistake(f"must be at most {self.most[1]}")
+        if self.least is not None and isinstance(value, float) and 0 < value < self.least[0]:
+            raise mistake(f"must be at least {self.least[1]}")
         try:
             return inner(value)
         except ValidationError as error:
@@ -231,8 +235,8 @@ WholeOrZero = Annotated[int, Strict(), Field(ge=0), Allowed("0 or more", _WHOLE,
 
 ETERNITY_S: Final = 1e9
 """The longest time in seconds: nanoseconds are counted in 64 bits, which last for 292 years."""
-_ETERNITY = "1,000,000,000 seconds, some 32 years"
-_SECONDS, _MS, _US = ((ETERNITY_S * parts, _ETERNITY) for parts in (1, 1e3, 1e6))
+ETERNITY: Final = "1,000,000,000 seconds, some 32 years"
+_SECONDS, _MS, _US = ((ETERNITY_S * parts, ETERNITY) for parts in (1, 1e3, 1e6))
 _FINITE_POSITIVE = Field(gt=0, allow_inf_nan=False)
 _FINITE_OR_ZERO = Field(ge=0, allow_inf_nan=False)
 Duration = Annotated[float, Strict(), _FINITE_POSITIVE, Allowed("more than 0 seconds", most=_SECONDS)]
@@ -259,12 +263,15 @@ Shares = Annotated[
     WithJsonSchema({"anyOf": [_SHARE_SCHEMA, {"type": "array", "items": _SHARE_SCHEMA, "minItems": 1}]}),
 ]
 PositiveShare = Annotated[float, Strict(), Field(gt=0, le=1), Allowed("more than 0 and at most 1")]
-Positive = Annotated[float, Strict(), _FINITE_POSITIVE, Allowed("more than 0")]
+# Sums and ratios of these are still finite.
+_HUGE, _TINY = (1e100, "1e100"), (1e-100, "1e-100")
+Positive = Annotated[float, Strict(), _FINITE_POSITIVE, Allowed("more than 0", most=_HUGE, least=_TINY)]
 PerSecond = Annotated[float, Strict(), _FINITE_OR_ZERO, Allowed("0 or more per second", most=_TRILLION)]
-Gigabits = Annotated[float, Strict(), Field(gt=0), Allowed("more than 0 Gbit/s (inf: no limit)")]
+_GBPS, _MBPS = ((rate, f"{rate:g}, a bit in 1,000 seconds") for rate in (1e-12, 1e-9))
+Gigabits = Annotated[float, Strict(), Field(gt=0), Allowed("more than 0 Gbit/s (inf: no limit)", least=_GBPS)]
 Megabytes = Annotated[float, Strict(), Field(gt=0), Allowed("more than 0 MB (inf: no limit)")]
 Burst = Annotated[float, Strict(), Field(gt=0, le=1e6), Allowed("more than 0 MB, and at most 1,000,000 MB")]
-Megabits = Annotated[float, Strict(), Field(gt=0), Allowed("more than 0 Mbit/s (inf: no limit)")]
+Megabits = Annotated[float, Strict(), Field(gt=0), Allowed("more than 0 Mbit/s (inf: no limit)", least=_MBPS)]
 
 _ALTITUDE_SCHEMA = {"type": "number", "minimum": 120, "maximum": 50_000}
 
@@ -316,7 +323,7 @@ Angle = Annotated[float, Strict(), Field(ge=-360, le=360), Allowed("between -360
 StationAltitude = Annotated[
     float, Strict(), Field(ge=-500, le=100_000), Allowed("between -500 and 100,000 m above the ellipsoid")
 ]
-Range = Annotated[float, Strict(), Field(gt=0), Allowed("more than 0 km (inf: no limit)")]
+Range = Annotated[float, Strict(), Field(gt=0), Allowed("more than 0 km (inf: no limit)", least=_TINY)]
 Grazing = Annotated[float, Strict(), _FINITE_OR_ZERO, Allowed("0 km or more above a sphere of 6,378.137 km")]
 
 TABLE_ENDINGS: Final = (".csv", ".tsv", ".txt", ".md", ".json")

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 import numpy as np
 
-from quorbit.network.arrays import NEVER_NS, UNREACHABLE
+from quorbit.network.arrays import AFTER_ANY_RUN_NS, NEVER_NS, UNREACHABLE
 from quorbit.network.clock import Clock
 from quorbit.network.plan import Plan, Snapshot
 from quorbit.node.chance import numpy_random
@@ -66,7 +66,8 @@ def poisson(rng: np.random.Generator, rate_per_s: float, size_bytes: int) -> Str
     """Endless transactions with exponential gaps."""
     at_ns, chunk = 0, _FIRST_CHUNK
     while True:
-        gaps_ns: list[int] = np.rint(rng.exponential(1e9 / rate_per_s, chunk)).astype(np.int64).tolist()
+        drawn_ns = np.minimum(rng.exponential(1e9 / rate_per_s, chunk), AFTER_ANY_RUN_NS)
+        gaps_ns: list[int] = np.rint(drawn_ns).astype(np.int64).tolist()
         chunk = min(2 * chunk, _CHUNK)
         for gap_ns in gaps_ns:
             at_ns += gap_ns

@@ -234,7 +234,7 @@ def build_world(
     mistakes += peer_mistakes(scenario, len(members))
     if mistakes:
         raise scenario.error(mistakes)
-    episodes = episodes_of(scenario, directory, constellation)
+    episodes = episodes_of(scenario, directory, constellation, to_run=to_run)
     outages = outages_of(scenario, episodes)
     begin("linking satellites")
     places = [client.at for client in scenario.client]

@@ -6,9 +6,8 @@ Whoever needs to know of faults reads episodes, and asks for no window or target
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from random import Random
 from typing import TYPE_CHECKING, Final
 
 import numpy as np
@@ -16,13 +15,14 @@ import numpy as np
 from quorbit.network.arrays import IntArray
 from quorbit.network.delivery.faults import Window
 from quorbit.network.plan import Outage
-from quorbit.network.space.conditions import LOOKED_BACK_S, windows
+from quorbit.network.space.conditions import LOOKED_BACK_S, SAMPLE_S, windows
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
-from quorbit.network.space.upsets import draw_crashes, draw_upsets
+from quorbit.network.space.upsets import Hazard, even_hazard, radiation_hazards
 from quorbit.node.chance import python_random
 from quorbit.scenario.fault_menu import FAULTS
 from quorbit.scenario.quantities import seconds
+from quorbit.world.needs import crash_need, require, sampling_need
 from quorbit.world.targets import Directory, Target
 
 if TYPE_CHECKING:
@@ -45,26 +45,38 @@ class Episode:
 
 Episodes = tuple[Episode, ...]
 """All episodes of one fault, by their begin."""
+_Times = list[tuple[int, int]]
+"""Times [begin, end) in ns."""
 
 
 def episodes_of(
-    scenario: Scenario, directory: Directory, constellation: Constellation | None = None
+    scenario: Scenario, directory: Directory, constellation: Constellation | None = None, *, to_run: bool = True
 ) -> tuple[Episodes, ...]:
-    """The episodes of each of a scenario's faults."""
+    """Find the episodes of each of a scenario's faults. Raises `ScenarioError` if there are too many to find, or to
+    simulate in a scenario that is `to_run`."""
     found: list[Episodes] = []
     for number, fault in enumerate(scenario.fault):
         begin_ns, end_ns = seconds(fault.begin_s), None if fault.end_s is None else seconds(fault.end_s)
         target = directory.resolve(fault.targets)
         # What is still on when the run ends goes on after it.
         until_ns = seconds(scenario.duration_s) + SECOND_NS if end_ns is None else end_ns
-        if fault.during is None or constellation is None:
-            drawn = fault.crashes_per_day is not None
-            window = Episode(Window(begin_ns, end_ns), target)
-            found.append(_drawn_crashes(scenario, number, target, begin_ns, until_ns) if drawn else (window,))
+        if fault.during is not None and constellation is not None:
+            struck = _struck(fault, target, directory, constellation)
+            satellites = np.array([constellation.endpoints.index(endpoint) for endpoint in struck], dtype=np.int64)
+            samples = (until_ns - begin_ns) / SECOND_NS / SAMPLE_S
+            require(scenario, [sampling_need(scenario, number, len(struck), samples)])
+            if fault.crashes_per_day is None:
+                times = _condition_times(fault, constellation, satellites, begin_ns, until_ns)
+            else:
+                hazards = radiation_hazards(constellation, satellites, begin_ns, until_ns, fault.crashes_per_day)
+                times = _draw_crashes(scenario, number, dict(zip(struck, hazards, strict=True)), to_run)
+        elif fault.crashes_per_day is not None:
+            struck = {f"replica/{each}": Target(replicas=frozenset({each})) for each in sorted(target.replicas)}
+            hazard = even_hazard(begin_ns, until_ns, fault.crashes_per_day)
+            times = _draw_crashes(scenario, number, dict.fromkeys(struck, hazard), to_run)
+        else:
+            found.append((Episode(Window(begin_ns, end_ns), target),))
             continue
-        struck = _struck(fault, target, directory, constellation)
-        satellites = np.array([constellation.endpoints.index(endpoint) for endpoint in struck], dtype=np.int64)
-        times = _times(scenario, number, constellation, satellites, begin_ns, until_ns)
         episodes = [
             Episode(Window(from_ns, to_ns), part)
             for part, windows in zip(struck.values(), times, strict=True)
@@ -74,27 +86,17 @@ def episodes_of(
     return tuple(found)
 
 
-def _drawn_crashes(scenario: Scenario, number: int, target: Target, begin_ns: int, end_ns: int) -> Episodes:
-    """The crashes of each replica of a target, which dice of its own draw."""
-    fault = scenario.fault[number]
-    assert fault.crashes_per_day is not None, "there is a rate at which to draw"
-    episodes = [
-        Episode(Window(from_ns, to_ns), Target(replicas=frozenset({replica})))
-        for replica in sorted(target.replicas)
-        for from_ns, to_ns in draw_crashes(
-            begin_ns,
-            end_ns,
-            fault.crashes_per_day,
-            _reboot_ns(fault),
-            python_random(scenario.seed, f"fault/{number}/replica/{replica}"),
-        )
+def _draw_crashes(scenario: Scenario, number: int, hazards: Mapping[str, Hazard], to_run: bool) -> list[_Times]:
+    """Draw the crashes of a fault's computers, each from a random stream that has the computer's name."""
+    reboot_s = scenario.fault[number].reboot_s
+    reboot_ns = max(1, seconds(REBOOT_S if reboot_s is None else reboot_s))
+    crashes = sum(hazard.mean_crashes(reboot_ns) for hazard in hazards.values())
+    exposed_s = sum(float(hazard.times_s[-1] - hazard.times_s[0]) for hazard in hazards.values())
+    require(scenario, [crash_need(scenario, number, crashes, exposed_s, to_run)])
+    return [
+        hazard.draw(reboot_ns, python_random(scenario.seed, f"fault/{number}/{name}"))
+        for name, hazard in hazards.items()
     ]
-    return tuple(sorted(episodes, key=lambda episode: episode.window.begin_ns))
-
-
-def _reboot_ns(fault: Fault) -> int:
-    """How long a replica is down after a crash that was drawn."""
-    return seconds(REBOOT_S if fault.reboot_s is None else fault.reboot_s)
 
 
 def _struck(fault: Fault, target: Target, directory: Directory, constellation: Constellation) -> dict[str, Target]:
@@ -111,17 +113,10 @@ def _struck(fault: Fault, target: Target, directory: Directory, constellation: C
     }
 
 
-def _times(
-    scenario: Scenario, number: int, constellation: Constellation, satellites: IntArray, begin_ns: int, end_ns: int
-) -> list[list[tuple[int, int]]]:
-    """For each satellite the times from `begin_ns` to `end_ns` at which the condition of a fault has it struck."""
-    fault = scenario.fault[number]
-    if fault.crashes_per_day is not None:
-
-        def dice(satellite: int) -> Random:
-            return python_random(scenario.seed, f"fault/{number}/{constellation.endpoints[satellite]}")
-
-        return draw_upsets(constellation, satellites, begin_ns, end_ns, fault.crashes_per_day, _reboot_ns(fault), dice)
+def _condition_times(
+    fault: Fault, constellation: Constellation, satellites: IntArray, begin_ns: int, end_ns: int
+) -> list[_Times]:
+    """Find for each satellite the times from `begin_ns` to `end_ns` at which the condition of a fault has it struck."""
     assert fault.condition is not None, "a fault without a condition has one episode"
     after_s = min(fault.after_s or 0.0, _FOR_EVER_S)
     after_ns, looked_back_s = seconds(after_s), max(after_s, LOOKED_BACK_S)

@@ -3,6 +3,9 @@
 Limits are on these, never on counts: who makes the engine faster or smaller changes a constant here, and larger
 scenarios pass. The constants were measured on one core of a cloud server as the growth of `peak_rss_mb` and `cpu_s`
 with each number alone. Estimates are rather low than high, so that nothing is refused that would have run.
+
+A long run of an ordinary scenario may take days. A value that is extreme, such as a timeout of a microsecond, is nearly
+always a mistake of units and makes even a short run slow, so it is allowed only seconds.
 """
 
 from __future__ import annotations
@@ -16,13 +19,15 @@ from typing import Final
 
 import msgspec
 
+from quorbit.consensus.replica import ProtocolFacts
 from quorbit.network.delivery.delay_models import MODELS
 from quorbit.network.delivery.faults import NETWORK_FAULTS
 from quorbit.network.space.constants import DAY_S
 from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.network.spreading.shreds import ShredRules, Shreds
-from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
 from quorbit.scenario import Scenario
+from quorbit.scenario.check_protocol import PARAMETERS
 from quorbit.scenario.lines import KeyPath
 from quorbit.scenario.mistakes import ABSENT, Mistake, ScenarioError
 from quorbit.scenario.places import Places
@@ -30,7 +35,9 @@ from quorbit.scenario.space import Walker
 
 LIMITS: Final = "QUORBIT_LIMITS"
 """Name of the environment variable that lifts the limits, if it is "off"."""
+LIFT: Final = f"{LIMITS}=off lifts this limit"
 LONGEST_DAYS: Final = 7
+LONGEST_EXTREME_S: Final = 5
 UNTOLD_BYTES: Final = 8e9
 """Memory that is taken to be free where the system does not tell."""
 
@@ -51,12 +58,26 @@ _TIME_BYTES = 100
 """Memory for one time at which links or delays change."""
 _CONTACT_BYTES, _CONTACT_S = 100, 1e-6
 """What it takes to see whom a satellite could speak to at a time, where messages wait for that."""
-_TRANSACTION_BYTES = 8
+_CHOICE_S, _UPDATE_S = 2e-4, 1e-6
+"""Time for one choice of links and for one update of delays."""
+_SAMPLE_BYTES, _SAMPLED_SATELLITE_BYTES, _SAMPLE_S = 120, 16, 5e-5
+"""Memory and time for one sample of a fault's condition."""
+_CRASH_BYTES, _CRASH_S = 1_000, 1e-4
+_TRANSACTION_BYTES, _TRANSACTION_S, _SUBMISSION_S = 8, 3.5e-8, 2e-6
+"""Memory and time for a transaction of the workload, and time for one that a client submits."""
 _BLOCK_BYTES, _HOLDER_BYTES = 600, 16
 """Memory for a block, and for when each replica has had it and committed it."""
 _SHRED_BYTES = 28
 """Memory for the place of one member in the tree of one shred."""
 _DELIVERY_S = 5e-6
+_REPEATED_S = 5.5e-5
+"""Time for each receiver of a message that a timer makes a replica send."""
+_IN_WINDOW_S = 1e-6
+"""Time that a block takes for each other block that is in flight with it."""
+
+_EXTREME_PERIOD_S = 1e-4
+"""Timers and intervals that are shorter are extreme: a satellite flies less than a metre in this time."""
+_EXTREME_CRASH_PERIOD_S, _EXTREME_RATE_PER_S, _EXTREME_WINDOW = 0.1, 1e7, 1_000
 _DELAY_IN_ORBIT_S, _DELAY_WAITING_S, _SHORTEST_PACE_S = 0.01, 60.0, 0.001
 
 
@@ -70,6 +91,8 @@ class Need:
     """The things that it makes, as the subject of a sentence in the plural."""
     memory_bytes: float = 0.0
     cpu_s: float = 0.0
+    extreme: bool = False
+    """True if no real system has such a value, so that `LONGEST_EXTREME_S` applies."""
 
 
 class NoMemoryError(ScenarioError):
@@ -87,9 +110,15 @@ def check_needs(
 
     Of one that is not `to_run`, only the network is built.
     """
+    needs = needs_of(scenario, on_nodes) if to_run else _network_needs(scenario, Places(scenario), on_nodes)
+    require(scenario, needs, environment)
+
+
+def require(scenario: Scenario, needs: Iterable[Need], environment: Mapping[str, str] = os.environ) -> None:
+    """Raise `ScenarioError` if this machine cannot meet some needs of a scenario, unless `LIMITS` is off."""
     if environment.get(LIMITS) == "off":
         return
-    needs = list(needs_of(scenario, on_nodes) if to_run else _network_needs(scenario, Places(scenario), on_nodes))
+    needs = list(needs)
     if mistakes := list(excesses(needs, free_bytes())):
         error = scenario.error(mistakes)
         if list(excesses(needs, math.inf)):  # it would take too long anywhere
@@ -98,27 +127,41 @@ def check_needs(
 
 
 def excesses(needs: Iterable[Need], free: float) -> Iterator[Mistake]:
-    """A sentence for each need that is too large by itself; one for the largest if only all together are."""
-    needs, lift = list(needs), f"{LIMITS}=off lifts this limit"
+    """Yield a mistake for each need that is too large by itself, or for the largest if only their sum is."""
+    needs = list(needs)
     large = [need for need in needs if need.memory_bytes > free]
-    if not large and sum(need.memory_bytes for need in needs) > free:
+    total_bytes, with_rest = sum(need.memory_bytes for need in needs), ""
+    if not large and total_bytes > free:
         large = [max(needs, key=lambda need: need.memory_bytes)]
+        with_rest = f" the whole scenario {_gigabytes(total_bytes)},"
     for need in large:
-        text = f"{need.what} would need {_gigabytes(need.memory_bytes)} of memory, and {_gigabytes(free)} are free"
-        yield Mistake(need.path, f"{text}; {lift}", need.value)
+        text = f"would need {_gigabytes(need.memory_bytes)} of memory,{with_rest} and {_gigabytes(free)} are free"
+        yield Mistake(need.path, f"{need.what} {text}; {LIFT}", need.value)
     for need in needs:
-        days = need.cpu_s / 86_400
-        if days > LONGEST_DAYS and need not in large:
-            text = f"{need.what} would take some {days:,.0f} days of computing, and {LONGEST_DAYS} are allowed"
-            yield Mistake(need.path, f"{text}; {lift}", need.value)
+        if need in large:
+            continue
+        if need.cpu_s > LONGEST_DAYS * DAY_S:
+            text = f"{_many(need.cpu_s / DAY_S)} days of computing, and {LONGEST_DAYS} are allowed"
+        elif need.extreme and need.cpu_s > LONGEST_EXTREME_S:
+            allowed = f"{LONGEST_EXTREME_S} s are allowed for so extreme a value"
+            text = f"{_many(math.ceil(need.cpu_s))} s of computing, and {allowed}"
+        else:
+            continue
+        yield Mistake(need.path, f"{need.what} would take some {text}; {LIFT}", need.value)
 
 
 def needs_of(scenario: Scenario, on_nodes: bool = False) -> Iterator[Need]:
     """Everything in a scenario that can grow beyond all measure; `on_nodes`, each replica is a process."""
     places = Places(scenario)
     yield from _network_needs(scenario, places, on_nodes)
+    yield from change_needs(scenario, scenario.duration_s)
     yield from _load_needs(scenario)
-    yield from _message_needs(scenario, places.replicas)
+    protocol = load_protocol(scenario.consensus.protocol)
+    parameters = msgspec.convert(scenario.consensus.parameters, protocol.Parameters)
+    yield from _message_needs(scenario, parameters, places.replicas)
+    if scenario.consensus.protocol in PROTOCOLS:  # the costs of other protocols are unknown
+        yield from _timer_needs(scenario, protocol.facts, parameters, places.replicas)
+        yield from _window_needs(scenario, parameters)
 
 
 def _network_needs(scenario: Scenario, places: Places, on_nodes: bool) -> Iterator[Need]:
@@ -141,16 +184,39 @@ def _world_needs(scenario: Scenario, places: Places) -> Iterator[Need]:
         stations = len(scenario.ground_station)
         what = f"the fibre between {stations:,} stations"
         yield Need(("network", "hybrid"), True, what, float(stations**2 * _FIBRE_BYTES))
-    for key, what in (("reconfiguration_interval_s", "choices of links"), ("update_interval_s", "updates of delays")):
-        interval_s = getattr(network, key)
-        times = scenario.duration_s / max(interval_s, 1e-9)
-        yield Need(("network", key), interval_s, f"{times:,.0f} {what}", times * _TIME_BYTES)
     if network.store_and_forward and places.replicas:
         times = (max(scenario.duration_s, DAY_S) + DAY_S) / max(network.reconfiguration_interval_s, 1e-9)
         satellites = sum(map(places.satellites, scenario.shell))
         what = f"the contacts of {satellites:,} satellites, found at {times:,.0f} times,"
         seen = satellites * times
         yield Need(("network", "store_and_forward"), True, what, seen * _CONTACT_BYTES, seen * _CONTACT_S)
+
+
+def change_needs(scenario: Scenario, until_s: float, *, delays: bool = True) -> Iterator[Need]:
+    """Estimate the choices of links from the start to a time, and the updates of `delays`."""
+    if scenario.network.laboratory:
+        return
+    changes = [("reconfiguration_interval_s", "choices of links", _CHOICE_S)]
+    changes += [("update_interval_s", "updates of delays", _UPDATE_S)] if delays else []
+    for key, what, each_s in changes:
+        interval_s = getattr(scenario.network, key)
+        times, extreme = until_s / max(interval_s, 1e-9), interval_s < _EXTREME_PERIOD_S
+        what = f"{_many(times)} {what}"
+        yield Need(("network", key), interval_s, what, times * _TIME_BYTES, times * each_s, extreme)
+
+
+def sampling_need(scenario: Scenario, number: int, satellites: int, samples: float) -> Need:
+    """Estimate the search for the times at which the condition of a fault holds."""
+    what = f"{_many(samples)} positions of {satellites:,} satellites in duration_s = {scenario.duration_s:g}"
+    memory_bytes = samples * (_SAMPLE_BYTES + satellites * _SAMPLED_SATELLITE_BYTES)
+    return Need(("fault", number, "during"), scenario.fault[number].during, what, memory_bytes, samples * _SAMPLE_S)
+
+
+def crash_need(scenario: Scenario, number: int, crashes: float, exposed_s: float, to_run: bool) -> Need:
+    """Estimate the random crashes of a fault; `exposed_s` is the time that it lasts, summed over its replicas."""
+    path, per_day = ("fault", number, "crashes_per_day"), scenario.fault[number].crashes_per_day
+    extreme = to_run and exposed_s < crashes * _EXTREME_CRASH_PERIOD_S
+    return Need(path, per_day, f"{_many(crashes)} crashes", crashes * _CRASH_BYTES, crashes * _CRASH_S, extreme)
 
 
 def _committee_needs(scenario: Scenario, places: Places, on_nodes: bool) -> Iterator[Need]:
@@ -179,13 +245,15 @@ def _load_needs(scenario: Scenario) -> Iterator[Need]:
     rates |= {("client", number): client.transactions_per_s for number, client in enumerate(scenario.client)}
     for path, rate in rates.items():
         count = (rate or 0.0) * scenario.duration_s
-        what = f"{count:,.0f} transactions"
-        yield Need((*path, "transactions_per_s"), rate, what, count * _TRANSACTION_BYTES)
+        what, extreme = f"{_many(count)} transactions", (rate or 0.0) > _EXTREME_RATE_PER_S
+        cpu_s = count * (_TRANSACTION_S if path == ("workload",) else _SUBMISSION_S)
+        yield Need((*path, "transactions_per_s"), rate, what, count * _TRANSACTION_BYTES, cpu_s, extreme)
 
 
-def _message_needs(scenario: Scenario, replicas: int) -> Iterator[Need]:
+def _message_needs(scenario: Scenario, parameters: object, replicas: int) -> Iterator[Need]:
     """What is said about blocks, of which there is about one in two delays."""
-    network, blocks = scenario.network, scenario.duration_s / _pace_s(scenario)
+    network = scenario.network
+    blocks = scenario.duration_s / max(_block_interval_s(parameters), 2 * _delay_s(scenario), _SHORTEST_PACE_S)
     held_bytes = blocks * (_BLOCK_BYTES + _HOLDER_BYTES * replicas)
     said_s = blocks * replicas * _DELIVERY_S
     yield Need(("duration_s",), scenario.duration_s, f"{blocks:,.0f} blocks", held_bytes, said_s)
@@ -203,15 +271,61 @@ def _message_needs(scenario: Scenario, replicas: int) -> Iterator[Need]:
         yield Need(("network", "shreds", key), getattr(shreds, key), what, memory_bytes, said_s * count)
 
 
-def _pace_s(scenario: Scenario) -> float:
-    """About the least time between two blocks."""
-    protocol = load_protocol(scenario.consensus.protocol)
-    parameters = msgspec.convert(scenario.consensus.parameters, protocol.Parameters)
-    wait_s = getattr(parameters, "block_interval_s", 0) or getattr(parameters, "block_interval_ms", 0) / 1e3
+def _timer_needs(scenario: Scenario, facts: ProtocolFacts, parameters: object, replicas: int) -> Iterator[Need]:
+    """Estimate what replicas repeat at extremely short intervals, which only the time to sign slows down."""
+    consensus, compute, delay_s = scenario.consensus, scenario.compute, _delay_s(scenario)
+    signing_s = max(compute.sign_us / 1e6, 1e-9)
+
+    def repeated(path: KeyPath, value: object, what: str, period_s: float, messages: int) -> Iterator[Need]:
+        if period_s < _EXTREME_PERIOD_S:
+            times = scenario.duration_s / max(period_s, signing_s)
+            yield Need(path, value, f"{_many(times)} {what}", cpu_s=times * messages * _REPEATED_S, extreme=True)
+
+    if facts.timeout_deltas is not None:
+        key = "delta_ms" if consensus.timeout_ms is None else "timeout_ms"
+        view_s = (consensus.timeout_ms or facts.timeout_deltas * consensus.delta_ms) / 1e3
+        if view_s < delay_s:
+            yield from repeated(("consensus", key), getattr(consensus, key), "timeouts", view_s, replicas**2)
+    if deltas := getattr(parameters, "standstill_deltas", 0):
+        path, period_s = (*PARAMETERS, "standstill_deltas"), deltas * consensus.delta_ms / 1e3
+        if 1e-9 / 2 < period_s < delay_s:  # less is rounded to 0, which means never
+            yield from repeated(path, deltas, "standstills", period_s, replicas**2)
+    for number, fault in enumerate(scenario.fault):
+        if fault.behaviour == "amnesia" and (delay_ms := fault.values.get("delay_ms")) is not None:
+            yield from repeated(("fault", number, "delay_ms"), delay_ms, "restarts", delay_ms / 1e3, replicas**2)
+    if interval_s := getattr(parameters, "block_interval_s", 0):
+        yield from repeated((*PARAMETERS, "block_interval_s"), interval_s, "blocks", interval_s, replicas**2)
+    elif facts.responsive.startswith("yes") and _is_unpaced(parameters) and not (delay_s >= 1e-6 or compute.sign_us):
+        yield from repeated(("compute", "sign_us"), 0, "blocks on a network without delay", 2 * delay_s, replicas)
+
+
+def _window_needs(scenario: Scenario, parameters: object) -> Iterator[Need]:
+    """Estimate the blocks of a leader that fills its window at once, and again in each round trip."""
+    window = getattr(parameters, "window", 1)
+    if window == 1 or not _is_unpaced(parameters):
+        return
+    round_trips = scenario.duration_s / max(3 * _delay_s(scenario), _SHORTEST_PACE_S)
+    signed = scenario.duration_s / max(scenario.compute.sign_us / 1e6, 1e-9)
+    blocks = max(window, min(window * round_trips, signed))
+    what, cpu_s = f"{_many(blocks)} blocks, {window:,} of them in flight at once,", blocks * window * _IN_WINDOW_S
+    yield Need((*PARAMETERS, "window"), window, what, window * _BLOCK_BYTES, cpu_s, window > _EXTREME_WINDOW)
+
+
+def _block_interval_s(parameters: object) -> float:
+    return float(getattr(parameters, "block_interval_s", 0) or getattr(parameters, "block_interval_ms", 0) / 1e3)
+
+
+def _is_unpaced(parameters: object) -> bool:
+    """Return True if leaders wait neither for an interval nor for transactions."""
+    intervals_ms = (getattr(parameters, f"{name}_interval_ms", 0) for name in ("block", "round", "batch"))
+    return max(intervals_ms) < 0.001 and getattr(parameters, "propose_empty", True)
+
+
+def _delay_s(scenario: Scenario) -> float:
+    """Estimate the one-way delay between replicas."""
     typical_ms = MODELS[scenario.network.model].typical_ms
     in_orbit_s = _DELAY_WAITING_S if scenario.network.store_and_forward else _DELAY_IN_ORBIT_S
-    delay_s = in_orbit_s if typical_ms is None else typical_ms(*scenario.network.values_ms) / 1e3
-    return max(wait_s, 2 * delay_s, _SHORTEST_PACE_S)
+    return in_orbit_s if typical_ms is None else typical_ms(*scenario.network.values_ms) / 1e3
 
 
 def free_bytes(root: Path = Path("/")) -> float:
@@ -242,4 +356,8 @@ def _told(file: Path, name: str = "") -> float:
 
 
 def _gigabytes(size_bytes: float) -> str:
-    return f"{size_bytes / 1e9:,.1f} GB" if size_bytes < 1e10 else f"{size_bytes / 1e9:,.0f} GB"
+    return f"{size_bytes / 1e9:,.1f} GB" if size_bytes < 1e10 else f"{_many(size_bytes / 1e9)} GB"
+
+
+def _many(count: float) -> str:
+    return f"{count:,.0f}" if count < 1e18 else f"{count:.1e}"

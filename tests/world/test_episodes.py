@@ -291,3 +291,10 @@ def test_a_crash_of_a_replica_that_is_down_in_the_shadow_is_a_warning():
 def test_radiation_crashes_no_geostationary_satellite():
     high = {**ORBIT["shell"][0], "altitude_km": 35_786, "inclination_deg": 0, "planes": 1}
     assert build_world(orbit({**DARK, "during": "belt", "crashes_per_day": 1e6}, shell=[high])).episodes == ((),)
+
+
+def test_crashes_keep_their_rate_when_a_reboot_takes_less_than_a_millisecond():
+    fault = {"kind": "crash", "target": "replica/0", "crashes_per_day": 8.64e8, "reboot_s": 1e-9, "window_s": [0, 0.1]}
+    (episodes,) = build_world(orbit(fault)).episodes
+    assert len(episodes) == pytest.approx(1000, rel=0.1)
+    assert all(one.window.end_ns <= other.window.begin_ns for one, other in pairwise(episodes))

@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import resource
+import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -12,6 +13,7 @@ import pytest
 from quorbit.cli import main
 from quorbit.scenario import ScenarioError, make_scenario
 from quorbit.world import needs
+from quorbit.world.build import build_world
 from quorbit.world.needs import LIMITS, check_needs, excesses, needs_of
 
 LABORATORY = """\
@@ -39,6 +41,7 @@ inclination_deg = 70
 GOSSIP = LABORATORY + 'dissemination = "gossip"\n'
 SHREDS = LABORATORY + 'dissemination = "shreds"\n'
 ROOM = f"of memory, and 8.0 GB are free; {LIMITS}=off lifts this limit"
+EXTREME = f"s of computing, and 5 s are allowed for so extreme a value; {LIMITS}=off lifts this limit"
 TLE = "1 25544U 98067A   08264.51782528 -.00002182  00000-0 -11606-4 0  2927\n"
 DIGITS = "9" * 5000
 
@@ -70,6 +73,13 @@ def _little_memory(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         (ORBIT.replace("duration_s = 60", "duration_s = 31536000") + "[network]\nstore_and_forward = true\n[workload]\ntransactions_per_s = 0.01", f"11: network.store_and_forward = true: the contacts of 48 satellites, found at 2,108,160 times, would need 10 GB {ROOM}"),
         (LABORATORY + "[workload]\ntransactions_per_s = 1e12", f"11: workload.transactions_per_s = 1000000000000: 1,000,000,000,000 transactions would need 8,000 GB {ROOM}"),
         (GOSSIP + "gossip = { rounds = 1000000000, round_ms = 1e-6 }", f"11: network.gossip.rounds = 1000000000: 1,000,000,000 rounds for each message would take some 23 days of computing, and 7 are allowed; {LIMITS}=off lifts this limit"),
+        (LABORATORY + '[[fault]]\nkind = "crash"\ntarget = "all"\ncrashes_per_day = 1e12\nreboot_s = 1e-9', f"13: fault[0].crashes_per_day = 1000000000000: 91,533,181 crashes would need 92 GB {ROOM}"),
+        (LABORATORY + "[consensus.parameters]\nwindow = 1000000000", f"11: consensus.parameters.window = 1000000000: 1,000,000,000 blocks, 1,000,000,000 of them in flight at once, would need 600 GB {ROOM}"),
+        # Values that make even a short run slow.
+        (LABORATORY + "[consensus.parameters]\nwindow = 10000", f"11: consensus.parameters.window = 10000: 20,000 blocks, 10,000 of them in flight at once, would take some 200 {EXTREME}"),
+        (LABORATORY.replace("[consensus]", "[consensus]\ntimeout_ms = 0.001"), f"3: consensus.timeout_ms = 0.001: 20,000 timeouts would take some 18 {EXTREME}"),
+        (LABORATORY.replace("delay_ms = 20", "delay_ms = 0") + "[compute]\nsign_us = 0", f"11: compute.sign_us = 0: 1,000,000,000 blocks on a network without delay would take some 220,000 {EXTREME}"),
+        (LABORATORY.replace("[consensus]", "[consensus]\nquorum = 1"), "3: consensus.quorum = 1: lets the leader of pbft commit alone without end; set consensus.parameters.block_interval_ms"),
         # Numbers that nothing can be counted in.
         (LABORATORY.replace("duration_s = 1", "duration_s = inf"), "1: duration_s = inf: must be at most 1,000,000,000 seconds, some 32 years"),
         (LABORATORY.replace("duration_s = 1", "duration_s = 1e300"), "1: duration_s = 1e+300: must be at most 1,000,000,000 seconds, some 32 years"),
@@ -184,7 +194,7 @@ def test_the_largest_is_named_where_only_all_together_are_too_much() -> None:
     tables = {"committee": [{"on": "s1", "count": 5}], "shell": [{**shell, "name": name} for name in ("a", "s1")]}
     (mistake,) = excesses(needs_of(make_scenario(tables)), 2e9)
     assert mistake.path == ("shell", 0, "planes")
-    assert mistake.text.startswith("1,000,000 satellites would need 1.4 GB of memory, and 2.0 GB are free")
+    assert "satellites would need 1.4 GB of memory, the whole scenario 2.8 GB, and 2.0 GB are free" in mistake.text
 
 
 def test_files_that_a_container_has_read_take_no_memory_away(tmp_path: Path) -> None:
@@ -197,3 +207,40 @@ def test_files_that_a_container_has_read_take_no_memory_away(tmp_path: Path) -> 
     (container / "memory.max").write_text("max\n")
     (container / "memory.current").write_text("2899999999\n")
     assert READ_FREE_BYTES(tmp_path) > 3e9, "there is no limit"
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        ["consensus.parameters={window=1000000000,block_interval_ms=10}"],
+        ["consensus.parameters={window=1000000000,propose_empty=false}"],
+        ["consensus.parameters.window=1000", "duration_s=600"],
+        ['fault=[{kind="crash",target="all",crashes_per_day=1e12}]'],
+        ['fault=[{kind="crash",target="all",crashes_per_day=1000,reboot_s=1}]', "duration_s=86400"],
+        ["network.delay_ms=0.01", "consensus.delta_ms=0.02", "duration_s=600"],
+        ["network.delay_ms=0", "compute.sign_us=0", "consensus.protocol=streamlet"],
+        ["consensus.quorum=1", "consensus.parameters.block_interval_ms=10"],
+        ["workload.transactions_per_s=1e6", "duration_s=600"],
+    ],
+    ids=" ".join,
+)
+def test_unusual_scenarios_that_can_run_are_accepted(settings):
+    assert len(build_world(make_scenario(tomllib.loads(LABORATORY), settings)).plan.endpoints) == 4
+
+
+@pytest.mark.parametrize("options", [[], ["--between", "00/00", "00/01"], ["--export", "netem", "--at", "31"]])
+def test_sky_does_not_apply_the_limits_of_a_run(capsys, tmp_path, options):
+    (tmp_path / "s.toml").write_text(ORBIT)
+    arguments = [str(tmp_path / "s.toml"), "--set", "duration_s=1e9"]
+    assert main(["sky", *arguments, "--at", "30", *options]) == 0
+    assert main(["run", *arguments]) == 2
+    assert "blocks would need" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("at_s", "sentence"),
+    [("1e15", "must be between 0 and 1,000,000,000 seconds"), ("1e9", "more than 1,000,000 choices of links")],
+)
+def test_sky_names_the_limit_of_its_times(capsys, at_s, sentence):
+    assert main(["sky", "smoke", "--at", at_s]) == 2
+    assert sentence in capsys.readouterr().err
