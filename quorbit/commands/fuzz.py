@@ -63,6 +63,12 @@ def fuzz(
             metavar="N", min=0, help="Number of Twins schedules to play as well. As many again are aimed at safety."
         ),
     ] = 2600,
+    steps: Annotated[
+        int | None,
+        typer.Option(
+            metavar="N", min=0, help="Number of step schedules to play as well. [default: 20 for each scenario]"
+        ),
+    ] = None,
     seed: Annotated[
         int, typer.Option(metavar="N", min=0, help="Seed of the campaign: another seed draws other scenarios.")
     ] = 1,
@@ -72,27 +78,40 @@ def fuzz(
     """Test a protocol with random networks, faults and adversaries, and shrink any failing scenario."""
     if runs is None and minutes is None:
         runs = 100 if engine else 150
+    if engine and steps is not None:
+        raise typer.BadParameter("goes without --engine, which plays no step schedules", param_hint="--steps")
     if engine:
         return _fuzz_engine(protocol, seed, runs, minutes, out, as_json)
     if protocol is None:
         raise typer.BadParameter("missing; only --engine does without", param_hint="PROTOCOL")
-    return _fuzz_protocol(protocol, seed, runs, minutes, twins, out, as_json)
+    return _fuzz_protocol(protocol, seed, runs, minutes, twins, steps, out, as_json)
 
 
 def _fuzz_protocol(
-    protocol: str, seed: int, runs: int | None, minutes: float | None, schedules: int, out: Path, as_json: bool
+    protocol: str,
+    seed: int,
+    runs: int | None,
+    minutes: float | None,
+    schedules: int,
+    steps: int | None,
+    out: Path,
+    as_json: bool,
 ) -> int:
     """Enumerate, draw, run, report; shrink the first failure and write it down."""
     from quorbit.commands.fuzz_findings import campaign_table, first_failure, protocol_report
-    from quorbit.fuzz.campaign import run_campaign
+    from quorbit.fuzz.campaign import STEPS_PER_SCENARIO, run_campaign
     from quorbit.fuzz.twins.enumeration import has_schedules
 
     replica = _fit(protocol)
     schedules = schedules if has_schedules(replica) else 0
+    if steps is None and runs is not None:
+        steps = STEPS_PER_SCENARIO * runs
     check_writable(out, "--out")
     seconds = None if minutes is None else 60 * minutes
     with _watched(runs, minutes) as watch:
-        campaign = run_campaign(protocol, seed=seed, runs=runs, seconds=seconds, schedules=schedules, progress=watch)
+        campaign = run_campaign(
+            protocol, seed=seed, runs=runs, seconds=seconds, schedules=schedules, steps=steps, progress=watch
+        )
     with uninterrupted():
         found = first_failure(campaign, out)
         if as_json:
@@ -187,6 +206,7 @@ def how_far(campaign: "Campaign", runs: int | None, minutes: float | None, passe
     """`5,200 Twins schedules   12 / 150 scenarios   96 blocks   1.2 min`."""
     schedules = campaign.twins.schedules + campaign.aimed.schedules if campaign.twins.schedules else 0
     parts = [
+        *([f"{campaign.steps.schedules:,} step schedules"] if campaign.steps.schedules else []),
         *([f"{schedules:,} Twins schedules"] if schedules else []),
         f"{campaign.runs:,}{'' if runs is None else f' / {runs:,}'} scenarios",
         f"{campaign.blocks:,} blocks",

@@ -8,9 +8,13 @@ from typing import TYPE_CHECKING, Final, TypedDict
 
 import tomli_w
 
+from quorbit.commands.step_scripts import SUFFIX
 from quorbit.fuzz.campaign import Campaign, shrunk, shrunk_schedule, shrunk_search
 from quorbit.fuzz.draw import Tables
 from quorbit.fuzz.search import Stop
+from quorbit.fuzz.steps.replay import shrink_script
+from quorbit.fuzz.steps.run import FEATURES as STEP_FEATURES
+from quorbit.fuzz.steps.script import format_script
 from quorbit.fuzz.trial import FEATURES, Trial
 from quorbit.fuzz.twins.checks import FEATURES as TWINS_FEATURES
 from quorbit.fuzz.twins.checks import Outcome
@@ -47,6 +51,8 @@ def first_failure(campaign: Campaign, out: Path) -> Failure | None:
     }
     if not campaign.failed:
         return None
+    if campaign.first_kind == "steps":
+        return _script_failure(campaign, out)
     kind, what, failures = kinds.get(campaign.first_kind) or next(each for each in kinds.values() if each[2])
     number = min(failures)
     first = failures[number]
@@ -60,6 +66,20 @@ def first_failure(campaign: Campaign, out: Path) -> Failure | None:
     file = out / f"fuzz-{campaign.protocol.rpartition(':')[2]}-{kind}-{number}.toml"
     found = written_failure(campaign, file, number, tables, trial)
     return found if trial.failed else {**found, "sentences": list(first.sentences)}
+
+
+def _script_failure(campaign: Campaign, out: Path) -> Failure:
+    """Shrink the first step schedule that failed, and write its script."""
+    number = min(campaign.steps.failures)
+    script, first = campaign.steps.failures[number]
+    print(f"step schedule {number} fails; making it smaller …", file=sys.stderr)
+    script, trial = shrink_script(script, first.failed[0])
+    sentences = trial.sentences or first.sentences
+    file = out / f"fuzz-{campaign.protocol.rpartition(':')[2]}-{campaign.seed}-{number}{SUFFIX}"
+    file.parent.mkdir(parents=True, exist_ok=True)
+    comment = f"Found by quorbit fuzz, seed {campaign.seed}, and shrunk. quorbit trace shows what happens."
+    write_whole(file, format_script(script, "\n".join((comment, *sentences))))
+    return {"number": number, "checks": list(trial.failed), "sentences": list(sentences), "scenario": str(file)}
 
 
 def written_failure(campaign: Campaign, file: Path, number: int, tables: Tables, trial: Trial) -> Failure:
@@ -91,6 +111,11 @@ def protocol_report(campaign: Campaign) -> dict[str, object]:
         "protocol": campaign.protocol,
         **engine_report(campaign),
         "scenarios_with": {name: campaign.features[name] for name in FEATURES},
+        "steps": {
+            "schedules": campaign.steps.schedules,
+            "events": campaign.steps.events,
+            "schedules_with": {name: campaign.steps.features[name] for name in STEP_FEATURES},
+        },
         "twins": _of_schedules(campaign.twins, ROUNDS),
         "aimed": _of_schedules(campaign.aimed, AIMED_ROUNDS),
         "search": {"runs": campaign.search.runs, "slowest": campaign.search.slowest},
@@ -126,6 +151,8 @@ def campaign_table(campaign: Campaign, features: Sequence[str] = FEATURES) -> "G
     title = Text.assemble((f"fuzz {campaign.protocol}", "bold"), f", seed {campaign.seed}")
     schedules = campaign.twins.schedules + campaign.aimed.schedules
     parts: list[RenderableType] = [title, *([] if campaign.failed else [_nothing_failed(campaign, schedules)])]
+    if campaign.steps.schedules:
+        parts += ["", _step_table(campaign)]
     if schedules:
         parts += ["", _schedule_table(campaign)]
     if campaign.search.runs:
@@ -136,9 +163,23 @@ def campaign_table(campaign: Campaign, features: Sequence[str] = FEATURES) -> "G
 
 
 def _nothing_failed(campaign: Campaign, schedules: int) -> str:
-    tried = (schedules, "Twins schedule"), (campaign.search.runs, "short run"), (campaign.runs, "scenario")
+    tried = [(campaign.steps.schedules, "step schedule"), (schedules, "Twins schedule")]
+    tried += [(campaign.search.runs, "short run"), (campaign.runs, "scenario")]
     *others, last = (counted(number, what) for number, what in tried if number or what == "scenario")
     return f"Nothing failed in {' and '.join([*filter(None, [', '.join(others)]), last])}."
+
+
+def _step_table(campaign: Campaign) -> "Table":
+    from rich.table import Table
+
+    table, steps = Table(box=None), campaign.steps
+    table.add_column("step schedules")
+    table.add_column(f"{steps.schedules:,}", justify="right")
+    for name in STEP_FEATURES:
+        table.add_row(f"with {name}", f"{steps.features[name]:,}")
+    table.add_row("that failed", f"{len(steps.failures):,}")
+    table.add_row("events", f"{steps.events:,}")
+    return table
 
 
 def _schedule_table(campaign: Campaign) -> "Table":

@@ -11,12 +11,14 @@ from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wai
 from concurrent.futures.process import BrokenProcessPool
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import count, islice
+from heapq import merge
+from itertools import count
 from typing import NamedTuple
 
 from quorbit.fuzz.draw import Tables, draw, is_bearable
 from quorbit.fuzz.search import Search, play_search
 from quorbit.fuzz.shrink import shrink
+from quorbit.fuzz.steps.scheduler import StepResults, play_steps
 from quorbit.fuzz.trial import Trial, attempt
 from quorbit.fuzz.twins.arena import Arena
 from quorbit.fuzz.twins.checks import Outcome
@@ -28,10 +30,12 @@ from quorbit.node.protocol_menu import load_protocol
 from quorbit.scenario import ScenarioError
 
 SCENARIOS = 30
-"""Number of scenarios that are drawn between two stretches of the search."""
-TURN = (2, 4, SCENARIOS, 1)
-"""Stretches of Twins schedules, stretches of aimed ones, scenarios, and stretches of the search that come after each
-other: a fifth of each by default."""
+"""Number of scenarios in one turn of a campaign."""
+TURN = {"steps": 60, "drawn": SCENARIOS, "aimed": 4, "twins": 2, "search": 1}
+"""Number of tasks of each strategy in one turn. They are spread evenly, and every strategy begins at once."""
+STEPS_STRETCH = 10
+"""Number of step schedules that one process plays at a time."""
+STEPS_PER_SCENARIO = STEPS_STRETCH * TURN["steps"] // SCENARIOS
 SEARCH_STRETCH = 100
 """Number of runs of the search that one process plays at a time, each of which may learn from those before."""
 
@@ -49,6 +53,8 @@ class Campaign:
     behaviours: Counter[str] = field(default_factory=Counter)
     failures: dict[int, Trial] = field(default_factory=dict)
     """The trials that failed, by the scenario's number."""
+    steps: StepResults = field(default_factory=StepResults)
+    """The step schedules."""
     twins: Enumeration = field(default_factory=Enumeration)
     """The Twins schedules, which are enumerated and not drawn."""
     aimed: Enumeration = field(default_factory=Enumeration)
@@ -60,7 +66,7 @@ class Campaign:
     first_task: int | None = None
     """The number of the first task in which something failed: the same, however many cores there are."""
     first_kind: str = ""
-    """What that task played: "twins", "aimed", "drawn" or "search"."""
+    """What that task played: a key of `TURN`."""
 
     def add(self, number: int, trial: Trial) -> None:
         """Count one scenario."""
@@ -80,7 +86,7 @@ class Campaign:
             self.first_task, self.first_kind = number, task.kind
 
     def _count_failures(self) -> int:
-        schedules = len(self.twins.failures) + len(self.aimed.failures)
+        schedules = len(self.steps.failures) + len(self.twins.failures) + len(self.aimed.failures)
         return schedules + len(self.failures) + len(self.search.failures)
 
     @property
@@ -110,19 +116,20 @@ def run_campaign(
     runs: int | None,
     seconds: float | None = None,
     schedules: int = 0,
+    steps: int | None = 0,
     processes: int | None = None,
     progress: Callable[[Campaign], None] | None = None,
 ) -> Campaign:
-    """The first `schedules` Twins schedules, as many aimed ones, and scenarios 0, 1, … of the campaign with this seed,
-    up to `runs` of them or for so many seconds. Some of each take turns, so that all kinds have been tried when it is
-    stopped. Where there are schedules there is also a search for habits with which one replica stops others.
+    """Run `steps` step schedules, `runs` scenarios, `schedules` Twins schedules and as many aimed ones, for at most
+    `seconds`; None sets no limit. The strategies take turns, so that all have been tried when the campaign is stopped.
+    With Twins schedules there is also a search for habits with which one replica stops others.
 
     After a failure nothing new begins. Ctrl-C ends it early, with what was seen so far. Raises `ProtocolError` if a
     protocol ends the process that it runs in.
     """
     campaign = Campaign(protocol, seed)
     deadline_s = None if seconds is None else time.monotonic() + seconds
-    tasks = enumerate(_in_turns(campaign, schedules, runs))
+    tasks = enumerate(_in_turns(campaign, schedules, runs, steps))
     processes = processes or os.cpu_count() or 1
     with ProcessPoolExecutor(processes, initializer=_prepare, initargs=(list(sys.path),)) as pool:
         pending: dict[Future[object], tuple[int, Task]] = {}
@@ -151,16 +158,23 @@ def run_campaign(
             raise ProtocolError(sentence) from None
 
 
-def _in_turns(campaign: Campaign, schedules: int, runs: int | None) -> Iterator[Task]:
-    """All tasks, so many of each kind at a time."""
-    kinds = (
-        _enumerated(campaign, schedules),
-        _aimed(campaign, schedules),
+def _in_turns(campaign: Campaign, schedules: int, runs: int | None, steps: int | None) -> Iterator[Task]:
+    """Yield the tasks of all strategies, mixed in the proportions of `TURN`."""
+    strategies = (
+        _stepped(campaign, steps),
         _drawn(campaign, count() if runs is None else range(runs)),
+        _aimed(campaign, schedules),
+        _enumerated(campaign, schedules),
         _searched(campaign, runs if schedules else 0),
     )
-    while turn := [task for tasks, few in zip(kinds, TURN, strict=True) for task in islice(tasks, few)]:
-        yield from turn
+    for _, task in merge(*map(enumerate, strategies), key=lambda each: each[0] / TURN[each[1].kind]):
+        yield task
+
+
+def _stepped(campaign: Campaign, steps: int | None) -> Iterator[Task]:
+    for begin in count(0, STEPS_STRETCH) if steps is None else range(0, steps, STEPS_STRETCH):
+        end = begin + STEPS_STRETCH if steps is None else min(begin + STEPS_STRETCH, steps)
+        yield Task("steps", campaign.steps.add, play_steps, (campaign.protocol, campaign.seed, begin, end))
 
 
 def _enumerated(campaign: Campaign, schedules: int) -> Iterator[Task]:

@@ -7,13 +7,13 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Collection, Iterator, Sequence
+from functools import cache
 from typing import Any
 
 import msgspec
 
 from quorbit.consensus.byzantine import BEHAVIOURS
-from quorbit.consensus.pacemaker import BftParameters
-from quorbit.consensus.replica import Chained, Lottery, ProtocolFacts
+from quorbit.consensus.replica import Chained, Lottery, ProtocolFacts, Replica
 from quorbit.consensus.types import Committee, Planes, ReplicaId, View, round_robin
 from quorbit.network.delivery.faults import FaultKind
 from quorbit.network.spreading import DISSEMINATIONS, delays_needed
@@ -60,9 +60,8 @@ def draw(protocol: str, seed: int, number: int, in_orbit: float = 0.25) -> Table
         place["network"] |= (load := _load(python_random(seed, f"fuzz/{protocol}/{number}/load")))
         delta_ms *= delays_needed(load.get("dissemination", "unicast"), load.get("compact", {}).get("enabled", False))
     consensus: Tables = {"protocol": protocol, "delta_ms": delta_ms}
-    if not lottery and (
-        parameters := _parameters(python_random(seed, f"fuzz/{protocol}/{number}/parameters"), consensus)
-    ):
+    rng = python_random(seed, f"fuzz/{protocol}/{number}/parameters")
+    if not lottery and rng.random() < TUNED and (parameters := draw_parameters(rng, load_protocol(protocol), delta_ms)):
         consensus["parameters"] = parameters
     if plane_size is not None:
         consensus["parameters"] = consensus.get("parameters", {}) | {"plane_size": plane_size}
@@ -90,7 +89,7 @@ def draw(protocol: str, seed: int, number: int, in_orbit: float = 0.25) -> Table
     if lottery:
         end_s = heal_s + 60 * delta_ms / 20
     expect: Tables = (
-        {"progress_after_s": heal_s} if _must_recover(place | {"consensus": consensus}, facts, faulty) else {}
+        {"progress_after_s": heal_s} if must_recover(place | {"consensus": consensus}, facts, faulty) else {}
     )
     if lottery:
         expect["reversals_at_most"] = 0
@@ -119,7 +118,8 @@ def _weights(tables: Tables) -> tuple[float, ...]:
     )
 
 
-def _committee(tables: Tables, facts: ProtocolFacts) -> Committee:
+def committee_of(tables: Tables, facts: ProtocolFacts) -> Committee:
+    """Return the committee that a scenario's tables describe."""
     weights = _weights(tables)
     plane_size = tables.get("consensus", {}).get("parameters", {}).get("plane_size")
     return Committee.of(
@@ -152,8 +152,8 @@ def is_bearable(tables: Tables, facts: ProtocolFacts) -> bool:
     faulty = given_up(tables)
     if facts.crashes_only and any(fault["kind"] == "byzantine" for fault in tables["fault"]):
         return False
-    few = _are_few(faulty, _committee(tables, facts), facts)
-    return few and ("progress_after_s" not in tables["expect"] or _must_recover(tables, facts, faulty))
+    few = _are_few(faulty, committee_of(tables, facts), facts)
+    return few and ("progress_after_s" not in tables["expect"] or must_recover(tables, facts, faulty))
 
 
 def _are_few(faulty: Collection[int], committee: Committee, facts: ProtocolFacts) -> bool:
@@ -176,7 +176,7 @@ def _staked(dice: random.Random, place: Tables, facts: ProtocolFacts, faulty: Se
     if groups[0]["on"] == LABORATORY:
         groups = [{"on": LABORATORY, "count": 1} for _ in range(groups[0]["count"])]
     staked = [group | {"weight": float(dice.randint(1, 5))} for group in groups]
-    committee = _committee(place | {"committee": staked}, facts)
+    committee = committee_of(place | {"committee": staked}, facts)
     alone = max(committee.stakes or [0]) >= committee.quorum
     return staked if _are_few(faulty, committee, facts) and not alone else groups
 
@@ -258,7 +258,7 @@ def _faulty_by_plane(dice: random.Random, planes: Planes) -> list[int]:
     return sorted(faulty)
 
 
-def _must_recover(tables: Tables, facts: ProtocolFacts, faulty: Collection[int]) -> bool:
+def must_recover(tables: Tables, facts: ProtocolFacts, faulty: Collection[int]) -> bool:
     """A chain of k needs k leaders in a row that are not faulty, and one more to collect the last votes.
 
     Where recent voters lead, a faulty one may be drawn any number of times.
@@ -267,7 +267,7 @@ def _must_recover(tables: Tables, facts: ProtocolFacts, faulty: Collection[int])
         return True
     if tables.get("consensus", {}).get("leaders") == "recent_voters":
         return not faulty
-    committee = _committee(tables, facts)
+    committee = committee_of(tables, facts)
     live = "".join("x" if round_robin(committee, View(view)) in faulty else "." for view in range(3 * committee.n))
     return "." * (facts.shape.chain + 1) in live
 
@@ -339,17 +339,16 @@ def _alone(
             yield {"kind": "byzantine", "behaviour": behaviour, "target": target, "window_s": [0.0]}
 
 
-def _parameters(dice: random.Random, consensus: Tables) -> Tables:
-    """Now and then, other values for some of the protocol's parameters; of one from elsewhere, for those that we know.
+def draw_parameters(dice: random.Random, protocol: type[Replica], delta_ms: float) -> Tables:
+    """Draw other values for some of a protocol's parameters.
 
-    Times are at most a few Δ, so that nobody has to wait for longer than a view lasts.
+    Of a user's protocol, only parameters that one of ours has too are drawn: the valid range of others is unknown.
+    Times are at most a few Δ, so that no replica waits for longer than a view lasts.
     """
-    name, delta_ms = consensus["protocol"], consensus["delta_ms"]
-    kind = load_protocol(name).Parameters if name in PROTOCOLS else BftParameters
-    if dice.random() >= TUNED or not issubclass(load_protocol(name).Parameters, kind):
-        return {}
     chosen = {}
-    for field in msgspec.structs.fields(kind):
+    for field in msgspec.structs.fields(protocol.Parameters):
+        if (field.name, repr(field.default)) not in _known_parameters():
+            continue
         value: object = None
         if field.default in (True, False) and field.type is bool:
             value = dice.random() < 0.5
@@ -360,6 +359,13 @@ def _parameters(dice: random.Random, consensus: Tables) -> Tables:
         if dice.random() < 0.5 and value is not None and field.name not in PROMISES:
             chosen[field.name] = value
     return chosen
+
+
+@cache
+def _known_parameters() -> frozenset[tuple[str, str]]:
+    """Return the name and the default of every parameter of the built-in protocols."""
+    fields = (field for name in PROTOCOLS for field in msgspec.structs.fields(load_protocol(name).Parameters))
+    return frozenset((field.name, repr(field.default)) for field in fields)
 
 
 def _suits(facts: ProtocolFacts) -> tuple[str, ...]:

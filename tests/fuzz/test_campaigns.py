@@ -76,7 +76,21 @@ def test_a_broken_rule_is_found_and_repeats_with_one_command(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     name = f"{MUTANTS}:{mutant}"
-    arguments = ["fuzz", name, "--twins", "0", "--runs", "400", "--seed", str(seed), "--out", "found", "--json"]
+    arguments = [
+        "fuzz",
+        name,
+        "--twins",
+        "0",
+        "--steps",
+        "0",
+        "--runs",
+        "400",
+        "--seed",
+        str(seed),
+        "--out",
+        "found",
+        "--json",
+    ]
     assert main(arguments) == 1
     out, err = capsys.readouterr()
     report = json.loads(out)
@@ -138,7 +152,19 @@ def test_fuzz_takes_time_instead_of_a_number(
     """On a clock that gains a second each time it is read, so that the speed of this machine does not matter."""
     readings = count()
     monkeypatch.setattr(campaign_module, "time", SimpleNamespace(monotonic=lambda: next(readings)))
-    arguments = ["fuzz", "streamlet", "--minutes", "0.05", "--twins", "0", "--json", "--out", str(tmp_path)]
+    arguments = [
+        "fuzz",
+        "streamlet",
+        "--minutes",
+        "0.05",
+        "--steps",
+        "0",
+        "--twins",
+        "0",
+        "--json",
+        "--out",
+        str(tmp_path),
+    ]
     assert main(arguments) == 0
     report = json.loads(capsys.readouterr().out)
     assert report["scenarios"] >= 1
@@ -152,7 +178,7 @@ def test_a_campaign_says_what_came_of_it_and_nothing_of_what_it_did_not_try(
 ) -> None:
     assert main(["fuzz", "pbft", "--runs", "2", "--twins", "40"]) == 0
     text = capsys.readouterr().out
-    assert text.splitlines()[1].strip() == "Nothing failed in 80 Twins schedules and 2 scenarios."
+    assert text.splitlines()[1].strip() == "Nothing failed in 40 step schedules, 80 Twins schedules and 2 scenarios."
     assert "search" not in text, "there is none before the 30th scenario"
 
 

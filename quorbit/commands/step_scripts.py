@@ -1,0 +1,37 @@
+"""The scripts that `quorbit fuzz` writes, as `quorbit run` and `quorbit trace` play them."""
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import typer
+
+if TYPE_CHECKING:
+    from quorbit.fuzz.trial import Trial
+    from quorbit.report.trace.excerpts import Excerpt
+
+SUFFIX: Final = ".steps.toml"
+
+
+def is_script(file: Path) -> bool:
+    """Return whether a file is named as a script of steps is."""
+    return file.name.endswith(SUFFIX)
+
+
+def play_script(file: Path, **unused: object) -> "tuple[Excerpt, Trial]":
+    """Play the script in a file. `unused` are the command's options that do not apply to scripts, and are refused."""
+    from quorbit.fuzz.steps.cluster import check_script
+    from quorbit.fuzz.steps.replay import describe
+    from quorbit.fuzz.steps.script import read_script
+
+    for name, value in unused.items():
+        if value is not None and value is not False and value != []:
+            why = f"does not apply to a script of steps such as {file}; leave it out"
+            raise typer.BadParameter(why, param_hint=f"--{name.replace('_', '-')}")
+    try:
+        script = read_script(file)
+        check_script(script)
+    except OSError as error:
+        raise typer.BadParameter(f"{file} cannot be read: {error.strerror}") from None
+    except (ValueError, LookupError) as error:
+        raise typer.BadParameter(f"{file}: {error}") from None
+    return describe(script)

@@ -1,0 +1,253 @@
+"""Replicas in their usual hosts, under the usual safety checks, with a clock and a network that do nothing unasked."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, Final, cast
+
+import msgspec
+import numpy as np
+
+from quorbit.consensus.byzantine import BEHAVIOURS, Adversary, corrupted, corrupted_member
+from quorbit.consensus.effects import Broadcast, Committed, Effect, Fact, Send, Settled
+from quorbit.consensus.messages import GENESIS, Block, Message, Payload
+from quorbit.consensus.replica import NOTHING, Dag, Lottery, Recovered, Seat, StateMachine
+from quorbit.consensus.types import BlockId, ReplicaId
+from quorbit.fuzz.draw import Tables, committee_of
+from quorbit.fuzz.steps.script import Script
+from quorbit.judge.checks import (
+    Agreement,
+    CertificateSoundness,
+    Check,
+    CommitOrder,
+    Confirmations,
+    NoDoubleVote,
+    Validity,
+)
+from quorbit.judge.elections import Elections
+from quorbit.measure.one_order import after
+from quorbit.network.arrays import IntArray
+from quorbit.node.contract import Contract
+from quorbit.node.cpu import Cpu
+from quorbit.node.host import Host, Timer
+from quorbit.node.keys import Modelled, Notary
+from quorbit.node.mempool import Pool
+from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.store import MemoryStore
+from quorbit.node.trace import Observer, Trace
+from quorbit.node.wire import Envelope
+
+DELTA_NS: Final = 100_000_000
+NO_TIMES: Final[IntArray] = np.zeros(0, np.int64)
+"""Stands for the arrival times of a message, which are not known when it is sent."""
+ADVERSARIES: Final = [
+    name
+    for name, each in BEHAVIOURS.items()
+    if each.suits != "mining" and each.aims_at == "replicas" and name not in ("flood", "silent", "slow", "clock_skew")
+]
+"""Behaviours that a Byzantine replica may have as well. The scheduler itself delays and drops, and floods are slow."""
+
+
+def scenario_tables(script: Script) -> Tables:
+    """Describe a script's committee as a scenario's tables do."""
+    return {"committee": [{"count": script.replicas}], "consensus": {"parameters": script.parameters}}
+
+
+def check_script(script: Script) -> None:
+    """Raise LookupError or ValueError, with one sentence, if a script names what does not exist."""
+    protocol = load_protocol(script.protocol)
+    try:
+        msgspec.convert(script.parameters, protocol.Parameters)
+    except msgspec.ValidationError as error:
+        raise ValueError(f"parameters: {error}") from None
+    if unknown := [name for name in script.behaviours if name not in ADVERSARIES]:
+        raise ValueError(f'behaviours: "{unknown[0]}" is none for a script; use {", ".join(ADVERSARIES)}')
+    if script.byzantine is None and (script.behaviours or any(step.change for step in script.steps)):
+        raise ValueError("behaviours and changed fields need a Byzantine replica; add e.g. byzantine = 0")
+    if len({script.byzantine, *(step.replica for step in script.steps if step.verb == "stop")} - {None}) > 1:
+        raise ValueError("at most one replica may be Byzantine or stop; remove a stop step")
+
+
+class Cluster:
+    """The hosts of one run. It is their bus: what they send collects in `outbox`."""
+
+    def __init__(self, script: Script, observers: Sequence[Observer] = ()) -> None:
+        self.script, self.n = script, script.replicas
+        self.protocol = load_protocol(script.protocol)
+        self.parameters = msgspec.convert(script.parameters, self.protocol.Parameters)
+        self.facts = self.protocol.facts_with(self.parameters)
+        self.committee = committee_of(scenario_tables(script), self.facts)
+        self.view_name = partial(self.protocol.view_name, self.committee)
+        self.now_ns = 0
+        self.outbox: list[tuple[int, Envelope]] = []
+        """Messages that were sent, each with its receiver."""
+        self.notary = Notary(Modelled(self.n, b"steps"), b"steps")
+        self.checks = self._make_checks()
+        self.progress = Progress(self.n, self.checks, isinstance(self.facts.shape, Dag))
+        self.trace = Trace([self.progress, *observers])
+        self.hosts: list[Host] = []
+        self.nodes = [Node(self, ReplicaId(me)) for me in range(self.n)]
+        self._contract = Contract(script.protocol, self.protocol, self.n)
+
+    def _make_checks(self) -> list[Check]:
+        facts, committee, name = self.facts, self.committee, self.view_name
+        faulty = frozenset({self.script.byzantine} & set(range(self.n)))
+        honest, leaders = frozenset(range(self.n)) - faulty, facts.leaders()
+        order: list[Check] = [Agreement(cast(frozenset[int], faulty)), CommitOrder(self.n)]
+        if isinstance(facts.shape, Lottery):
+            order = [Confirmations(self.n, getattr(self.parameters, "confirmations", 1))]
+
+        def entitled(block: Block, _: Message) -> Any:
+            return self.protocol.proposers(committee, block.view, leaders)
+
+        return [
+            *order,
+            Validity(facts, committee, self.notary, cast(Pool, _AnyPayload()), entitled, name),
+            NoDoubleVote(facts, honest, name),
+            CertificateSoundness(facts, committee, self.notary, honest, name),
+            *([Elections(honest, name)] if facts.elected else []),
+        ]
+
+    def start(self, me: int) -> None:
+        """Start a replica from its store, in a new host."""
+        node = self.nodes[me]
+        host = Host(
+            node.me,
+            node.spawn,
+            clock=node,
+            notary=self.notary,
+            store=node.store,
+            trace=self.trace,
+            cpu=Cpu(),
+            contract=self._contract,
+        )
+        self.hosts[me : me + 1] = [host]
+        host.attach(self)
+        host.power_on(self.now_ns)
+
+    def send(self, source: int, target: int, size_bytes: int, parcel: Envelope, now_ns: int) -> IntArray:
+        self.outbox.append((target, parcel))
+        return NO_TIMES
+
+    def broadcast(self, source: int, size_bytes: int, parcel: Envelope, now_ns: int) -> IntArray:
+        self.outbox += [(target, parcel) for target in range(self.n) if target != source]
+        return NO_TIMES
+
+
+class _AnyPayload:
+    """A mempool for the validity check. Step schedules have no workload, so every payload is valid."""
+
+    def valid(self, *_: object) -> bool:
+        return True
+
+
+class Node:
+    """The store and the timers of a replica. It is the host's clock, and wraps the replica to cut off its effects."""
+
+    def __init__(self, cluster: Cluster, me: ReplicaId) -> None:
+        self.me, self.store = me, MemoryStore()
+        self.timers: dict[str, tuple[int, Callable[[Timer, int], None], Timer]] = {}
+        """When each timer is due, and the host's call for it. The host ignores those that were cancelled."""
+        self.longest_timer_ns = 0
+        self.crashing = False
+        """True if the replica is to crash right after its next message."""
+        self.down = False
+        self._cluster = cluster
+        self._byzantine = me == cluster.script.byzantine
+        self._payloads = 0
+
+    @property
+    def now_ns(self) -> int:
+        return self._cluster.now_ns
+
+    def at(self, due_ns: int, action: Callable[[Any, int], object], parcel: Any = None) -> None:
+        """Keep a timer until it is fired. Anything else is the replica's start, which happens at once."""
+        if parcel is None:
+            action(None, due_ns)
+        else:
+            self.timers[parcel.name] = due_ns, cast(Any, action), parcel
+            self.longest_timer_ns = max(self.longest_timer_ns, due_ns - self.now_ns)
+
+    def spawn(self) -> StateMachine:
+        """Make a new replica."""
+        cluster, script = self._cluster, self._cluster.script
+        self.timers.clear()
+        self.crashing = self.down = False
+        adversaries = [
+            Adversary(number=number, behaviour=name, replicas=(self.me,), begin_ns=0, end_ns=None)
+            for number, name in enumerate(script.behaviours if self._byzantine else ())
+        ]
+        seat = Seat(
+            *(self.me, cluster.committee, DELTA_NS, None, random.Random(script.seed * cluster.n + self.me)),
+            *(self._payload, 1 << 10, cluster.parameters, cluster.facts.leaders()),
+            member=corrupted_member(adversaries, Counter()),
+        )
+        self._replica = corrupted(cluster.protocol, cluster.protocol, adversaries, Counter())(seat)
+        return self
+
+    def _payload(self, now_ns: int, max_bytes: int, parent: Block) -> Payload:
+        """Vary the payload, so that a replica which proposes twice on one parent proposes different blocks."""
+        self._payloads += 1
+        count = 1 + self._payloads % 7
+        return Payload(parent.payload.end, count, count)
+
+    def start(self, recovered: Recovered, now_ns: int) -> Sequence[Effect]:
+        return self._handle(self._replica.start, recovered, now_ns)
+
+    def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
+        return self._handle(self._replica.receive, sender, message, now_ns)
+
+    def fire(self, timer: str, now_ns: int) -> Sequence[Effect]:
+        return self._handle(self._replica.fire, timer, now_ns)
+
+    def _handle(self, handler: Callable[..., Sequence[Effect]], *event: object) -> Sequence[Effect]:
+        if self.down:
+            return NOTHING
+        if self._byzantine:
+            try:
+                return [effect for effect in handler(*event) if not isinstance(effect, Fact)]
+            except Exception:  # the replica inside is not built to see its own lies come back
+                return NOTHING
+        effects = handler(*event)
+        # A commit is reported before it is durable, so a crash in between would look like a second commit.
+        if self.crashing and not any(type(effect) in (Committed, Settled) for effect in effects):
+            for index, effect in enumerate(effects):
+                if type(effect) is Broadcast or (type(effect) is Send and effect.to != self.me):
+                    self.down = True
+                    return effects[: index + 1]
+        return effects
+
+
+class Progress(Trace):
+    """Passes events on to the checks, and counts what replicas commit."""
+
+    def __init__(self, n: int, checks: Sequence[Check], is_dag: bool) -> None:
+        super().__init__(checks)
+        self.height = 0
+        """The greatest height that any replica has committed."""
+        self.view_changes = False
+        self.old: set[BlockId] = set()
+        """The blocks that were proposed before the fair phase."""
+        self.fair = False
+        self.new_commits = [0] * n
+        """The number of other blocks that each replica has committed."""
+        self._last, self._is_dag = [GENESIS] * n, is_dag
+
+    def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
+        if not self.fair:
+            self.old.add(block.id)
+        super().proposed(now_ns, replica, block, message)
+
+    def entered(self, now_ns: int, replica: ReplicaId, view: Any, timed_out: bool) -> None:
+        self.view_changes |= timed_out and not self.fair
+        super().entered(now_ns, replica, view, timed_out)
+
+    def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
+        if self._is_dag:
+            block = self._last[replica] = after(self._last[replica], block)
+        self.height = max(self.height, block.height)
+        self.new_commits[replica] += block.id not in self.old
+        super().committed(now_ns, replica, block)

@@ -1,0 +1,148 @@
+"""Small changes to true messages, after ByzzFuzz (Winter et al., OOPSLA 2023). No protocol is named here.
+
+A field is named by its path, such as `block.height` or `cut.tips.2.block`. The changes are:
+
+- `+k`, `-k`: add to a number. With `*` before the path, all fields of that name and value change together.
+- `other k`: another value that this field has had, the k-th from the newest.
+- `unknown`: a hash that names nothing. `flip`: the opposite truth value.
+- `shorter`: a list without its last item, a certificate without its last signer, or a block without transactions.
+- `repeated`: a list or a certificate with its first item in place of its last.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator, Sequence
+from functools import lru_cache
+from hashlib import blake2b
+from typing import Any, Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from quorbit.consensus.messages import Block, Message
+
+CHANGE: Final = r"[+-]\d{1,12}|other \d{1,6}|unknown|flip|shorter|repeated"
+"""Regular expression of all changes."""
+_SKIPPED: Final = ("signature", "signatures", "signers", "payload")
+"""Fields that are not changed alone. Replicas do not validate transactions, and signers pair with signatures."""
+_ITEMS: Final = 4
+"""Number of a list's items that are looked into."""
+_HASH_BYTES: Final = 32
+
+Path = tuple[str, ...]
+
+
+def walk(value: Any, path: Path = (), owner: object = None) -> Iterator[tuple[Path, object, Any]]:
+    """Yield every field in a message, nested ones too: its path, a key that like fields share, and its value."""
+    if isinstance(value, Struct):
+        inner = [(name, (type(value), name), getattr(value, name)) for name in value.__struct_fields__]
+    elif type(value) is tuple:
+        inner = [(str(index), (owner, "item"), item) for index, item in enumerate(value[:_ITEMS])]
+    else:
+        return
+    for name, key, item in inner:
+        if name not in _SKIPPED:
+            yield (*path, name), key, item
+            yield from walk(item, (*path, name), key)
+
+
+@lru_cache(maxsize=256)
+def _fields(message: Message) -> list[tuple[Path, object, Any]]:
+    return [*walk(message)]
+
+
+def fields_of(message: Message) -> list[tuple[Path, object, Any]]:
+    """Return what `walk` yields for a message, from a cache unless the message has a list or a dict in it."""
+    try:
+        return _fields(message)
+    except TypeError:
+        return [*walk(message)]
+
+
+def draw_change(rng: random.Random, message: Message, cycle: int) -> tuple[str, str]:
+    """Draw a field of a message, more often an outer one, and a change that fits its type.
+
+    `cycle` is the number of views after which the same replica leads again.
+    """
+    fields = fields_of(message)
+    if not fields:
+        return "", ""
+    ((path, _, value),) = rng.choices(fields, [1 / len(path) for path, _, _ in fields])
+    field, other = ".".join(path), f"other {rng.choice([0, 0, 1, 2, 4])}"
+    if type(value) is bool:
+        return field, "flip"
+    if type(value) is int:
+        change = rng.choice(["+1", "-1", other, f"+{cycle}", f"+{1000 * cycle}", f"+{1000 * cycle}"])
+        return "*" * (change != other and rng.random() < 0.3) + field, change
+    if type(value) is bytes:
+        return field, rng.choice([other, other, "unknown"])
+    if isinstance(value, Block):
+        return field, rng.choice([other, "shorter"])
+    if type(value) is tuple or hasattr(value, "signers"):
+        return field, rng.choice([other, other, "shorter", "repeated"])
+    return field, other
+
+
+def mutate(message: Message, field: str, change: str, known: Sequence[Message]) -> Message | None:
+    """Return an unsigned copy of a message with one field changed; None if the change does not apply.
+
+    `known` are the messages from which other values are taken, oldest first.
+    """
+    if change:
+        fields = fields_of(message)
+        wanted = tuple(field.removeprefix("*").split("."))
+        found = next((each for each in fields if each[0] == wanted), None)
+        if found is None:
+            return None
+        _, key, old = found
+        try:
+            new = _other(key, old, known, int(change[6:])) if change.startswith("other") else _changed(old, change)
+            for path, _, value in fields:
+                if path == wanted or (field[0] == "*" and path[-1] == wanted[-1] and value == old):
+                    message = _replaced(message, path, new)
+        except (LookupError, TypeError, ValueError, AttributeError):  # also from a struct that validates its fields
+            return None
+    return replace(message, signature=b"")
+
+
+def _other(key: object, old: Any, known: Sequence[Message], age: int) -> Any:
+    """Return another value of a field. Any hash may stand for any other. Raises IndexError if there is none."""
+    values: list[Any] = []
+    for message in reversed(known):
+        for _, its_key, value in fields_of(message):
+            if type(old) is bytes and isinstance(value, Block):
+                its_key, value = key, value.id
+            if its_key == key and value != old and value not in values:
+                values.append(value)
+        if len(values) > age:
+            return values[age]
+    return values[-1]
+
+
+def _changed(value: Any, change: str) -> Any:
+    """Apply a change that needs no other message. Raises TypeError if it does not fit the value."""
+    if change[0] in "+-" and type(value) is int:
+        return value + int(change)
+    if change == "flip" and type(value) is bool:
+        return not value
+    if change == "unknown" and type(value) is bytes:
+        return blake2b(value, digest_size=_HASH_BYTES).digest()
+    if change == "shorter" and isinstance(value, Block):
+        return replace(value, payload=value.payload.emptied())
+    if change in ("shorter", "repeated") and type(value) is tuple:
+        return value[:-1] + value[:1] * (change == "repeated")
+    if change in ("shorter", "repeated") and hasattr(value, "signers"):
+        lists = {name: each for name in value.__struct_fields__ if type(each := getattr(value, name)) is tuple}
+        paired = {name: _changed(each, change) for name, each in lists.items() if len(each) == len(value.signers)}
+        return replace(value, **paired)
+    raise TypeError(change)
+
+
+def _replaced(value: Any, path: Path, new: Any) -> Any:
+    if not path:
+        return new
+    if type(value) is tuple:
+        index = int(path[0])
+        return (*value[:index], _replaced(value[index], path[1:], new), *value[index + 1 :])
+    return replace(value, **{path[0]: _replaced(getattr(value, path[0]), path[1:], new)})

@@ -1,0 +1,129 @@
+"""Scripts played again: to shrink one that fails, and to tell in words what happens in it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from msgspec.structs import replace
+
+from quorbit.consensus.effects import Committed, Entered, Reason, Rejected
+from quorbit.consensus.messages import Block
+from quorbit.consensus.types import ReplicaId, View
+from quorbit.fuzz.steps.run import STALLED, Run
+from quorbit.fuzz.steps.script import Script
+from quorbit.fuzz.trial import Trial
+from quorbit.network.arrays import IntArray
+from quorbit.node.trace import Observer
+from quorbit.node.wire import Envelope
+from quorbit.report.trace.event_lines import Line
+from quorbit.report.trace.event_words import phrase
+from quorbit.report.trace.excerpts import Excerpt
+from quorbit.report.trace.transcript import Occurrence
+
+SHRINKING_EVENTS: Final = 150_000
+"""Events that shrinking may take in all: a limit that does not depend on the machine."""
+FAIR_LINES: Final = 30
+"""Lines of the fair phase that are shown, unless it ends with a violation of safety."""
+
+
+def replay(script: Script, stalled: float = STALLED) -> Trial:
+    """Play a script."""
+    return Run(script).play(script.steps, stalled)
+
+
+def shrink_script(script: Script, check: str) -> tuple[Script, Trial]:
+    """Return a shorter script that fails the same check, and its trial.
+
+    Steps are left out in ever smaller pieces, as in delta debugging. Candidates get little time to recover, which is
+    faster; the result is the shortest of them that also fails with all the time.
+    """
+    shorter, events = [script], 0
+
+    def keep_if_failing(candidate: Script) -> None:
+        nonlocal events
+        if events < SHRINKING_EVENTS and candidate != shorter[-1]:
+            trial = replay(candidate, STALLED / 4)
+            events += trial.deliveries
+            if check in trial.failed:
+                shorter.append(candidate)
+
+    before = 0
+    while before < len(shorter):
+        before = len(shorter)
+        for simpler in _simpler_settings(shorter[-1]):
+            keep_if_failing(replace(shorter[-1], **simpler))
+        size = len(shorter[-1].steps)
+        while size:
+            for end in range(len(shorter[-1].steps), 0, -size):
+                steps = shorter[-1].steps
+                keep_if_failing(replace(shorter[-1], steps=steps[: max(0, end - size)] + steps[end:]))
+            size //= 2
+    index, stride = len(shorter) - 1, 1
+    while check not in (trial := replay(shorter[index])).failed and index:
+        index, stride = max(0, index - stride), 2 * stride
+    return shorter[index], trial
+
+
+def _simpler_settings(script: Script) -> Iterator[dict[str, object]]:
+    if not any(step.verb in ("forge", "corrupt") for step in script.steps):
+        yield {"byzantine": None, "behaviours": ()}
+    yield from ({"behaviours": ()}, {"repeats": False}, {"in_transit": "lost"})
+    yield {"parameters": {key: value for key, value in script.parameters.items() if key == "plane_size"}}
+
+
+def describe(script: Script) -> tuple[Excerpt, Trial]:
+    """Play a script, and return a line for each event: which replica, why, and what it did."""
+    narrator = Narrator()
+    run = narrator.run = Run(script, [narrator])
+    run.on_event = narrator.begin
+    trial = run.play(script.steps)
+    lines = narrator.lines(whole=bool(trial.failed) and not run.stall)
+    byzantine = "" if script.byzantine is None else f", of which replica {script.byzantine} is Byzantine"
+    verdict = "; ".join(trial.sentences) or "nothing fails"
+    return Excerpt(f"{script.protocol}, {script.replicas} replicas{byzantine}: {verdict}", lines), trial
+
+
+class Narrator(Observer):
+    """Notes each event of a run with its effects."""
+
+    run: Run
+
+    def __init__(self) -> None:
+        self._events: list[tuple[int, int, str, bool, list[str]]] = []
+        """Time, replica and cause of each event, whether it belongs to the fair phase, and its effects."""
+
+    def begin(self, me: int, event: Envelope | str) -> None:
+        """Begin the line of an event."""
+        if isinstance(event, Envelope):
+            forged = " (forged)" * self.run.forging
+            event = phrase(event.message, self.run.view_name).of(f"{event.sender}{forged}", several=False)
+            event = f"hears that {event}"
+        self._events.append((self.run.now_ns, me, event, self.run.progress.fair, []))
+
+    def lines(self, *, whole: bool) -> list[Line]:
+        """Return all steps, and the events of the fair phase that had an effect: all of them, or the first."""
+        steps: list[Line] = []
+        fair: list[Line] = []
+        for at_ns, me, cause, is_fair, effects in self._events:
+            text = (f"replica {me}: " if me >= 0 else "") + cause + f" -> {', '.join(effects)}" * bool(effects)
+            if effects or me < 0 or not is_fair:
+                (fair if is_fair else steps).append(Line(at_ns / 1e9, (me,) if me >= 0 else (), text))
+        return steps + (fair if whole else fair[:FAIR_LINES])
+
+    def _note(self, what: Occurrence, to: int | None = None) -> None:
+        said = " ".join(phrase(what, self.run.view_name)).strip()
+        self._events[-1][-1].append(said if to is None else f"{said} (to {to})")
+
+    def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
+        if not self.run.forging:
+            self._note(envelope.message, envelope.to)
+
+    def entered(self, now_ns: int, replica: ReplicaId, view: View, timed_out: bool) -> None:
+        self._note(Entered(view, timed_out))
+
+    def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
+        self._note(Committed(block))
+
+    def rejected(self, now_ns: int, replica: ReplicaId, sender: ReplicaId, reason: str) -> None:
+        self._note(Rejected(sender, Reason[reason.upper()]))

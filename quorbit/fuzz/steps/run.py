@@ -1,0 +1,256 @@
+"""One run of a script: its steps, and then the fair phase, in which every honest replica must commit again."""
+
+from __future__ import annotations
+
+import os
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from operator import attrgetter
+from typing import Final
+
+import msgspec
+
+from quorbit.consensus.messages import Message
+from quorbit.consensus.replica import Dag
+from quorbit.consensus.types import ReplicaId
+from quorbit.fuzz.draw import must_recover
+from quorbit.fuzz.steps.cluster import DELTA_NS, NO_TIMES, Cluster, scenario_tables
+from quorbit.fuzz.steps.mutations import mutate
+from quorbit.fuzz.steps.script import Script, Step
+from quorbit.fuzz.trial import Trial
+from quorbit.node.contract import ProtocolError
+from quorbit.node.trace import Observer
+from quorbit.node.watchdog import patience_s, watched
+from quorbit.node.wire import Envelope, decoder, encode
+
+FEATURES = VIEW_CHANGES, COMMITS, RESTARTS, FORGERIES, RECOVERIES = (
+    "view changes",
+    "commits",
+    "restarts",
+    "forgeries",
+    "recoveries",
+)
+"""What a run can show. All but the last refer to its steps; a recovery is a fair phase that reached its goal."""
+DELAY_NS: Final = DELTA_NS * 7 // 10
+"""Delay of honest messages in the fair phase. Those of the Byzantine replica take no time."""
+STALLED: Final = 40
+"""View timeouts without a commit after which a replica has stalled, on top of three times as long as the steps took:
+timeouts may have doubled meanwhile."""
+MOST_EVENTS: Final = 100_000
+"""Events after which a fair phase is given up without a verdict."""
+KNOWN: Final = 48
+"""Number of messages that the Byzantine replica keeps to forge others from."""
+REPEATED: Final = 3
+"""Number of forged messages that it repeats."""
+
+Link = tuple[int, int, str]
+"""Sender, receiver and kind of a message."""
+
+
+class Run(Cluster):
+    """A cluster that carries out steps."""
+
+    def __init__(self, script: Script, observers: Sequence[Observer] = ()) -> None:
+        super().__init__(script, observers)
+        self.in_transit: dict[Link, list[Envelope]] = {}
+        """Messages that have not arrived, oldest first."""
+        self.fresh: list[tuple[Link, Envelope]] = []
+        """Those of them that the scheduler has not seen yet."""
+        self.known: deque[Envelope] = deque(maxlen=KNOWN)
+        """The latest messages from and to the Byzantine replica."""
+        self.stopped: set[int] = set()
+        self.events = 0
+        self.features: set[str] = set()
+        self.stall = ""
+        """The failure of the fair phase, in words."""
+        self.on_event: Callable[[int, Envelope | str], None] | None = None
+        """Called before a replica handles a message, or an event that is given in words."""
+        self.forging = False
+        """True while observers are told of a forged message."""
+        self._rules: dict[tuple[int, str], Step] = {}
+        self._forged: deque[tuple[int, Envelope]] = deque(maxlen=REPEATED)
+        self._repeated_ns = -1
+
+    def play(self, steps: Iterable[Step], stalled: float = STALLED) -> Trial:
+        """Carry out the steps and the fair phase, up to the first failure."""
+        try:
+            with watched(self.hosts, patience_s(os.environ)):
+                for me in range(self.n):
+                    self._restart(me, "start")
+                self._collect()
+                for step in steps:
+                    self._take(step)
+                    if self._is_unsafe():
+                        break
+                else:
+                    self._run_fairly(stalled)
+        except ProtocolError as error:
+            return Trial(("error: ProtocolError",), (f"ProtocolError: {error}",), deliveries=self.events)
+        failed = {check.name: check.violations[0] for check in self.checks if check.broken}
+        failed |= {"recovery": self.stall} if self.stall else {}
+        sentences = tuple(f"{name}: {sentence}" for name, sentence in failed.items())
+        return Trial(tuple(failed), sentences, frozenset(self.features), deliveries=self.events)
+
+    def _is_unsafe(self) -> bool:
+        return any(map(attrgetter("broken"), self.checks))
+
+    # Steps
+
+    def _take(self, step: Step) -> None:
+        verb, me = step.verb, step.replica
+        if me in self.stopped:
+            return
+        if verb in ("deliver", "duplicate"):
+            if waiting := self.in_transit.get((step.sender, me, step.kind)):
+                index = max(0, len(waiting) - 1 - step.age)
+                self._deliver(me, waiting.pop(index) if verb == "deliver" else waiting[index])
+        elif verb == "fire":
+            self._fire(me)
+        elif verb == "restart":
+            self._restart(me, "restart")
+        elif verb == "crash":
+            self.nodes[me].crashing = True
+        elif verb == "stop":
+            self._announce(me, "stop for good")
+            self.stopped.add(me)
+            self.nodes[me].timers.clear()
+        elif verb == "corrupt":
+            self._rules[me, step.kind] = step
+        elif (forged := self.forge(step)) is not None:
+            self._forged.append((me, forged))
+            self._send_forged(me, forged)
+        if self.nodes[me].down:
+            self._restart(me, "crash right after sending, restart")
+        self._collect()
+
+    def _collect(self) -> None:
+        """Put the messages that were just sent in transit."""
+        byzantine, known = self.script.byzantine, self.known
+        for to, envelope in self.outbox:
+            link = envelope.sender, to, envelope.message.kind
+            self.in_transit.setdefault(link, []).append(envelope)
+            self.fresh.append((link, envelope))
+            if byzantine in (to, envelope.sender) and not (known and known[-1].message == envelope.message):
+                known.append(envelope)
+        self.outbox.clear()
+
+    def _announce(self, me: int, event: Envelope | str) -> None:
+        self.events += 1
+        if self.on_event is not None:
+            self.on_event(me, event)
+
+    def _restart(self, me: int, words: str) -> None:
+        self._announce(me, words)
+        if me < len(self.hosts):
+            self.features.add(RESTARTS)
+        self.start(me)
+
+    def _fire(self, me: int) -> None:
+        """Fire a replica's earliest timer. The time jumps there: other replicas' timers and all messages are late."""
+        timers = self.nodes[me].timers
+        if timers:
+            due_ns, fire, timer = timers.pop(min(timers, key=lambda name: timers[name][0]))
+            self.now_ns = max(self.now_ns, due_ns)
+            self._announce(me, f"{timer.name} timer")
+            fire(timer, self.now_ns)
+
+    def _deliver(self, me: int, envelope: Envelope) -> None:
+        if envelope.sender == self.script.byzantine and (rule := self._rules.get((me, envelope.message.kind))):
+            forged = self._sign_changed(envelope.message, rule)
+            if forged is not None:
+                self._send_forged(me, forged)
+                return
+        self._announce(me, envelope)
+        self.hosts[me].deliver(envelope, self.now_ns)
+
+    # The Byzantine replica
+
+    def forge(self, step: Step) -> Envelope | None:
+        """Make the message of a `forge` step; None if there is no such message, or it would not verify."""
+        found = [each.message for each in self.known if (each.sender, each.message.kind) == (step.sender, step.kind)]
+        if not found or step.replica == self.script.byzantine:
+            return None
+        return self._sign_changed(found[max(0, len(found) - 1 - step.age)], step)
+
+    def _sign_changed(self, message: Message, step: Step) -> Envelope | None:
+        """Change a message and sign it with the Byzantine replica's key, the only one that is used here."""
+        assert self.script.byzantine is not None, "only a Byzantine replica knows messages, or has rules"
+        me = ReplicaId(self.script.byzantine)
+        changed = mutate(message, step.field, step.change, [each.message for each in self.known])
+        # The protocol's code may refuse the message anywhere here. A real node would drop it then.
+        with suppress(Exception):
+            if changed is not None:
+                signed = msgspec.structs.replace(changed, signature=self.notary.sign(me, changed))
+                envelope = Envelope(me, decoder([type(signed)]).decode(encode(signed)))
+                return envelope if self.notary.check(envelope) else None
+        return None
+
+    def _send_forged(self, to: int, envelope: Envelope) -> None:
+        self.features.add(FORGERIES)
+        self.forging = True
+        envelope = envelope.addressed(ReplicaId(to))
+        if (block := envelope.message.proposes()) is not None:
+            self.trace.proposed(self.now_ns, envelope.sender, block, envelope.message)
+        self.trace.sent(self.now_ns, envelope, NO_TIMES, self.now_ns)
+        self._announce(to, envelope)
+        self.forging = False
+        self.hosts[to].deliver(envelope, self.now_ns)
+
+    # The fair phase
+
+    def _run_fairly(self, stalled: float) -> None:
+        """Deliver every message in time and fire every timer when it is due, until all have committed enough."""
+        script, progress = self.script, self.progress
+        faulty = self.stopped | ({script.byzantine} & set(range(self.n)))
+        awaited = [me for me in range(self.n) if me not in faulty]
+        self.features |= {VIEW_CHANGES} if progress.view_changes else set()
+        self.features |= {COMMITS} if progress.height else set()
+        progress.fair = True
+        for node in self.nodes:
+            node.crashing = False
+        self._announce(-1, f"the network is fair from here on; messages in transit are {script.in_transit}")
+        if script.in_transit == "delivered":
+            self.outbox += [(to, each) for (_, to, _), waiting in self.in_transit.items() for each in waiting]
+        must = must_recover(scenario_tables(script), self.facts, faulty)
+        longest_ns = max(node.longest_timer_ns for node in self.nodes)
+        timeout_ns = DELTA_NS * self.facts.timeout_deltas if self.facts.timeout_deltas else max(DELTA_NS, longest_ns)
+        limit_ns = (3 * self.now_ns + stalled * timeout_ns) if must else 2 * self.n * timeout_ns
+        goal = script.commits * (self.n if isinstance(self.facts.shape, Dag) else 1)
+        queue: deque[tuple[int, int, Envelope]] = deque()
+        least, since_ns, end = 0, self.now_ns, self.events + MOST_EVENTS
+        while least < goal and self.events < end and not self._is_unsafe():
+            if not self._advance(queue) or self.now_ns > since_ns + limit_ns:
+                stuck = [str(me) for me in awaited if progress.new_commits[me] == least]
+                who = f"replica {stuck[0]} commits" if len(stuck) == 1 else f"replicas {', '.join(stuck)} commit"
+                self.stall = f"{who} no {'more ' * bool(least)}new blocks, although the network is fair" * must
+                return
+            if (now_least := min(progress.new_commits[me] for me in awaited)) > least:
+                least, since_ns = now_least, self.now_ns
+        self.features |= {RECOVERIES} if least >= goal else set()
+
+    def _advance(self, queue: deque[tuple[int, int, Envelope]]) -> bool:
+        """Go to the next instant at which something is due, and handle it; False if nothing is left to happen."""
+        for to, envelope in self.outbox:  # which grows meanwhile
+            if to in self.stopped:
+                continue
+            if envelope.sender == self.script.byzantine:
+                self._deliver(to, envelope)
+            else:
+                queue.append((self.now_ns + DELAY_NS, to, envelope))
+        self.outbox.clear()
+        timers = [(due_ns, node.me) for node in self.nodes for due_ns, _, _ in node.timers.values()]
+        if not queue and not timers:
+            return False
+        timer_ns, owner = min(timers) if timers else (queue[0][0], -1)
+        if not queue or timer_ns < queue[0][0]:
+            self._fire(owner)
+        else:
+            self.now_ns = queue[0][0]
+            while queue and queue[0][0] == self.now_ns:
+                self._deliver(*queue.popleft()[1:])
+        for to, envelope in self._forged if self.script.repeats and self.now_ns != self._repeated_ns else ():
+            if to not in self.stopped:
+                self._send_forged(to, envelope)
+        self._repeated_ns = self.now_ns
+        return True

@@ -1,0 +1,98 @@
+"""Scripts: a step schedule as plain data, and the file in which it is stored."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import Annotated, Any, Final, Literal, NamedTuple
+
+import msgspec
+import tomli_w
+
+from quorbit.fuzz.steps.mutations import CHANGE
+
+_STEP: Final = re.compile(
+    r"(?P<verb>fire|restart|crash|stop) (?P<replica>\d{1,6})"
+    r"|(?P<carry>deliver|duplicate|forge|corrupt) (?P<kind>.+?) from (?P<sender>\d{1,6}) to (?P<to>\d{1,6})"
+    rf"(?: age (?P<age>\d{{1,6}}))?(?: with (?P<field>\S+) (?P<change>{CHANGE}))?"
+)
+
+
+class Step(NamedTuple):
+    """One step of a script. A step that is impossible when its turn comes is skipped, so any part of a script is one.
+
+    - `deliver`: a message in transit arrives. `duplicate`: it arrives, and stays in transit.
+    - `forge`: the Byzantine replica signs and sends a message that it has sent or received, with one field changed.
+    - `corrupt`: from now on it makes that change in every message of that kind to that replica.
+    - `fire`: the replica's earliest timer fires.
+    - `restart`: the replica starts again from its store. `crash`: the same, but in the middle of its next event that
+      sends a message, right after that message. `stop`: the replica is down for good.
+    """
+
+    verb: str
+    replica: int
+    """The replica that receives the message, or whose timer or node is meant."""
+    kind: str = ""
+    sender: int = 0
+    age: int = 0
+    """Which of several such messages is meant: 0 is the newest."""
+    field: str = ""
+    change: str = ""
+    """The field's path and its change: see `mutations.mutate`."""
+
+    def __str__(self) -> str:
+        if not self.kind:
+            return f"{self.verb} {self.replica}"
+        age, change = f" age {self.age}" * bool(self.age), f" with {self.field} {self.change}" * bool(self.change)
+        return f"{self.verb} {self.kind} from {self.sender} to {self.replica}{age}{change}"
+
+    @classmethod
+    def parse(cls, text: str) -> Step:
+        """Read a step as `str` writes it. Raises ValueError."""
+        found = _STEP.fullmatch(text)
+        if found is None or (found["change"] and found["carry"] not in ("forge", "corrupt")):
+            raise ValueError(f'steps: "{text}" is no step; write e.g. "deliver vote from 0 to 1" or "fire 2"')
+        if found["verb"]:
+            return cls(found["verb"], int(found["replica"]))
+        message = found["kind"], int(found["sender"]), int(found["age"] or 0)
+        return cls(found["carry"], int(found["to"]), *message, found["field"] or "", found["change"] or "")
+
+
+class Script(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """A committee, the steps that it goes through, and the conditions of the fair phase after them."""
+
+    protocol: str
+    replicas: Annotated[int, msgspec.Meta(ge=2, le=1000)]
+    parameters: dict[str, Any] = {}
+    seed: int = 0
+    """Seed of the replicas' own random generators."""
+    byzantine: int | None = None
+    behaviours: tuple[str, ...] = ()
+    """Behaviours from the menu of adversaries that the Byzantine replica has, beside what the steps make it do."""
+    in_transit: Literal["lost", "delivered"] = "lost"
+    """What becomes of the messages that are in transit after the last step."""
+    repeats: bool = False
+    """True if the Byzantine replica goes on sending its last forged messages in the fair phase, even if it stopped."""
+    commits: Annotated[int, msgspec.Meta(ge=1)] = 3
+    """Number of new blocks that every honest replica must commit in the fair phase; in a DAG, for each replica."""
+    steps: tuple[Step, ...] = ()
+
+
+def format_script(script: Script, comment: str) -> str:
+    """Return the text of a script's file, which is TOML."""
+    tables = msgspec.to_builtins(script) | {"steps": [*map(str, script.steps)]}
+    return "".join(f"# {' '.join(line.split())}\n" for line in comment.splitlines()) + tomli_w.dumps(tables)
+
+
+def read_script(file: Path) -> Script:
+    """Read a script's file. Raises OSError, or ValueError with one sentence."""
+    try:
+        tables = msgspec.toml.decode(file.read_bytes())
+        steps = msgspec.convert(tables.pop("steps", []), list[str])
+        script = msgspec.structs.replace(msgspec.convert(tables, Script), steps=tuple(map(Step.parse, steps)))
+    except msgspec.MsgspecError as error:
+        raise ValueError(str(error)) from None
+    named = [script.byzantine or 0, *(each for step in script.steps for each in (step.replica, step.sender))]
+    if strangers := [each for each in named if not 0 <= each < script.replicas]:
+        raise ValueError(f"there is no replica {strangers[0]}: use 0 to {script.replicas - 1}, or raise replicas")
+    return script
