@@ -169,45 +169,6 @@ def test_a_folder_of_the_checkout_says_under_which_name_it_is_imported(name: str
     )
 
 
-# -- other systems ----------------------------------------------------------------------------------------------------
-
-AS_ON_WINDOWS = """
-import asyncio, builtins, multiprocessing, os, select, signal, subprocess, sys  # Python's own know where they run
-
-UNIX = {"fcntl", "grp", "posix", "pty", "pwd", "resource", "syslog", "termios", "tty"}
-LACKING = {
-    os: ("fork", "getpgid", "getpgrp", "getuid", "geteuid", "killpg", "sched_getaffinity", "setsid"),
-    select: ("epoll", "poll"),
-    signal: (
-        "SIGALRM", "SIGCHLD", "SIGCONT", "SIGHUP", "SIGKILL", "SIGPIPE", "SIGQUIT", "SIGSTOP", "SIGURG", "SIGUSR1",
-        "pthread_kill",
-    ),
-}
-for module, names in LACKING.items():
-    for name in names:
-        delattr(module, name)
-find = builtins.__import__
-
-
-def windows_import(name, variables=None, *more, **named):
-    if name in UNIX and (variables or {}).get("__name__", "").startswith("quorbit"):
-        raise ModuleNotFoundError(f"No module named {name!r}")
-    return find(name, variables, *more, **named)
-
-
-builtins.__import__ = windows_import
-from quorbit.cli import main
-
-sys.exit(main(["run", "smoke"]))
-"""
-
-
-@pytest.mark.validate
-def test_virtual_time_needs_nothing_that_only_unix_has(tmp_path: Path) -> None:
-    assert "– MB" in run(sys.executable, "-c", AS_ON_WINDOWS, cwd=tmp_path)
-    assert (tmp_path / "runs/latest/result.json").is_file()
-
-
 # -- make -------------------------------------------------------------------------------------------------------------
 
 LACKS_VENV = 'case "$2" in *ensurepip*) exit 1;; esac'

@@ -15,6 +15,7 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from quorbit.commands.terminal import DONE, FAILED, print_line
+from quorbit.commands.unix_only import why_no_nodes
 
 EXAMPLE: Final = "smoke"
 """The example that is run: four satellites for some seconds."""
@@ -86,6 +87,8 @@ def _brokers() -> Diagnosis:
     from quorbit.launch.brokers import BROKERS, choose_broker
 
     about = "quorbit run --bus mqtt"
+    if (why := why_no_nodes()) is not None:
+        return Diagnosis(about, False, why)
     try:
         best = choose_broker()
     except ValueError as error:

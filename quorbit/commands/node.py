@@ -4,6 +4,8 @@ from typing import Any, Final
 
 import typer
 
+from quorbit.commands.unix_only import why_no_nodes
+
 SETTINGS: Final[dict[str, Any]] = {
     "context_settings": {"allow_extra_args": True, "ignore_unknown_options": True},
     "add_help_option": False,
@@ -13,6 +15,8 @@ SETTINGS: Final[dict[str, Any]] = {
 
 def node(context: typer.Context) -> int:
     """Run one replica as a process of its own, on a broker."""
+    if (why := why_no_nodes()) is not None:
+        raise typer.BadParameter(why)
     from quorbit.node.__main__ import main
 
     return main(context.args)

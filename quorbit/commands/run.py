@@ -27,6 +27,7 @@ from quorbit.commands.terminal import (
     uninterrupted,
     warn,
 )
+from quorbit.commands.unix_only import why_no_nodes
 from quorbit.whole_files import write_whole
 from quorbit.written_text import command_line
 
@@ -75,6 +76,8 @@ def run(
     # Whatever can be found wrong is found before the run.
     if bus not in ("virtual", "mqtt"):
         raise typer.BadParameter(f"{bus}: must be virtual or mqtt", param_hint="--bus")
+    if bus == "mqtt" and (why := why_no_nodes()) is not None:
+        raise typer.BadParameter(why, param_hint="--bus")
     if broker is not None:
         _check_broker(broker)
     if bus != "mqtt":

@@ -1,6 +1,8 @@
 """The folders of runs: where a run goes that was given none, and runs read back."""
 
 import os
+import sys
+from contextlib import suppress
 from hashlib import blake2b
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -37,13 +39,18 @@ def run_folder(name: str, scenario: "Scenario", bus: str) -> Path:
 def link_latest(folder: Path) -> None:
     """Let `runs/latest` be a link to this folder beside it.
 
-    Where links cannot be made, as by most users of Windows, there is none: better than one to another run.
+    Where links cannot be made, as by most users of Windows, it is a text file with the folder's name.
     """
     latest, fresh = folder.with_name(LATEST), folder.with_name(f".{LATEST}-{os.getpid()}")
     try:
-        fresh.symlink_to(folder.name, target_is_directory=True)
+        try:
+            fresh.symlink_to(folder.name, target_is_directory=True)
+        except (OSError, NotImplementedError):
+            fresh.write_text(folder.name, encoding="utf-8")
+        if sys.platform == "win32" and latest.is_symlink():  # a link to a folder cannot be replaced there
+            latest.unlink()
         fresh.replace(latest)
-    except (OSError, NotImplementedError):
+    except OSError:  # no link is better than one to another run
         fresh.unlink(missing_ok=True)
         if latest.is_symlink():
             latest.unlink()
@@ -51,6 +58,9 @@ def link_latest(folder: Path) -> None:
 
 def run_place(folder: Path) -> Path:
     """The folder that is meant by a run's folder, by a link to it such as `runs/latest`, or by a file in it."""
+    if folder.name == LATEST and folder.is_file():
+        with suppress(OSError, ValueError):
+            return folder.with_name(folder.read_text(encoding="utf-8").strip())
     place = folder.parent if folder.is_file() else folder
     return Path(os.path.relpath(place.resolve())) if place.is_symlink() else place
 

@@ -59,7 +59,7 @@ class IsolatedMember:
 
     def __init__(self, network: MemberNetwork) -> None:
         """Start its first process; it says so itself once its network is there, see `hear`."""
-        if sys.platform != "linux":
+        if sys.platform != "linux" or not hasattr(signal, "SIGKILL"):
             raise IsolationError(
                 "quorbit emulate needs Linux, whose kernel can give each program a network of its own: "
                 "use a Linux machine, or a virtual one"

@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import os
 import pickle
-import signal
 import subprocess
 import sys
 from concurrent.futures import Future, ThreadPoolExecutor
 
 from quorbit.fuzz.draw import Tables
 from quorbit.fuzz.trial import Trial, attempt
-from quorbit.launch.worker_process import deaf_from_birth
+from quorbit.launch.worker_process import deaf_from_birth, leave_ctrl_c_to_parent
 
 GONE = Trial(("error: process",), ("error: the process that ran it has ended, or was out of memory",))
 
@@ -64,7 +63,7 @@ class HashWorker:
 
 def main() -> None:
     """Run scenario after scenario. Ctrl-C is for the process that started this one."""
-    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
+    leave_ctrl_c_to_parent()
     answers = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)  # whatever a protocol prints must not get between the answers
     while True:

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import multiprocessing
-import os
 from collections.abc import Iterator, Sequence
 from concurrent.futures import Future, ProcessPoolExecutor, wait
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import contextmanager
-from multiprocessing import forkserver
+from multiprocessing.context import BaseContext
 from pathlib import Path
 
-from quorbit.launch.worker_process import begin_worker, deaf_from_birth
+from quorbit.launch.worker_process import begin_worker, can_block_signals, deaf_from_birth, pool_size
 from quorbit.study.row import GONE, Job, Row, append_rows, failed, rows_of
 
 
@@ -23,7 +22,7 @@ def on_all_cores(groups: Sequence[Sequence[Job]], file: Path, workers: int | Non
     others go on.
     """
     suspects: list[Sequence[Job]] = []
-    count = min(workers or os.cpu_count() or 1, len(groups) or 1)
+    count = min(pool_size(workers), len(groups) or 1)
     with _pool(count) as pool:
         with deaf_from_birth():
             groups_of = {pool.submit(rows_of, group, file): group for group in groups}
@@ -41,9 +40,12 @@ def on_all_cores(groups: Sequence[Sequence[Job]], file: Path, workers: int | Non
         yield
 
 
-@contextmanager
-def _pool(workers: int) -> Iterator[ProcessPoolExecutor]:
-    """Processes that end with what is done with them, also in the middle of a run."""
+def _start_context() -> BaseContext:
+    """Start a fork server that has loaded the simulator or, where the system has none (Windows), choose `spawn`."""
+    if "forkserver" not in multiprocessing.get_all_start_methods() or not can_block_signals():
+        return multiprocessing.get_context("spawn")
+    from multiprocessing import forkserver
+
     context = multiprocessing.get_context("forkserver")
     context.set_forkserver_preload(["quorbit.study.row"])
     with deaf_from_birth():
@@ -51,7 +53,13 @@ def _pool(workers: int) -> Iterator[ProcessPoolExecutor]:
     first = context.Process(target=int)  # does nothing; once it runs, workers start in no time, and in one piece
     first.start()
     first.join()
-    with ProcessPoolExecutor(workers, context, initializer=begin_worker) as pool:
+    return context
+
+
+@contextmanager
+def _pool(workers: int) -> Iterator[ProcessPoolExecutor]:
+    """Processes that end with what is done with them, also in the middle of a run."""
+    with ProcessPoolExecutor(workers, _start_context(), initializer=begin_worker) as pool:
         try:
             yield pool
         except BaseException:

@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from multiprocessing import parent_process
 from typing import TYPE_CHECKING
 
 import numpy as np
@@ -198,8 +199,9 @@ def _progress(machine: Machine, end_ns: int, began_s: float, *, over: bool = Fal
 
 @contextmanager
 def _interrupt_stops(machine: Machine) -> Iterator[None]:
-    """Make Ctrl-C end the run between two events instead of in the middle of one."""
-    if threading.current_thread() is not threading.main_thread():
+    """Make Ctrl-C end the run between two events instead of in the middle of one, unless a worker ignores it."""
+    ignored = parent_process() is not None and signal.getsignal(signal.SIGINT) is signal.SIG_IGN
+    if ignored or threading.current_thread() is not threading.main_thread():
         yield
         return
 

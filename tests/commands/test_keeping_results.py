@@ -12,7 +12,7 @@ import typer
 from quorbit.cli import main
 from quorbit.commands.progress import ProgressLine
 from quorbit.commands.run import run
-from quorbit.commands.run_folder import link_latest, read_run, run_folder
+from quorbit.commands.run_folder import link_latest, read_run, run_folder, run_place
 from quorbit.scenario import load_scenario
 
 TINY = """
@@ -83,7 +83,7 @@ def test_two_protocols_do_not_overwrite_each_other_and_the_last_is_linked(tiny: 
     assert load_scenario("runs/latest/scenario.toml").consensus.protocol == "simplex"
 
 
-def test_where_links_cannot_be_made_there_is_none_to_another_run(
+def test_where_links_cannot_be_made_a_file_names_the_latest_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     link_latest(tmp_path / "first")
@@ -94,7 +94,8 @@ def test_where_links_cannot_be_made_there_is_none_to_another_run(
 
     monkeypatch.setattr(Path, "symlink_to", refuse)
     link_latest(tmp_path / "second")
-    assert not list(tmp_path.iterdir())
+    assert run_place(tmp_path / "latest") == tmp_path / "second"
+    assert [file.name for file in tmp_path.iterdir()] == ["latest"]
 
 
 def test_a_run_that_was_stopped_does_not_replace_the_whole_one(tiny: Path, monkeypatch: pytest.MonkeyPatch) -> None:

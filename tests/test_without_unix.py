@@ -1,0 +1,99 @@
+"""Commands on a system that lacks what only Unix has, as Windows does. This imitates Windows; it does not run on it."""
+
+import os
+import signal
+import subprocess
+import sys
+
+import pytest
+
+from quorbit import load_scenario, simulate
+from quorbit.cli import main
+
+# Every process that a command starts loads this first.
+SITECUSTOMIZE = """
+import asyncio, builtins, multiprocessing, os, select, signal, subprocess, sys  # Python's own know where they run
+
+UNIX = {"fcntl", "grp", "posix", "pty", "pwd", "resource", "syslog", "termios", "tty"}
+LACKING = {
+    os: (
+        "fork", "getpgid", "getpgrp", "getuid", "geteuid", "killpg", "sched_getaffinity", "setsid", "getloadavg",
+        "statvfs", "fdatasync", "pread", "pwrite", "O_NONBLOCK", "O_DIRECTORY", "O_CLOEXEC", "O_NOFOLLOW",
+    ),
+    select: ("epoll", "poll"),
+    signal: (
+        "SIGALRM", "SIGCHLD", "SIGCONT", "SIGHUP", "SIGKILL", "SIGPIPE", "SIGQUIT", "SIGSTOP", "SIGURG", "SIGUSR1",
+        "SIGPROF", "SIGVTALRM", "SIG_BLOCK", "SIG_SETMASK", "alarm", "setitimer", "pthread_kill", "pthread_sigmask",
+    ),
+}
+for module, names in LACKING.items():
+    for name in names:
+        vars(module).pop(name, None)
+multiprocessing.set_start_method("spawn")
+multiprocessing.get_all_start_methods = lambda: ["spawn"]
+find = builtins.__import__
+
+
+def windows_import(name, globals=None, *more, **named):
+    if name in UNIX and (globals or {}).get("__name__", "").startswith("quorbit"):
+        raise ModuleNotFoundError(f"No module named {name!r}")
+    return find(name, globals, *more, **named)
+
+
+def refuse(*arguments, **options):
+    raise OSError("a required privilege is not held by the client")
+
+
+builtins.__import__ = windows_import
+os.symlink = refuse
+"""
+SHORT = "smoke --set duration_s=1"
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    ("commands", "printed"),
+    [
+        ([f"run {SHORT}", "report", "export runs/latest out.xlsx"], "– MB"),
+        ([f"sweep {SHORT} --vary consensus.protocol=pbft,simplex --repeat 2 --workers 1"], "Over 2 repetitions"),
+        (["fuzz pbft --runs 2"], "pbft"),
+        (["sky smoke"], "satellites"),
+        (["doctor"], "real nodes need"),
+    ],
+)
+def test_virtual_time_needs_nothing_that_only_unix_has(commands, printed, tmp_path):
+    (tmp_path / "site").mkdir()
+    (tmp_path / "site/sitecustomize.py").write_text(SITECUSTOMIZE)
+    path = os.pathsep.join(filter(None, (str(tmp_path / "site"), os.environ.get("PYTHONPATH"))))
+    out = ""
+    for command in commands:
+        done = subprocess.run(
+            [sys.executable, "-m", "quorbit", *command.split()],
+            cwd=tmp_path,
+            env={**os.environ, "PYTHONPATH": path},
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        assert done.returncode == 0, done.stderr
+        out += done.stdout
+    assert printed in out
+
+
+@pytest.mark.parametrize("command", ["run smoke --bus mqtt", "node"])
+def test_real_nodes_say_that_they_need_linux(command, monkeypatch, capsys):
+    monkeypatch.delattr(os, "killpg", raising=False)
+    assert main(command.split()) == 2
+    assert "real nodes need the signals and process groups of Linux" in capsys.readouterr().err
+
+
+def test_a_worker_that_ignores_ctrl_c_finishes_its_run(monkeypatch):
+    monkeypatch.setattr("quorbit.virtual.simulation.parent_process", object)
+    before = signal.signal(signal.SIGINT, signal.SIG_IGN)
+    try:
+        scenario = load_scenario("smoke", ["duration_s=0.3"])
+        handlers = set()
+        simulate(scenario, progress=lambda _: handlers.add(signal.getsignal(signal.SIGINT)))
+    finally:
+        signal.signal(signal.SIGINT, before)
+    assert handlers == {signal.SIG_IGN}
