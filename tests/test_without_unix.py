@@ -47,7 +47,31 @@ def refuse(*arguments, **options):
 builtins.__import__ = windows_import
 os.symlink = refuse
 """
+IMPORT_ALL = """
+import importlib, pkgutil, quorbit
+
+names = [each.name for each in pkgutil.walk_packages(quorbit.__path__, "quorbit.")]
+for name in set(names) - {"quorbit.emulate.namespace_process"}:  # a script that only Linux starts
+    try:
+        importlib.import_module(name)
+    except ModuleNotFoundError as error:
+        if error.name not in ("distributed", "amqtt"):  # extras
+            raise
+print(len(names))
+"""
 SHORT = "smoke --set duration_s=1"
+
+
+def python_without_unix(folder, *arguments):
+    (folder / "site").mkdir(exist_ok=True)
+    (folder / "site/sitecustomize.py").write_text(SITECUSTOMIZE)
+    path = os.pathsep.join(filter(None, (str(folder / "site"), os.environ.get("PYTHONPATH"))))
+    environment = {**os.environ, "PYTHONPATH": path}
+    done = subprocess.run(
+        [sys.executable, *arguments], cwd=folder, env=environment, capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, done.stderr
+    return done.stdout
 
 
 @pytest.mark.validate
@@ -62,22 +86,12 @@ SHORT = "smoke --set duration_s=1"
     ],
 )
 def test_virtual_time_needs_nothing_that_only_unix_has(commands, printed, tmp_path):
-    (tmp_path / "site").mkdir()
-    (tmp_path / "site/sitecustomize.py").write_text(SITECUSTOMIZE)
-    path = os.pathsep.join(filter(None, (str(tmp_path / "site"), os.environ.get("PYTHONPATH"))))
-    out = ""
-    for command in commands:
-        done = subprocess.run(
-            [sys.executable, "-m", "quorbit", *command.split()],
-            cwd=tmp_path,
-            env={**os.environ, "PYTHONPATH": path},
-            capture_output=True,
-            text=True,
-            check=False,
-        )
-        assert done.returncode == 0, done.stderr
-        out += done.stdout
-    assert printed in out
+    assert printed in "".join(python_without_unix(tmp_path, "-m", "quorbit", *each.split()) for each in commands)
+
+
+@pytest.mark.validate
+def test_every_module_can_be_imported(tmp_path):
+    assert int(python_without_unix(tmp_path, "-c", IMPORT_ALL)) > 200
 
 
 @pytest.mark.parametrize("command", ["run smoke --bus mqtt", "node"])

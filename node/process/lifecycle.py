@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import resource
 import sqlite3
 import time
 import zlib
@@ -190,6 +189,8 @@ class Node:
             await asyncio.sleep(HEARTBEAT_S)
 
     def _save_counters(self) -> None:
+        import resource  # Unix only; reports import this module on every system
+
         usage = resource.getrusage(resource.RUSAGE_SELF)
         counters = self._counters
         counters.cpu_s = usage.ru_utime + usage.ru_stime

@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Final
 
 _IN_MODIFY: Final = 0x2
-_FLAGS: Final = os.O_NONBLOCK | getattr(os, "O_CLOEXEC", 0)
 _HEADER_BYTES: Final = 16
 """Size of what the kernel tells of a change, where it names no file (`inotify_event`)."""
 _MOST_BYTES: Final = 65_536
@@ -45,7 +44,7 @@ class LogClock:
     def __init__(self) -> None:
         """Raises OSError where the system follows no more files."""
         self._libc = ctypes.CDLL(None, use_errno=True)
-        self.file = self._checked(self._libc.inotify_init1(_FLAGS))
+        self.file = self._checked(self._libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
         """Can be read when a log has grown: see `look`."""
         self._growth: dict[int, LogGrowth] = {}
 
