@@ -50,7 +50,7 @@ def reproduce(
             print_line(_told(experiment, estimate))
     if as_json:
         print_json(found)
-    return DONE if all(each["hit"] or each["because"] for each in found) else FAILED
+    return DONE if all((each["hit"] or each["because"]) and not each["moved"] for each in found) else FAILED
 
 
 def _chosen(ids: Sequence[str]) -> Sequence[str]:
@@ -91,6 +91,9 @@ def _described(experiment: "Experiment", estimate: "Estimate") -> dict[str, Any]
         "within_percent": published.within_percent,
         "hit": published.is_hit(estimate.mean),
         "because": _one_line(published.because),
+        "ours": published.ours,
+        "ours_within_percent": published.ours_within_percent,
+        "moved": published.has_moved(estimate.mean),
     }
 
 
@@ -113,6 +116,11 @@ def _told(experiment: "Experiment", estimate: "Estimate") -> str:
         f"{'hit' if hit else 'MISS'}, {_apart(estimate.mean / published.value)}",
     )
     notes = [published.source] if hit else [published.source, published.because]
+    if published.has_moved(estimate.mean):
+        pinned = f"{published.ours:,.10g}{unit} ± {published.ours_within_percent:g} %"
+        notes.insert(
+            0, f"MOVED: our own value is pinned at {pinned}; against it: {_apart(estimate.mean / published.ours)}."
+        )
     return "\n".join([line, *(_note(text) for text in notes if text)])
 
 

@@ -29,6 +29,14 @@ class Published(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     """The most by which the mean of our runs may differ from it."""
     because: str = ""
     """Why ours is another, if it is and we know."""
+    ours: Positive
+    """The mean that this release measures, in the same unit."""
+    ours_within_percent: Positive
+    """The most by which a new mean may differ from `ours`, whatever the published number is."""
+
+    def has_moved(self, mean: float) -> bool:
+        """Return True if a mean is no longer our pinned value, or is NaN."""
+        return not abs(mean / self.ours - 1) <= self.ours_within_percent / 100
 
     def is_hit(self, mean: float) -> bool:
         """True if this mean is near enough; NaN is not."""

@@ -12,6 +12,7 @@ from quorbit.scenario import load_scenario
 from quorbit.study.published import Experiment
 from tests.papers import test_jolteon_aws as jolteon
 from tests.papers import test_orbitbft as orbitbft
+from tests.study.in_process import in_this_process
 
 SCENARIO = """
 question = "How long does PBFT take, if each message takes 100 ms?"
@@ -32,6 +33,8 @@ repeat = 2
 [published]
 source = "A paper, table 1"
 within_percent = 5
+ours = 300
+ours_within_percent = 1
 """
 
 
@@ -82,6 +85,24 @@ def test_a_miss_stays_a_miss_and_fails_unless_we_know_why(papers: Path, capsys: 
     assert main(["reproduce", "far", "--json"]) == 1
     assert main(["reproduce", "fra"]) == 2
     assert 'no published experiment is called "fra", did you mean "far"?' in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("published", ["value = 290", 'value = 200\nbecause = "Theirs has fewer phases."'])
+def test_our_own_value_must_not_move_whatever_was_published(published, papers, capsys, monkeypatch):
+    monkeypatch.setattr("quorbit.study.workers.on_all_cores", in_this_process)
+    (papers / "moved.toml").write_text(STUDY.replace("ours = 300", "ours = 295") + published)
+    assert main(["reproduce"]) == 1
+    assert "MOVED: our own value is pinned at 295 ms ± 1 %; against it: +1.7 %." in capsys.readouterr().out
+    assert main(["reproduce", "--json"]) == 1
+    assert json.loads(capsys.readouterr().out)[0]["moved"]
+    assert Experiment.named("moved").published.has_moved(float("nan"))
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("name", example_menu.published_names())
+def test_the_pinned_values_are_what_this_release_measures(name, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    assert main(["reproduce", name]) == 0
 
 
 def test_a_wrong_file_is_a_sentence(papers: Path, capsys: pytest.CaptureFixture[str]) -> None:
