@@ -79,7 +79,7 @@ def make_study(
         return [row for group, some in zip(groups, made, strict=True) if len(some) == len(group) for row in some]
 
     def compare() -> "Comparison":
-        return Comparison.of(whole(), metric, sweep.over, grid, study.columns)
+        return Comparison.of(whole(), metric, sweep.over, grid, study.columns).of_scenarios(sweep.variants.values())
 
     stopped = False
     try:

@@ -1,6 +1,6 @@
 """`quorbit sweep` and `quorbit compare`: many runs, and the verdict that they support."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
@@ -15,7 +15,7 @@ from quorbit.commands.terminal import DONE, print_table, sentences_for_mistakes,
 if TYPE_CHECKING:
     from quorbit.result.artefacts import Result
     from quorbit.scenario import Scenario
-    from quorbit.study.study_file import Study
+    from quorbit.study.sweep import Sweep
 
 FORMS: Final = ("table", "markdown", "latex", "csv", "json")
 
@@ -115,6 +115,10 @@ def compare(
     if len(what) < 2:
         raise typer.BadParameter("name two scenarios or runs, or one scenario with --worlds", param_hint="WHAT")
     if all(stored):
+        for_studies = {"set": sets, "seed": seed, "repeat": repeat, "until": until, "over": over}
+        for_studies |= {"workers": workers, "scheduler": scheduler, "out": out}
+        unused = [f"--{option}" for option, value in for_studies.items() if value not in (None, [])]
+        warn(f"{option} has no effect on stored runs: compare their scenario.toml files instead" for option in unused)
         return _compare_runs({str(run_place(path)): read_run(path) for path in what}, given, carrying)
     if any(stored):
         raise typer.BadParameter("scenarios and runs cannot be compared with each other", param_hint="WHAT")
@@ -156,31 +160,49 @@ def _given_keys(
 
 
 def _sweep(path: Path, given: Mapping[str, Any], carrying: Carrying) -> int:
-    """Run every variant of a scenario, or of the study in a file, and compare them. What is `given` goes first."""
-    from msgspec.structs import replace
-
-    from quorbit.scenario import load_scenario
+    """Run every variant of a scenario, or of the study in a file, and compare them. Options that are `given` are
+    merged with the file's."""
     from quorbit.study.study_file import read_study
+    from quorbit.study.study_options import MergedStudy
     from quorbit.study.sweep import Sweep
     from quorbit.study.variants import axis_of, grid_of, variants_of
 
     _check_form(carrying.form)
     try:
-        study = replace(read_study(path), **given)
-        chosen = variants_of(study.vary)
+        merged = MergedStudy.of(read_study(path), given, str(path))
+        chosen = variants_of(merged.study.vary)
     except ValueError as error:
         raise typer.BadParameter(str(error)) from None
-    scenario = Path(study.scenario)
-    variants = {one.name: load_scenario(scenario, (*study.settings, *one.settings)) for one in chosen}
+    study = merged.study
+    variants = {one.name: merged.scenario_of(one) for one in chosen}
+    _refuse_programs(variants.values())
     if study.worlds:
         # A study in a file has its own name; a scenario's own study is another one.
         name = f"{path.stem}-worlds" if "worlds" in given else path.stem
-        return _in_worlds(name, variants, study, carrying)
-    return make_study(path.stem, Sweep.of(variants, study.over), study, carrying, axis_of(chosen), grid_of(chosen))
+        (sweep, grid), axis = _in_worlds(variants, study.over), None
+    else:
+        name, sweep, grid, axis = path.stem, Sweep.of(variants, study.over), grid_of(chosen), axis_of(chosen)
+    warn(merged.unused(given, sweep.over))
+    return make_study(name, sweep, study, carrying, axis, grid)
 
 
-def _in_worlds(name: str, variants: "Mapping[str, Scenario]", study: "Study", carrying: Carrying) -> int:
-    """Compare variants over fibre, relayed by satellites and in orbit, as a table of variants and worlds."""
+def _refuse_programs(scenarios: "Iterable[Scenario]") -> None:
+    """Raise ScenarioError for a scenario with programs that names no protocol: the default would stand in for them."""
+    from quorbit.scenario.mistakes import ABSENT, Mistake
+
+    for scenario in scenarios:
+        if scenario.program and "protocol" not in scenario.consensus.model_fields_set:
+            text = (
+                f"studies simulate protocols and cannot run {' and '.join(each.title for each in scenario.program)}: "
+                "use quorbit emulate, or simulate a protocol there with --set consensus.protocol=NAME"
+            )
+            raise scenario.error([Mistake(("program",), text, ABSENT)])
+
+
+def _in_worlds(
+    variants: "Mapping[str, Scenario]", over: Sequence[str]
+) -> "tuple[Sweep, dict[str, tuple[str, str]] | None]":
+    """Build the sweep of variants over fibre, relayed by satellites and in orbit, with the grid of its table."""
     from quorbit.study.sweep import Sweep
     from quorbit.study.worlds import worlds_of
 
@@ -192,23 +214,28 @@ def _in_worlds(name: str, variants: "Mapping[str, Scenario]", study: "Study", ca
     # One world after the other: neighbours over the same network share it.
     grid = {world if alone else f"{variant} {world}": (variant, world) for world in worlds for variant in variants}
     scenarios = {each: variants[variant] for each, (variant, _) in grid.items()}
-    sweep = Sweep.of(scenarios, study.over, {each: worlds[world] for each, (_, world) in grid.items()})
-    return make_study(name, sweep, study, carrying, grid=None if alone else grid)
+    sweep = Sweep.of(scenarios, over, {each: worlds[world] for each, (_, world) in grid.items()})
+    return sweep, None if alone else grid
 
 
 def _compare_scenarios(paths: Sequence[Path], given: Mapping[str, Any], carrying: Carrying) -> int:
     from quorbit.scenario import load_scenario
     from quorbit.study.differences import differences
     from quorbit.study.study_file import Study
+    from quorbit.study.study_options import MergedStudy
     from quorbit.study.sweep import Sweep
 
-    study = Study(scenario=str(paths[0]), **given)
+    merged = MergedStudy.of(Study(scenario=str(paths[0])), given, str(paths[0]))
+    study = merged.study
     stems = [path.stem for path in paths]
     names = stems if len(set(stems)) == len(stems) else list(map(str, paths))
     if len(set(names)) < len(names):
         raise typer.BadParameter("names one scenario twice", param_hint="WHAT")
     scenarios = {name: load_scenario(path, study.settings) for name, path in zip(names, paths, strict=True)}
-    code = make_study("-".join(stems), Sweep.of(scenarios, study.over), study, carrying)
+    _refuse_programs(scenarios.values())
+    sweep = Sweep.of(scenarios, study.over)
+    warn(merged.unused(given, sweep.over))
+    code = make_study("-".join(stems), sweep, study, carrying)
     _print_differences(differences(scenarios), carrying.form)
     return code
 
@@ -224,7 +251,8 @@ def _compare_runs(runs: "Mapping[str, Result]", given: Mapping[str, Any], carryi
     doubted = {name: doubts(partial=result.partial, invalid=result.invalid) for name, result in runs.items()}
     warn(f"{name}: {doubt.strip()}" for name, doubt in doubted.items() if doubt)
     rows = [row_of(result, key=result.digest, variant=name, repetition=1) for name, result in runs.items()]
-    print_comparison(Comparison.of(rows, given.get("metric") or metric_for(scenarios.values()), ()), carrying.form)
+    comparison = Comparison.of(rows, given.get("metric") or metric_for(scenarios.values()), ())
+    print_comparison(comparison.of_scenarios(scenarios.values()), carrying.form)
     _print_differences(differences(scenarios), carrying.form)
     return DONE
 

@@ -80,6 +80,8 @@ class Comparison:
     """Row and column of each variant, where there are two things to compare by; None for a list of variants."""
     columns: Mapping[str, Comparison] = field(default_factory=dict)
     """The same variants by the numbers that a study chose to show, by their names; empty if it chose none."""
+    caveat: str = ""
+    """A sentence that goes before the verdict."""
 
     @classmethod
     def of(
@@ -127,6 +129,16 @@ class Comparison:
             times = f"after {found._mean(soonest)} in {soonest.name}, and after {found._mean(ours)} in {first}"
             yield f"But transactions also wait for a block: on average they are final {times}."
 
+    def of_scenarios(self, scenarios: Iterable[Scenario]) -> Comparison:
+        """Add a caveat if the compared scenarios have programs, which a simulation does not run."""
+        with_programs = [each for each in scenarios if each.program]
+        if not with_programs:
+            return self
+        protocols = list(dict.fromkeys(each.consensus.protocol for each in with_programs))
+        programs = list(dict.fromkeys(program.title for each in with_programs for program in each.program))
+        caveat = f"This is simulated {_listed(protocols)}: {_listed(programs)} did not run (see quorbit emulate)."
+        return replace(self, caveat=caveat)
+
     def within(self, share: float) -> bool:
         """True if the interval of every variant that has values is at most such a share of its mean on either side."""
         known = [each.estimate for each in self.standings if each.estimate.count]
@@ -156,7 +168,10 @@ class Comparison:
         return " ".join(self.sentences())
 
     def sentences(self) -> list[str]:
-        """The sentences of the verdict."""
+        """The sentences of the verdict, after the caveat if there is one."""
+        return [self.caveat, *self._findings()] if self.caveat else self._findings()
+
+    def _findings(self) -> list[str]:
         best, *others = (each for each in self.standings if each.name not in self.unranked)
         lacking = [self._failures(each) for each in self.standings if each.failures]
         if not best.estimate.count:
