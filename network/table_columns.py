@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
 from functools import cached_property
+from itertools import zip_longest
 from typing import Final, NamedTuple, TypeAlias
 from unicodedata import normalize
 
@@ -44,6 +45,7 @@ MEGABITS: Final = _units(
     ("kbytes kbyteps", 8e-3),
 )
 BYTES: Final = _units(("bytes byte b", 1), ("kb", 1000), ("mb", 1e6), ("kib", 1024), ("mib", 1024**2))
+_ALL_UNITS: Final = frozenset({*METRES, *DEGREES_NORTH, *DEGREES_EAST, *MILLISECONDS, *MEGABITS, *BYTES})
 
 _CLOSE: Final = 0.8
 """Similarity of two names, from 0 to 1, from which one may be a misspelling of the other."""
@@ -166,6 +168,19 @@ class Header:
     def missing(self) -> list[str]:
         """The names of the needed columns that are not there."""
         return [name for name, column in self.columns.items() if column.needed and name not in self.matches]
+
+    def with_units(self, cells: Sequence[str]) -> Header:
+        """Return this header extended by the next row, if that holds only units, such as `-,deg,deg,km`."""
+        keys = [name_key(cell) for cell in cells[: len(self.names)]]
+        is_unit = (key in _ALL_UNITS or not cell.strip("-[]() ") for key, cell in zip(keys, cells, strict=False))
+        if any(cells[len(self.names) :]) or not all(is_unit):
+            return self
+        names = [
+            name if not key or _words(name)[-1:] == [key] else f"{name} ({cell})"
+            for name, key, cell in zip_longest(self.names, keys, cells[: len(self.names)], fillvalue="")
+        ]
+        extended = Header.of(self.line, names, self.columns.values(), self.rows_above + 1)
+        return self if extended.missing else extended
 
     def only(self, names: Collection[str]) -> Header:
         """Return the header of a reader that uses only these of the known columns."""

@@ -143,7 +143,10 @@ class TableFile:
             (Header.of(line, [cells[0].lstrip("# "), *cells[1:]], columns) for line, cells in comments),
             self._layout_headers(rows, columns, layouts),
         )
-        return next((header for header in headers if not header.missing), None)
+        found = next((header for header in headers if not header.missing), None)
+        if found is None or found.rows_above >= len(rows):
+            return found
+        return found.with_units(rows[found.rows_above][1])
 
     def _layout_headers(
         self, rows: list[Row], columns: Sequence[Column], layouts: Sequence[Layout]
@@ -206,6 +209,12 @@ class TableFile:
             for cell in cells[place : place + 1]
             if cell
         ]
+        if len(filled) > 1 and column.units:
+            numbers = [(name, cell) for name, cell in filled if self.is_quantity(cell, column.units)]
+            if numbers:  # text beside them, such as degrees and minutes, cannot be compared
+                hint = f'where "{numbers[0][0]}" has a number'
+                self.unread |= {name: hint for name, cell in filled if (name, cell) not in numbers}
+                filled = numbers
         in_one_unit = len({column.units.get(unit, 1) for _, unit in matches}) == 1
         for name, cell in filled[1:]:
             if not self._agree(filled[0][1], cell, column.units, 1e-9 if in_one_unit else _ROUNDING):
@@ -235,13 +244,17 @@ class TableFile:
         number = self.number(found[1])
         return number if size == 1 else float(f"{number * size:.15g}")  # 1.005 km is 1005 m, not 1004.9999999999999
 
-    def is_number(self, cell: str) -> bool:
-        """True if there is a number in a cell."""
+    def is_quantity(self, cell: str, units: Units) -> bool:
+        """Tell whether a cell holds a number, with one of these units or without any."""
         try:
-            self.number(cell)
+            self.quantity(cell, units)
         except ValueError:
             return False
         return True
+
+    def is_number(self, cell: str) -> bool:
+        """Tell whether a cell holds a number and nothing else."""
+        return self.is_quantity(cell, {})
 
     def refusal(self, line: int, column: str, cell: str, wanted: str) -> TableError:
         """The error of a cell that is not as its column wants it; `wanted` completes "must be …"."""

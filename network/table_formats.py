@@ -19,7 +19,7 @@ Row: TypeAlias = tuple[int, list[str]]
 
 FORMATS: Final = "tables are read from CSV, TSV, Markdown, JSON and GeoJSON"
 
-_JSON: Final = re.compile(r'\s*(\{\s*["}]|\[\s*[\[{\]])')
+_JSON: Final = re.compile(r'\s*+(//.*+\s*+)*+(\{\s*["}]|\[\s*[\[{\]])')
 _JSON_TOKEN: Final = re.compile(r'"(?:[^"\\]++|\\.)*+"|[{}\n]')
 _MARKUP: Final = re.compile(r"\s*<(\?xml|!--|!doctype|(\w+:)?(kml|gpx|html|table)\b)", re.IGNORECASE)
 _CONTACT_PLAN: Final = re.compile(r"^[ \t]*a[ \t]+(contact|range)[ \t]+[+\d]\S*[ \t]+[+\d]", re.MULTILINE)

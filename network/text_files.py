@@ -6,6 +6,7 @@ Every file that a user hands in goes through `read_text`. What the text means is
 
 from __future__ import annotations
 
+import re
 from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE, BOM_UTF32_BE, BOM_UTF32_LE
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -31,6 +32,8 @@ _NO_TEXT: Final = {
 """The first bytes of files that people take for text, and what to do with each."""
 _BLANKS: Final = dict.fromkeys("\u00a0\u2007\u202f", " ") | dict.fromkeys("\u200b\u2060\ufeff", "")
 """Blanks that come with text from web pages and documents, and what a reader sees in their place."""
+_CODE_FENCE: Final = re.compile(r"\s*(```\w*)[ \t]*\n")
+"""The first line of a text that was copied from a Markdown page together with its code fence."""
 _LEAST_SHARE: Final = 4
 """One in so many characters of UTF-16 without a mark is ASCII, as separators, digits and line ends are."""
 
@@ -84,7 +87,15 @@ def read_text(file: Path, *, keep_blanks: bool = False) -> Text:
         for blank, seen in _BLANKS.items():
             text = text.replace(blank, seen)
         text = normalize("NFC", text)
-    return Text(text, warning, line)
+    return Text(text if keep_blanks else _without_code_fence(text), warning, line)
+
+
+def _without_code_fence(text: str) -> str:
+    """Remove a code fence that encloses the whole text, and keep the numbers of the lines."""
+    fence = _CODE_FENCE.match(text)
+    if fence is None or not text.rstrip().endswith("\n```"):
+        return text
+    return text[: fence.start(1)] + text.rstrip()[fence.end(1) : -3]
 
 
 def _unmarked(data: bytes) -> str:

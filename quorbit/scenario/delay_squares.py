@@ -9,7 +9,7 @@ from quorbit.network.table_columns import MILLISECONDS, name_key
 from quorbit.network.table_files import Row, TableError, TableFile
 from quorbit.network.table_formats import FORMATS
 from quorbit.scenario.delay_rows import NS_PER_MS, TabledDelays, nanoseconds
-from quorbit.scenario.place_names import first_spellings
+from quorbit.scenario.place_names import SUMMARY_LABELS, first_spellings, place_key
 
 _ONE_WAY: Final = re.compile(r"\b(one ?way|owd)\b|\bhalf\b.*\b(rtt|round|ping)|\brtt ?/ ?2\b")
 _ROUND_TRIP: Final = re.compile(r"\b(rtts?|round ?trips?|pings?|two ?way)\b")
@@ -109,6 +109,9 @@ def _without_surroundings(table: TableFile, rows: list[Row]) -> tuple[list[Row],
     titles, rows = rows[:top], rows[top:]
     if not rows:
         return titles, rows
+    if len(rows) > 2 and place_key(rows[-1][1][0]) in SUMMARY_LABELS:
+        line, (label, *_) = rows.pop()
+        table.warnings.append(f'{table.file}:{line}: the row "{label}" summarises the others, and is not read')
     columns = [[cells[place] if place < len(cells) else "" for _, cells in rows] for place in range(width)]
     places = list(range(width))
     if _holds_words(table, columns[-1][1:]) and not any(_holds_words(table, column[1:]) for column in columns[:-1]):
@@ -130,20 +133,14 @@ def _is_title(table: TableFile, cells: Sequence[str], below: Sequence[str], widt
 
 def _holds_words(table: TableFile, cells: Sequence[str]) -> bool:
     """True if something stands in these cells, and nowhere a number."""
-    return any(cells) and not any(_is_delay(table, cell) for cell in cells)
-
-
-def _is_delay(table: TableFile, cell: str) -> bool:
-    try:
-        table.quantity(cell, MILLISECONDS)
-    except ValueError:
-        return False
-    return True
+    return any(cells) and not any(table.is_quantity(cell, MILLISECONDS) for cell in cells)
 
 
 def _is_foreign(table: TableFile, column: Sequence[str], labels: Sequence[str]) -> bool:
-    """True if a column is empty, or holds remarks under a name that is no place's."""
-    return not any(column) or (column[0] not in labels[1:] and _holds_words(table, column[1:]))
+    """True if a column is empty, or holds remarks or totals under a name that labels no row."""
+    if column[0] in labels[1:]:
+        return not any(column)
+    return not any(column) or place_key(column[0]) in SUMMARY_LABELS or _holds_words(table, column[1:])
 
 
 def _with_labels(table: TableFile, rows: list[Row]) -> tuple[int, list[str], list[Row], bool]:

@@ -6,6 +6,8 @@ from functools import cached_property
 from typing import Final
 from unicodedata import normalize
 
+SUMMARY_LABELS: Final = frozenset({"total", "grand-total", "sum", "average", "avg", "mean"})
+"""The `place_key` of labels that spreadsheets give to a row or column that summarises the others."""
 _STATION: Final = re.compile(r"(?:(?<=^)|(?<=^link/)|(?<=~))(gs|net)/([^~]+)")
 """A station in the name of an endpoint or of a link."""
 

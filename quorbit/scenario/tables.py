@@ -38,7 +38,7 @@ from quorbit.network.written_numbers import UnclearNumberError
 from quorbit.scenario.coordinates import SIDES, degrees, signs_in
 from quorbit.scenario.delay_rows import MAX_DELAY_MS, delays_in_rows
 from quorbit.scenario.delay_squares import delays_in_square
-from quorbit.scenario.place_names import place_key
+from quorbit.scenario.place_names import SUMMARY_LABELS, place_key
 from quorbit.scenario.quantities import ETERNITY_S
 
 
@@ -62,8 +62,8 @@ _STATION_COLUMNS: Final = (
     Column(
         "name",
         fallbacks=(
-            *("station", "station name", "city", "place", "site", "site name", "location", "title", "label"),
-            *("Bodenstation", "Ort", "lieu", "nom"),
+            *("station", "city", "place", "site", "location", "Bodenstation", "Ort", "lieu"),
+            *("station name", "site name", "title", "label", "nom"),
         ),
         needed=True,
     ),
@@ -245,7 +245,7 @@ def _is_total(stations: Sequence[tuple[int, dict[str, object]]]) -> bool:
     numbers = [latitude for latitude in above if isinstance(latitude, float)]
     if len(above) < 2 or len(numbers) < len(above) or not isinstance(last, float):
         return False
-    named = place_key(str(stations[-1][1].get("name"))) in ("total", "sum", "average", "mean")
+    named = place_key(str(stations[-1][1].get("name"))) in SUMMARY_LABELS
     return named and any(math.isclose(last, each, abs_tol=1e-6) for each in (sum(numbers), sum(numbers) / len(above)))
 
 
@@ -256,7 +256,7 @@ def _station_value(table: TableFile, line: int, column: Column, cell: str, signs
         # endpoints have slashes and links tildes of their own
         return " ".join(re.sub(r"\s*[/~]+\s*", "-", cell).strip("-").split())
     if column.name == "id":
-        return cell
+        return re.sub(r"^(\d+)[.,]0$", r"\1", cell)  # as pandas writes an integer
     if column.name in SIDES:
         try:
             found = degrees(cell, signs)

@@ -291,3 +291,31 @@ def test_the_example_on_the_page_about_files(tmp_path):
     page = (Path(__file__).parents[2] / "docs/files.md").read_text(encoding="utf-8")
     (example,) = re.findall(r"```tle\n(.*?)```", page, re.DOTALL)
     assert read(tmp_path, example).names == ("25544",)
+
+
+READ_BY_THE_FIRST_RELEASE = {
+    "microseconds twice": as_json([ISS | {MICROSECONDS: "104192"}]),
+    "microseconds after a zone": as_json([ISS | {"EPOCH": "2008-09-20T12:25:40Z", MICROSECONDS: "104192"}]),
+    "one-digit month": as_json([ISS | {"EPOCH": "2008-9-20t12:25:40.104192"}]),
+    "added fields": as_json([ISS | {"epoch": 1221913540, "inclination": 0.9}]),
+    "one object with a list": as_json(ISS | {"transmitters": [{"band": "UHF"}]}),
+    "other spellings": as_json([ISS | {"REF_FRAME": "TEME of date", "MEAN_ELEMENT_THEORY": "SGP4/SDP4"}]),
+    "document type": as_xml([ISS], begin="<!DOCTYPE ndm><ndm>").partition("\n")[2],
+    "name in brackets": TLE.replace("0 ISS", "[+] ISS"),
+    "remark about fields": f"# inclination and mean motion are on line 2\n{TLE}",
+    "inside a page": f"<html><pre>\n{TLE}</pre></html>",
+    "padded with zeros": TLE + "\0" * 20,
+}
+
+
+@pytest.mark.parametrize("form", READ_BY_THE_FIRST_RELEASE)
+def test_forms_that_the_first_release_read(tmp_path, form):
+    found = read(tmp_path, READ_BY_THE_FIRST_RELEASE[form])
+    model = found.models[0]
+    assert abs((epoch_of(model) - datetime(2008, 9, 20, 12, 25, 40, 104192, tzinfo=UTC)).total_seconds()) < 1e-4
+    assert (model.satnum, model.inclo, found.warnings) == (25544, pytest.approx(0.901316), ())
+
+
+def test_only_columns_that_publishers_do_not_have_are_named_as_unread(tmp_path):
+    (warning,) = read(tmp_path, as_csv(BOTH).replace("ELEMENT_SET_NO", "MASS")).warnings
+    assert warning.endswith('this column is not read: "MASS"')
