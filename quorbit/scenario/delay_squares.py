@@ -26,7 +26,7 @@ def delays_in_square(table: TableFile, round_trips: bool) -> TabledDelays:
     """
     titles, rows = _without_surroundings(table, list(table.rows()))
     if len(rows) < 2:
-        raise TableError(table.file, 1, f"has no rows under its header; {FORMATS}")
+        raise TableError(table.file, 1, "has no rows under its header" + (f"; {FORMATS}" if rows else ""))
     first = rows[0][1]
     head, columns, rows, labelled = _with_labels(table, rows)
     corner = first[0] if len(first) > len(columns) else ""

@@ -309,10 +309,16 @@ def read_region_table(path: Path) -> tuple[Regions, tuple[str, ...]]:
         raise TableError(path, header.line, "needs a different name for each region")
     to_each = [_latencies_to(name, table, header, rows) for name in names]
     up_mbps, down_mbps = (
-        tuple(_within(0, math.inf, MEGABITS, table, line, name, cells[header.places[name]]) for line, cells in rows)
-        for name in _RATES
+        tuple(_rate_mbps(table, line, name, cells[header.places[name]]) for line, cells in rows) for name in _RATES
     )
     return Regions(tuple(names), tuple(zip(*to_each, strict=True)), up_mbps, down_mbps), table.all_warnings()
+
+
+def _rate_mbps(table: TableFile, line: int, column: str, cell: str) -> float:
+    rate_mbps = _within(0, math.inf, MEGABITS, table, line, column, cell)
+    if rate_mbps < MEGABITS["bps"]:
+        raise table.refusal(line, column, cell, "at least 1e-06, which is 1 bit/s")
+    return rate_mbps
 
 
 def _latencies_to(region: str, table: TableFile, header: Header, rows: Sequence[Row]) -> tuple[float, ...]:

@@ -7,6 +7,7 @@ from quorbit.scenario import tables
 
 LABORATORY = '[[committee]]\non = "laboratory"\ncount = 2\n'
 MATRIX = LABORATORY + '[network]\nmodel = "matrix"\nfile = "data"\n'
+REGIONS = LABORATORY + 'region = "A"\n[network]\nmodel = "internet"\nregions_file = "data"\n'
 STATIONS = 'ground_stations = "data"\n[[committee]]\non = "terrestrial"\n'
 ELEMENTS = '[[committee]]\non = "s1"\n[[shell]]\npattern = "elements"\nfile = "data"\n'
 STUDY = '[study]\nscenario = "smoke"\n'
@@ -32,6 +33,8 @@ CASES = {
     "a cell": ("run", STATIONS, f"name,lat,lon\n{'a' * 200_000},0,0\n", "cannot be read as CSV"),
     "delay": ("run", MATRIX, ",a,b\na,0,1e300\nb,1,0\n", "less than 1e+12"),
     "delay in JSON": ("run", MATRIX, '{"a": {"b": 1e999}, "b": {"a": 1}}', "must be a number of ms"),
+    "bit rate": ("run", REGIONS, "region,up_mbps,down_mbps,A\nA,1e-320,1,12\n", "at least 1e-06"),
+    "latency": ("run", REGIONS, "region,up_mbps,down_mbps,A\nA,1,1,1e300\n", "less than 1e+12"),
     "arrays": ("run", f"title = {nested(200)}", "", DEEP),
     "dotted key": ("run", "a." * 50_000 + "a = 1", "", DEEP),
     "table header": ("run", f"[{'a.' * 2000}a]", "", DEEP),
