@@ -2,6 +2,7 @@
 
 import sys
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -108,14 +109,18 @@ def _emulate_programs(
     )
     with Interruption() as interruption:
         try:
-            result = emulation.run(lambda: interruption.requested)
+            result = emulation.run(lambda: interruption.requested, partial(_store, folder, running=True))
         except (IsolationError, TakenError) as error:
             print(error, file=sys.stderr)
             return MISTAKE
-        with sentence_if_unwritable(folder, "--out"):
-            result.write(folder)
+        _store(folder, result)
     warn(warning for warning in result.warnings if warning not in world.warnings)
     return _tell(result, folder, as_json)
+
+
+def _store(folder: Path, result: "EmulationResult", *, running: bool = False) -> None:
+    with sentence_if_unwritable(folder, "--out"):
+        result.write(folder, running=running)
 
 
 def _tell(result: "EmulationResult", folder: Path, as_json: bool) -> int:

@@ -20,7 +20,7 @@ from msgspec.structs import replace
 
 from quorbit.emulate.carrier import Carrier
 from quorbit.emulate.emulation_result import RUNNING_FILE, EmulationResult, PairTraffic, ProgramReport
-from quorbit.emulate.event_times import event_rows, event_times, event_ways, log_events_table
+from quorbit.emulate.event_times import event_rows, event_times, event_ways, log_events_table, unmatched_events
 from quorbit.emulate.isolation import IsolatedMember, MemberNetwork, StartedProgram
 from quorbit.emulate.log_events import Began
 from quorbit.emulate.packet_account import PacketAccount
@@ -52,6 +52,7 @@ GRACE_S: Final = 5.0
 READY_INTERVAL_NS: Final = SECOND_NS // 10
 READY_WITHIN_S: Final = 600.0
 """Time that programs have to get ready, where the run begins only then."""
+LOGS_UNREAD: Final = "events are missing: this result was stored before the logs were searched for them"
 
 
 @dataclass
@@ -96,17 +97,27 @@ class Emulation:
         self._over = self._stopping = False
         self._overflowed = 0
 
-    def run(self, interrupted: Callable[[], bool] = lambda: False) -> EmulationResult:
+    def run(
+        self,
+        interrupted: Callable[[], bool] = lambda: False,
+        store: Callable[[EmulationResult], None] = lambda result: None,
+    ) -> EmulationResult:
         """Run everything, and leave nothing running; `interrupted` says whether the user wants it to end early.
 
+        `store` is given the result without events before logs are searched for them, which may take long.
         Raises `IsolationError` where programs cannot have a network of their own, and `TakenError` where they cannot
         have the folder.
         """
         with claimed(self._folder):
             self._make_folders()
-            return self._run(interrupted)
+            result, lasted_ns = self._run(interrupted)
+            if not any(program.event for program in self._world.scenario.program):
+                return result
+            store(replace(result, warnings=[*result.warnings, LOGS_UNREAD]))
+            return self._with_events(result, lasted_ns)
 
-    def _run(self, interrupted: Callable[[], bool]) -> EmulationResult:
+    def _run(self, interrupted: Callable[[], bool]) -> tuple[EmulationResult, int]:
+        """Run the programs; return the result without events, and how long the run lasted in ns."""
         try:
             for member in self._members:
                 member.isolated = IsolatedMember(member.network)
@@ -121,7 +132,7 @@ class Emulation:
                 for key, report in self._reports.items():
                     self._reports[key] = replace(report, printed=self._logs.last_line(*key))
                 self._stop()
-            return self._result(cpu_s, lasted_ns, stopped_early, account)
+            return self._result(cpu_s, lasted_ns, stopped_early, account), lasted_ns
         finally:
             for member in self._members:
                 if member.isolated is not None:
@@ -321,8 +332,6 @@ class Emulation:
             p50=account.lateness_ns(0.5) / 1e6, p99=account.lateness_ns(0.99) / 1e6, max=account.lateness_ns(1.0) / 1e6
         )
         affected = {number: fault.affected for number, fault in network.faults.items()}
-        told, doubts = self._logs.events(sorted(self._reports), self._began)
-        events = event_rows(told, lasted_ns)
         return EmulationResult(
             quorbit=metadata.version("quorbit"),
             scenario=scenario,
@@ -337,16 +346,26 @@ class Emulation:
             programs=[report for _, report in sorted(self._reports.items())],
             start_unix_s=self._began.start_s,
             ready_s=self._ready_s,
-            events=event_times(events),
-            event_ways=list(event_ways(events, self._world.plan)),
             pairs=list(self._pairs(account)),
             faults=[
                 fault_report(effect)
                 for effect in fault_effects(self._world, affected, [member.crashes_ns for member in self._members])
             ],
-            warnings=[*self._world.warnings, *doubts],
+            warnings=list(self._world.warnings),
             links=links_table(carried),
             loads=loads_table(carried),
+            log_events=log_events_table(()),
+        )
+
+    def _with_events(self, result: EmulationResult, lasted_ns: int) -> EmulationResult:
+        """Add the events in the programs' logs to a result."""
+        told, doubts = self._logs.events(sorted(self._reports), self._began)
+        events = event_rows(told, lasted_ns)
+        return replace(
+            result,
+            events=event_times(events),
+            event_ways=list(event_ways(events, self._world.plan)),
+            warnings=[*result.warnings, *doubts, *unmatched_events(told, events)],
             log_events=log_events_table(events),
         )
 

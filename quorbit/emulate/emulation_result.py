@@ -126,11 +126,15 @@ class EmulationResult(TabledReport, frozen=True, kw_only=True, eq=False):
         parts = {key: plain(part) for key, part in self.reported() if key not in _TABLES}
         return parts | {"scenario": self.scenario.resolved()}
 
-    def write(self, folder: str | Path) -> None:
-        """Write emulation.json, the Parquet tables and scenario.toml, which repeats the run. Raises OSError."""
+    def write(self, folder: str | Path, *, running: bool = False) -> None:
+        """Write emulation.json, the Parquet tables and scenario.toml, which repeats the run. Raises OSError.
+
+        An emulation that is still `running` keeps its claim on the folder.
+        """
         folder = Path(folder)
         _FILES.write(folder, self.to_dict(), {name: getattr(self, name) for name in _TABLES}, self.scenario)
-        (folder / RUNNING_FILE).unlink(missing_ok=True)
+        if not running:
+            (folder / RUNNING_FILE).unlink(missing_ok=True)
 
     @classmethod
     def read(cls, folder: str | Path) -> EmulationResult:

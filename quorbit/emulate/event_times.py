@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 from statistics import median
@@ -99,7 +99,10 @@ def rows_in(table: Table) -> list[EventRow]:
 def event_rows(told: Iterable[ToldEvent], until_ns: int) -> list[EventRow]:
     """What happened before a time, each once for each thing and member, in order of time. Things that began before the
     run, while programs got ready, are left out."""
-    there = sorted((each for each in told if each.at_ns <= until_ns), key=lambda each: each.at_ns)
+    there = [each for each in told if each.at_ns <= until_ns]
+    # Of events with the same timestamp, the one that fewer members log is taken for the cause: one proposes a block.
+    members = Counter((event, key) for event, key, _ in {(each.event, each.key, each.member) for each in there})
+    there.sort(key=lambda each: (each.at_ns, members[each.event, each.key]))
     happened: Happened = {}
     first: dict[str | float, tuple[int, int]] = {}
     for each in there:
@@ -136,13 +139,14 @@ def _text(key: str | float) -> str:
 
 
 def later_rows(rows: Sequence[EventRow]) -> dict[str, list[EventRow]]:
-    """By event, those that came after another one about the same thing, without the member that was first where others
-    tell the event as well."""
+    """Group rows by event, leaving out the first row about each thing, and the member that was first where others tell
+    the event as well. Other differences of zero count: logs with coarse timestamps have many."""
+    firsts = {row.key: row for row in reversed(rows)}
     elsewhere = {(row.event, row.key) for row in rows if row.member != row.first_member}
     found: dict[str, list[EventRow]] = {}
     for row in rows:
         own = found.setdefault(row.event, [])
-        if row.after_ns and (row.member != row.first_member or (row.event, row.key) not in elsewhere):
+        if row is not firsts[row.key] and (row.member != row.first_member or (row.event, row.key) not in elsewhere):
             own.append(row)
     return found
 
@@ -159,6 +163,20 @@ def event_times(rows: Sequence[EventRow]) -> list[EventTimes]:
         for event, own in later_rows(rows).items()
     ]
     return sorted(found, key=lambda each: 0.0 if each.after_ms is None else each.after_ms.p50)
+
+
+def unmatched_events(told: Sequence[ToldEvent], rows: Sequence[EventRow]) -> Iterator[str]:
+    """Yield a sentence for each event that logs have, but from or to which no time could be measured."""
+    later = later_rows(rows)
+    timed_keys = {row.key for own in later.values() for row in own}
+    timed = {row.event for row in rows if row.key in timed_keys}
+    for event, example in {each.event: each for each in told}.items():
+        if event not in timed:
+            smaller = " or a smaller one" if example.up_to else ""
+            yield (
+                f'"{event}" has no times: during the run, no other event or member has the same key{smaller}; '
+                f"one of its keys is {_text(example.key)}"
+            )
 
 
 def event_ways(rows: Sequence[EventRow], plan: Plan) -> Iterator[EventWay]:

@@ -3,18 +3,26 @@
 from __future__ import annotations
 
 import re
+import signal
+import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from quorbit.emulate.log_text import without_colours
+from quorbit.emulate.log_values import read_value
 from quorbit.scenario.formulas import Formula
 
 if TYPE_CHECKING:
     from quorbit.emulate.log_clock import LogGrowth
     from quorbit.scenario.programs import LogEvent
+
+PORTION_BYTES: Final = 1 << 17
+PATTERN_LIMIT_S: Final = 2.0
+"""CPU time that a pattern may take for `PORTION_BYTES` of a log; an ordinary one takes about a millisecond."""
 
 
 class ToldEvent(NamedTuple):
@@ -51,53 +59,134 @@ class LogPattern:
     def __init__(self, event: LogEvent, began: Began) -> None:
         self.event = event
         self.found = 0
-        """Number of lines that told it."""
+        """Number of lines that gave an event."""
+        self.unread = 0
+        """Number of lines that matched, but gave no key or time."""
         self.trouble = ""
-        """Why the last line that could not be understood was not; "" if there was none."""
+        """Why the last of those gave none; "" if there was none."""
+        self.stopped_at = ""
+        """The log and line at which the pattern ran out of time; "" if it did not."""
         self._began = began
         self._read_s = time.time()
         self._pattern = re.compile(event.pattern)
         self._key = Formula(event.key)
         self._time_s = Formula(event.time_s)
+        self._groups = (self._key.names | self._time_s.names) & self._pattern.groupindex.keys()
+        self._needs_clock = needs_clock(event)
+        self._whole_seconds = "start" not in self._time_s.names  # a time computed from a slot is exact
 
-    def told(self, line: str, member: int, printed_ns: int | None) -> ToldEvent | None:
-        """The event that a line tells, if it does; the line was printed at a time on the monotonic clock."""
-        found = self._pattern.search(line)
-        if found is None:
-            return None
+    def matches(self, lines: Sequence[str], log: str, first: int) -> dict[int, re.Match[str]]:
+        """Search lines of a log, which begin with line number `first`, and return the matches by index.
+
+        A pattern that takes longer than `PATTERN_LIMIT_S` is stopped, and matches nothing from then on.
+        """
+        found: dict[int, re.Match[str]] = {}
+        if self.stopped_at:
+            return found
+        index = 0
+        try:
+            with _cpu_limit(PATTERN_LIMIT_S):
+                for index, line in enumerate(lines):
+                    if match := self._pattern.search(line):
+                        found[index] = match
+        except TimeoutError:
+            self.stopped_at = f"{log}:{first + index}"
+        return found
+
+    def told(self, match: re.Match[str], member: int, printed_ns: int | None) -> ToldEvent | None:
+        """Read the event in a matching line, printed at a time on the monotonic clock; None if it has none."""
         known: dict[str, str | float] = {"start": self._began.start_s}
         if printed_ns is not None:
             known["printed"] = self._began.unix_s + (printed_ns - self._began.monotonic_ns) / 1e9
-        elif needs_clock(self.event):
+        elif self._needs_clock:
             return None  # it came when the run was over
-        known |= {name: said or "" for name, said in found.groupdict().items()}
+        known |= {name: read_value(match[name] or "", self._began.start_s) for name in self._groups}
         try:
-            key, unix_s = self._key.value(known), self._time_s.value(known)
-            if isinstance(unix_s, str):
-                raise ValueError(f'"{unix_s}" is no time')
-            if not self._began.start_s <= unix_s <= self._read_s:
-                raise ValueError(f"{unix_s:.15g} is no time of the run in s, such as {self._began.start_s}")
+            key, unix_s = self._key_and_time(known)
         except (ValueError, ArithmeticError) as error:
+            self.unread += 1
             self.trouble = str(error)
             return None
         self.found += 1
+        self._whole_seconds &= unix_s % 1 == 0
         at_ns = round((unix_s - self._began.unix_s) * 1e9)
         return ToldEvent(self.event.name, key, member, at_ns, self.event.up_to)
 
+    def _key_and_time(self, known: Mapping[str, str | float]) -> tuple[str | float, float]:
+        """Compute the key and the Unix time. Raises ValueError with a clause, and ArithmeticError."""
+        key, unix_s = self._key.value(known), self._time_s.value(known)
+        if key == "":
+            raise ValueError(f"the key {self.event.key} is empty")
+        if self.event.up_to and isinstance(key, str):
+            raise ValueError(f'"{key}" is no number, which up_to needs')
+        if isinstance(unix_s, str):
+            raise ValueError(f'"{unix_s}" is no time')
+        if not self._began.start_s <= unix_s <= self._read_s:
+            raise ValueError(f"{unix_s:.15g} is no time of the run in s, such as {self._began.start_s}")
+        return key, unix_s
+
+    def warnings(self) -> Iterator[str]:
+        """Yield a sentence for each reason to doubt what the pattern has read."""
+        name, pattern = f'"{self.event.name}"', self.event.pattern
+        if self.stopped_at:
+            yield (
+                f"{name} is left out: its pattern {pattern} took more than {PATTERN_LIMIT_S:g} s of CPU time at "
+                f"{self.stopped_at}; avoid nested repetition such as (a+)+, and begin it with fixed text"
+            )
+            return
+        if self.unread:
+            lines = f"{self.unread:,} of {self.unread + self.found:,} matching lines"
+            yield f"{lines} do not tell when {name} was, or of what: {self.trouble}"
+        elif not self.found:
+            yield f"no line tells {name}; its pattern is {pattern}"
+        if self.found and self._whole_seconds:
+            yield (
+                f"the times of {name} are whole seconds, so each difference may be off by up to 1 s; leave out time_s "
+                "to use the time at which the line was printed"
+            )
+
+
+@contextmanager
+def _cpu_limit(limit_s: float) -> Iterator[None]:
+    """Raise TimeoutError in the block after so much CPU time, also inside a regular expression.
+
+    Only the main thread can be interrupted; in others there is no limit.
+    """
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+
+    def expire(number: int, frame: object) -> None:
+        raise TimeoutError
+
+    before = signal.signal(signal.SIGVTALRM, expire)
+    try:
+        signal.setitimer(signal.ITIMER_VIRTUAL, limit_s)
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_VIRTUAL, 0)
+        signal.signal(signal.SIGVTALRM, before)
+
 
 def needs_clock(event: LogEvent) -> bool:
-    """True if somebody has to note when lines are printed."""
-    return "printed" in Formula(event.time_s).names
+    """Return True if an event needs the times at which lines are printed."""
+    return "printed" in Formula(event.time_s).names | Formula(event.key).names
 
 
-def told_in(log: Path, member: int, patterns: list[LogPattern], growth: LogGrowth | None) -> Iterator[ToldEvent]:
-    """The events in a member's log, in the order of its lines."""
-    size = 0
-    with log.open("rb") as lines:
-        for written in lines:
-            size += len(written)
-            line = without_colours(written.decode(errors="replace").rstrip("\r\n"))
-            printed_ns = None if growth is None else growth.reached_ns(size)
-            for pattern in patterns:
-                if (told := pattern.told(line, member, printed_ns)) is not None:
-                    yield told
+def told_in(
+    log: Path, member: int, patterns: Sequence[LogPattern], growth: LogGrowth | None
+) -> Iterator[tuple[LogPattern, ToldEvent]]:
+    """Yield the events in a member's log in the order of its lines, each with the pattern that found it."""
+    size, first = 0, 1
+    with log.open("rb") as file:
+        while written := file.readlines(PORTION_BYTES):
+            lines = [without_colours(line.decode(errors="replace").rstrip("\r\n")) for line in written]
+            matches = [(pattern, pattern.matches(lines, log.name, first)) for pattern in patterns]
+            first += len(lines)
+            for index, line in enumerate(written):
+                size += len(line)
+                for pattern, found in matches:
+                    if index in found:
+                        printed_ns = None if growth is None else growth.reached_ns(size)
+                        if (told := pattern.told(found[index], member, printed_ns)) is not None:
+                            yield pattern, told

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -79,8 +79,8 @@ class ProgramLogs:
         return last_line(self.file(member, name))
 
     def events(self, ran: Sequence[tuple[int, str]], began: Began) -> tuple[list[ToldEvent], list[str]]:
-        """What programs told, and sentences about events that none of them did; `ran` has members and programs."""
-        told: list[ToldEvent] = []
+        """Read the events of the members and programs in `ran`; return them, and warnings about their patterns."""
+        told: list[tuple[LogPattern, ToldEvent]] = []
         doubts: list[str] = []
         for name, program in self._programs.items():
             patterns = [LogPattern(event, began) for event in program.event]
@@ -88,14 +88,6 @@ class ProgramLogs:
             for member, file in files:
                 if file.exists():
                     told += told_in(file, member, patterns, self._growth.get(file))
-            doubts += _doubts(name, patterns) if files else ()
-        return told, doubts
-
-
-def _doubts(name: str, patterns: Sequence[LogPattern]) -> Iterator[str]:
-    """Sentences about patterns that say nothing, or that could not be understood."""
-    for pattern in patterns:
-        if pattern.trouble:
-            yield f'{name}: some lines do not tell when "{pattern.event.name}" was, or of what: {pattern.trouble}'
-        elif not pattern.found:
-            yield f'{name}: no line tells "{pattern.event.name}"; its pattern is {pattern.event.pattern}'
+            doubts += [f"{name}: {warning}" for pattern in patterns if files for warning in pattern.warnings()]
+        # What a pattern found before it was stopped covers only some members and times.
+        return [event for pattern, event in told if not pattern.stopped_at], doubts

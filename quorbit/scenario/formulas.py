@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import ast
 import operator
-import re
 from collections.abc import Callable, Iterator, Mapping
-from datetime import datetime
 from typing import Final
 
 _SIGNS: Final[Mapping[type[ast.operator], Callable[[float, float], float]]] = {
@@ -17,8 +15,6 @@ _SIGNS: Final[Mapping[type[ast.operator], Callable[[float, float], float]]] = {
     ast.FloorDiv: operator.floordiv,
     ast.Mod: operator.mod,
 }
-_NUMBER: Final = re.compile(r"[+-]?\d{1,18}(\.\d*)?")
-_INSTANT: Final = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d.*")
 
 
 class Formula:
@@ -33,13 +29,12 @@ class Formula:
             raise ValueError('must be names and numbers with + - * / // % and brackets, as "slot * 12"') from None
 
     def value(self, known: Mapping[str, str | float]) -> str | float:
-        """Its value where names have these values. Texts that are numbers count as such, and ISO date-times as their
-        Unix time in seconds, in this machine's time zone where they name none; a name alone may be any text.
+        """Compute its value from the values of its names. A formula that is a name alone may give text.
 
-        Raises ValueError for other texts in arithmetic, and ArithmeticError for what has no value.
+        Raises ValueError for text in arithmetic, and ArithmeticError for what has no value.
         """
         if isinstance(self._tree, ast.Name):
-            return _read(known[self._tree.id])
+            return known[self._tree.id]
         return _value(self._tree, known)
 
 
@@ -61,7 +56,7 @@ def _names(tree: ast.expr) -> Iterator[str]:
 def _value(tree: ast.expr, known: Mapping[str, str | float]) -> float:
     match tree:
         case ast.Name():
-            value = _read(known[tree.id])
+            value = known[tree.id]
             if isinstance(value, str):
                 raise ValueError(f'"{value}" is no number')
             return value
@@ -72,17 +67,3 @@ def _value(tree: ast.expr, known: Mapping[str, str | float]) -> float:
         case ast.Constant(value=int() | float() as number):
             return number
     raise AssertionError("checked when it was read")
-
-
-def _read(said: str | float) -> str | float:
-    """What a text means: a number, an instant, or itself."""
-    if not isinstance(said, str):
-        return said
-    if _NUMBER.fullmatch(said):
-        return float(said) if "." in said else int(said)
-    if _INSTANT.fullmatch(said):
-        try:
-            return datetime.fromisoformat(said).timestamp()
-        except ValueError:
-            return said
-    return said

@@ -59,10 +59,10 @@ class LogEvent(Table):
     """Regular expression, as Python has them, that is looked for in each line of the log; colours are left out."""
     key: FormulaText
     """What it is about: a name or a formula, such as a block's number, hash or slot. Events with the same key are about
-    the same thing, whichever member or program tells them."""
+    the same thing, whichever member or program tells them. Numbers may be hexadecimal (0x1c) or grouped (1,234)."""
     time_s: FormulaText = "printed"
     """Formula for when it happened, in seconds of Unix time, such as "start + 75 + slot * 12 + delay". A name may also
-    stand for an ISO date and time."""
+    stand for a timestamp: in ISO 8601, or as CometBFT, geth, Fabric and Go's log package write it."""
     up_to: Flag = False
     """If true, it also happens to everything with a smaller number as its key, unless it has before. Such are
     checkpoints, which make all blocks before them final."""

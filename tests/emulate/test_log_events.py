@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import select
 import sys
 from pathlib import Path
@@ -31,7 +32,8 @@ def told(
     line: str, pattern: str, key: str, time_s: str | None = None, printed_ns: int | None = None
 ) -> ToldEvent | None:
     event = LogEvent(name="block", pattern=pattern, key=key, **({"time_s": time_s} if time_s else {}))
-    return LogPattern(event, BEGAN).told(line, 3, printed_ns)
+    match = re.search(pattern, line)
+    return match and LogPattern(event, BEGAN).told(match, 3, printed_ns)
 
 
 @pytest.mark.parametrize(
@@ -68,7 +70,7 @@ def test_a_line_tells_what_and_when(line: str, pattern: str, key: str, time_s: s
 )
 def test_lines_that_cannot_be_understood_are_spoken_of(line: str, time_s: str, trouble: str) -> None:
     pattern = LogPattern(LogEvent(name="block", pattern=r"block (?P<h>\w+)", key="h * 2", time_s=time_s), BEGAN)
-    assert pattern.told(line, 0, 8_000_000_000) is None
+    assert pattern.told(re.search(pattern.event.pattern, line), 0, 8_000_000_000) is None
     assert pattern.trouble == trouble
 
 
@@ -92,7 +94,7 @@ def test_lines_have_the_time_at_which_they_were_printed(tmp_path: Path) -> None:
     clock.look()  # there is nothing new
     clock.close()
     pattern = LogPattern(LogEvent(name="block", pattern=r"^block (?P<h>\d+)$", key="h"), BEGAN)
-    found = [(each.key, each.at_ns + BEGAN.monotonic_ns) for each in told_in(log, 0, [pattern], growth)]
+    found = [(each.key, each.at_ns + BEGAN.monotonic_ns) for _, each in told_in(log, 0, [pattern], growth)]
     assert found == [*zip((1, 2, 3), seen_ns, strict=True)]
     assert growth.reached_ns(os.stat(log).st_size + 1) is None
 

@@ -1,0 +1,83 @@
+"""The numbers and timestamps that programs write in their logs."""
+
+from __future__ import annotations
+
+import re
+import time
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta, timezone, tzinfo
+from typing import Final
+
+_DECIMAL: Final = re.compile(r"[+-]?\d{1,18}(\.\d*)?")
+_SCIENTIFIC: Final = re.compile(r"[+-]?\d(\.\d+[eE][+-]?|[eE][+-])\d{1,2}")
+"""With a point or a signed exponent, because 1e10 may be a short hash."""
+_GROUPED: Final = re.compile(r"[+-]?[1-9]\d{0,2}(?P<separator>[,_'’\s])\d{3}(?:(?P=separator)\d{3}){0,4}(\.\d*)?")
+_HEX: Final = re.compile(r"0[xX]0*[0-9a-fA-F]{1,16}")
+"""Up to 64 bits; longer ones are hashes, and stay text."""
+_MONTHS: Final = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
+_TIMESTAMP: Final = re.compile(
+    rf"""
+    (?:
+        (?:(?P<year>\d{{4}})[-/])?
+        (?P<month>\d\d|{"|".join(_MONTHS)}) [-/\ ]{{0,2}} (?P<day>\d\d?)
+        [T\ |_]
+    )?
+    (?P<hour>\d\d) : (?P<minute>\d\d) (?: :(?P<second>\d\d(?:[.,]\d+)?) )?
+    \ ? (?P<offset>[+-]\d\d(?::?\d\d)?)?
+    \ ? (?P<zone>[a-z]{{1,5}}|[+-]\d{{2,4}})?
+    (?:\ m=[+-][\d.]+)?  # Go's time.Time.String appends its monotonic clock
+    """,
+    re.VERBOSE | re.IGNORECASE,
+)
+"""ISO 8601 and the layouts of CometBFT (2006-01-02|15:04:05.000), Go's log (2006/01/02 15:04:05.000000), geth
+(01-02|15:04:05.000) and Fabric (2006-01-02 15:04:05.000 MST), with month names, and with the date left out."""
+
+
+def read_value(text: str, near_s: float) -> str | float:
+    """Read text from a log as a number, or as a timestamp in Unix seconds; return other text as it is.
+
+    A timestamp without a year or date is the one nearest to `near_s`. Without a zone, it is in this machine's.
+    """
+    text = text.strip()
+    if grouped := _GROUPED.fullmatch(text):
+        text = text.replace(grouped["separator"], "")
+    if _DECIMAL.fullmatch(text):
+        return float(text) if "." in text else int(text)
+    if _SCIENTIFIC.fullmatch(text):
+        return float(text)
+    if _HEX.fullmatch(text):
+        return int(text, 16)
+    if (found := _TIMESTAMP.fullmatch(text)) and (found["second"] or found["year"]):  # 12:34 may be a key
+        with suppress(ValueError, OverflowError):
+            return _unix_s(found, near_s)
+    return text
+
+
+def _unix_s(found: re.Match[str], near_s: float) -> float:
+    """Convert a timestamp. Raises ValueError for a date that does not exist and for an unknown zone."""
+    zone = _zone(found["offset"], found["zone"])
+    near = datetime.fromtimestamp(near_s, zone)
+    if found["month"] is None:
+        days = [(near + timedelta(days=shift)).timetuple()[:3] for shift in (-1, 0, 1)]
+    else:
+        month = int(found["month"]) if found["month"].isdecimal() else _MONTHS.index(found["month"].lower()) + 1
+        year = int(found["year"] or near.year + round((near.month - month) / 12))
+        days = [(year, month, int(found["day"]))]
+    hour, minute = int(found["hour"]), int(found["minute"])
+    seconds = float((found["second"] or "0").replace(",", "."))
+    # The hour in which summer time ends occurs twice.
+    minutes = (datetime(*day, hour, minute, tzinfo=zone, fold=fold) for day in days for fold in (0, 1))
+    return min((each.timestamp() + seconds for each in minutes), key=lambda unix_s: abs(unix_s - near_s))
+
+
+def _zone(offset: str | None, name: str | None) -> tzinfo | None:
+    """Return the zone of a timestamp, None for this machine's. Other abbreviations are ambiguous: ValueError."""
+    if offset is not None:
+        digits = offset[1:].replace(":", "")
+        ahead = timedelta(hours=int(digits[:2]), minutes=int(digits[2:] or 0))
+        return timezone(-ahead if offset[0] == "-" else ahead)
+    if name is not None and name.upper() in ("Z", "UTC", "GMT"):
+        return UTC
+    if name is not None and name not in time.tzname:
+        raise ValueError(name)
+    return None
