@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import sys
 import time
 from collections import Counter
@@ -24,7 +23,7 @@ from quorbit.fuzz.twins.arena import Arena
 from quorbit.fuzz.twins.checks import Outcome
 from quorbit.fuzz.twins.enumeration import AIMED_STRETCH, STRETCH, Enumeration, play_aimed, play_stretch, space_of
 from quorbit.fuzz.twins.to_scenario import schedule_tables
-from quorbit.launch.worker_process import begin_worker, deaf_from_birth
+from quorbit.launch.worker_process import begin_worker, deaf_from_birth, pool_size
 from quorbit.node.contract import ProtocolError
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.scenario import ScenarioError
@@ -130,7 +129,7 @@ def run_campaign(
     campaign = Campaign(protocol, seed)
     deadline_s = None if seconds is None else time.monotonic() + seconds
     tasks = enumerate(_in_turns(campaign, schedules, runs, steps))
-    processes = processes or os.cpu_count() or 1
+    processes = pool_size(processes)
     with ProcessPoolExecutor(processes, initializer=_prepare, initargs=(list(sys.path),)) as pool:
         pending: dict[Future[object], tuple[int, Task]] = {}
         try:

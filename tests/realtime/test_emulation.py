@@ -18,8 +18,9 @@ import numpy as np
 import pytest
 
 from quorbit.cli import main
-from quorbit.emulate.emulation import GRACE_S, Emulation
+from quorbit.emulate.emulation import GRACE_S, LOGS_UNREAD, Emulation
 from quorbit.emulate.emulation_result import EmulationResult
+from quorbit.emulate.program_logs import ProgramLogs
 from quorbit.network.plan import Plan
 from quorbit.scenario import make_scenario
 from quorbit.world.build import build_world
@@ -231,6 +232,26 @@ def test_a_run_that_never_begins_says_what_it_waited_for(tmp_path: Path) -> None
     result, _ = emulated(in_orbit(2, 60, brief, times_from="ready"), tmp_path)
     assert result.never_started is None
     assert result.lasted_s < 30
+
+
+def test_the_result_is_stored_before_logs_are_searched(tmp_path, monkeypatch):
+    need_isolation()
+    scenario = tmp_path / "short.toml"
+    program = {"command": ["echo", "block 1"], "event": [{"name": "made", "pattern": r"(?P<n>\d)", "key": "n"}]}
+    laboratory = {"committee": [{"on": "laboratory", "count": 2}], "network": {"model": "fixed", "delay_ms": 5}}
+    scenario.write_text(make_scenario({**laboratory, "program": [program]}).toml())
+    out, stored, search = tmp_path / "run", [], ProgramLogs.events
+
+    def read_then_search(*arguments):
+        stored.append((EmulationResult.read(out).warnings, (out / "running.json").exists()))
+        return search(*arguments)
+
+    monkeypatch.setattr(ProgramLogs, "events", read_then_search)
+    assert main(["emulate", str(scenario), "--out", str(out)]) in (0, 3)
+    ((warnings, claimed),) = stored
+    assert (warnings[-1], claimed) == (LOGS_UNREAD, True)
+    assert LOGS_UNREAD not in EmulationResult.read(out).warnings
+    assert not (out / "running.json").exists()
 
 
 def test_nothing_begins_after_a_run_was_stopped(tmp_path: Path) -> None:
