@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, Final
 
 import typer
 
@@ -16,6 +16,8 @@ from quorbit.world.build import World, build_world
 from quorbit.world.coded_data import Coding, data_in_orbit
 from quorbit.world.domains import domain_rows
 from quorbit.written_text import command_line
+
+_MOST_COLUMNS: Final = 10_000_000
 
 
 def show_domains(
@@ -68,10 +70,13 @@ def _coding_of(written: str | None) -> Coding:
         return Coding()
     needed, _, columns = written.partition("/")
     try:
-        return Coding(int(needed), int(columns))
+        coding = Coding(int(needed), int(columns))
     except ValueError:
         text = f"{written}: must be how many columns suffice, and how many there are, such as 64/128"
         raise typer.BadParameter(text, param_hint="--data") from None
+    if coding.columns > _MOST_COLUMNS:
+        raise typer.BadParameter(f"{written}: must have at most {_MOST_COLUMNS:,} columns", param_hint="--data")
+    return coding
 
 
 def _halting(world: World, row: Mapping[str, Any], at_s: float, again: Sequence[object]) -> str:

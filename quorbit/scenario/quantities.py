@@ -324,7 +324,9 @@ StationAltitude = Annotated[
     float, Strict(), Field(ge=-500, le=100_000), Allowed("between -500 and 100,000 m above the ellipsoid")
 ]
 Range = Annotated[float, Strict(), Field(gt=0), Allowed("more than 0 km (inf: no limit)", least=_TINY)]
-Grazing = Annotated[float, Strict(), _FINITE_OR_ZERO, Allowed("0 km or more above a sphere of 6,378.137 km")]
+Grazing = Annotated[
+    float, Strict(), _FINITE_OR_ZERO, Allowed("0 km or more above a sphere of 6,378.137 km", most=_HUGE)
+]
 
 TABLE_ENDINGS: Final = (".csv", ".tsv", ".txt", ".md", ".json")
 ENDING: Final = " (a file name ending in .csv, .tsv, .txt, .md or .json)"

@@ -13,7 +13,7 @@ from quorbit.report.repeating import Witness
 from quorbit.report.trace.causes import causes
 from quorbit.report.trace.event_lines import Line, lines_of
 from quorbit.report.trace.transcript import Happening
-from quorbit.scenario.quantities import seconds
+from quorbit.scenario.quantities import ETERNITY_S, seconds
 from quorbit.time_units import moment_texts
 
 if TYPE_CHECKING:
@@ -63,7 +63,7 @@ def around_failure(result: Result, progress: Callable[[Progress], None] | None =
 def excerpt(witness: Witness, choice: Selection, about: str) -> Excerpt:
     """The chosen events of a run."""
     begin_s, end_s = choice.window_s or (0.0, witness.result.engine.virtual_s)
-    begin_ns, end_ns = seconds(begin_s), seconds(end_s)
+    begin_ns, end_ns = seconds(begin_s), seconds(min(end_s, ETERNITY_S))
     if choice.blocks:
         end_ns = min(end_ns, _settled_ns(witness.result, choice.blocks))
     mined = isinstance(witness.setup.facts.shape, Lottery)
