@@ -38,6 +38,8 @@ if TYPE_CHECKING:
 STUDIES: Final = Path("studies")
 MOST_REPETITIONS: Final = 1000
 """Number of repetitions at which `--until` gives up."""
+MOST_RUNS: Final = 1_000_000
+"""Greatest number of runs in a study; all are prepared and kept in memory before the first begins."""
 _MORE: Final = 10
 """Number of repetitions that `--until` adds at a time."""
 
@@ -66,6 +68,9 @@ def make_study(
     """
     from quorbit.study.comparison import Comparison, metric_for
 
+    if (runs := study.repeat * len(sweep.variants)) > MOST_RUNS:
+        text = f"{study.repeat}: makes {runs:,} runs, and a study may have {MOST_RUNS:,}"
+        raise typer.BadParameter(text, param_hint="--repeat, or study.repeat")
     folder = carrying.out or STUDIES / name
     execute = _execute(carrying)
     check_writable(folder, "--out")

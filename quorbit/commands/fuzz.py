@@ -1,12 +1,13 @@
 """`quorbit fuzz`: a protocol, or Quorbit itself, against everything that can be drawn, and a small scenario of what
 broke it."""
 
+import math
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
@@ -27,6 +28,9 @@ from quorbit.written_text import command_line
 if TYPE_CHECKING:
     from quorbit.consensus.replica import Replica
     from quorbit.fuzz.campaign import Campaign
+
+_MOST_RUNS: Final = 10_000_000
+_MOST_SCHEDULES: Final = 100_000_000
 
 
 @sentences_for_mistakes
@@ -78,6 +82,7 @@ def fuzz(
     """Test a protocol with random networks, faults and adversaries, and shrink any failing scenario."""
     if runs is None and minutes is None:
         runs = 100 if engine else 150
+    _check_length(minutes, {"--runs": runs, "--twins": twins, "--steps": steps})
     if engine and steps is not None:
         raise typer.BadParameter("goes without --engine, which plays no step schedules", param_hint="--steps")
     if engine:
@@ -85,6 +90,17 @@ def fuzz(
     if protocol is None:
         raise typer.BadParameter("missing; only --engine does without", param_hint="PROTOCOL")
     return _fuzz_protocol(protocol, seed, runs, minutes, twins, steps, out, as_json)
+
+
+def _check_length(minutes: float | None, counts: Mapping[str, int | None]) -> None:
+    """Refuse a campaign that would last for weeks, unless `minutes` says when it ends."""
+    if minutes is not None:
+        if math.isnan(minutes):
+            raise typer.BadParameter("nan: must be a number", param_hint="--minutes")
+        return
+    for option, count in counts.items():
+        if count is not None and count > (most := _MOST_RUNS if option == "--runs" else _MOST_SCHEDULES):
+            raise typer.BadParameter(f"{count}: must be at most {most:,}, or come with --minutes", param_hint=option)
 
 
 def _fuzz_protocol(
