@@ -16,7 +16,6 @@ from quorbit.network.mqtt.broker_address import CA_FILE, PASSWORD, USER, BrokerA
 from quorbit.network.mqtt.connection import BrokerError
 from quorbit.node.contract import ProtocolError, printable
 from quorbit.node.process.lifecycle import Node, NodeAssignment, NodeError
-from quorbit.node.protocol_menu import look_in
 from quorbit.node.signing import SigningKey
 from quorbit.node.watchdog import patience_s
 
@@ -27,7 +26,6 @@ E = TypeVar("E", bound=BaseException)
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run a node until its run is over; returns 0, 1 if it failed, or 2 for a mistake of the user's or the protocol."""
-    look_in(os.getcwd())
     try:
         assignment = _assignment(_parser().parse_args(arguments))
     except ValueError as error:

@@ -3,13 +3,10 @@
 
 from __future__ import annotations
 
-import ast
 import os
 import sys
-import traceback
 from collections.abc import Callable
-from importlib import import_module, invalidate_caches
-from importlib.metadata import EntryPoint, EntryPoints, entry_points
+from importlib.metadata import EntryPoint, distributions, entry_points
 from pathlib import Path
 from sysconfig import get_paths
 from typing import Union
@@ -19,6 +16,15 @@ import msgspec
 from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import ProtocolFacts, Replica
 from quorbit.node.contract import RAISED, exits_heard
+from quorbit.node.protocol_source import (
+    Source,
+    find_other_version,
+    import_protocol,
+    is_kept,
+    loaded_source,
+    locate,
+    module_file,
+)
 
 PROTOCOLS = {
     "pbft": "quorbit.consensus.protocols.pbft:Pbft",
@@ -38,15 +44,13 @@ PROTOCOLS = {
     "longest_chain": "quorbit.consensus.protocols.longest_chain:LongestChain",
 }
 ENTRY_POINT_GROUP = "quorbit.protocols"
-_MOVED = {"consensus": "quorbit.protocol", "testbed": "quorbit"}
-"""Packages that protocols written before 17 December 2026 import, and the modules that have their names now."""
-KEPT = "quorbit_kept-0.dist-info"
-"""The folder that marks the one around it as kept with a run: its modules are the ones that were loaded then."""
+_KEPT_PATHS: dict[str, str] = {}
+"""`"package.module:Class"` for each name of an entry point whose protocol was loaded from a run's folder."""
 
 
-def protocol_names() -> list[str]:
-    """Every name a scenario may use, ours first."""
-    return [*PROTOCOLS, *sorted({entry.name for entry in _entries()} - PROTOCOLS.keys())]
+def protocol_names(folder: Path | None = None) -> list[str]:
+    """List every name that a scenario may use, ours first. `folder` may hold a protocol that was kept with a run."""
+    return [*PROTOCOLS, *sorted({entry.name for entry in (*_entries(), *_kept_entries(folder))} - PROTOCOLS.keys())]
 
 
 def hidden_entries() -> list[str]:
@@ -58,40 +62,71 @@ def hidden_entries() -> list[str]:
     ]
 
 
-def is_kept(module: Path) -> bool:
-    """True for a module that was kept with a run."""
-    return any((folder / KEPT).is_dir() for folder in module.parents)
-
-
-def look_in(folder: str) -> None:
-    """Find modules of protocols in this folder too, if they are nowhere else; those kept with a run go first."""
-    if folder not in sys.path:
-        sys.path.insert(0 if Path(folder, KEPT).is_dir() else len(sys.path), folder)
-    invalidate_caches()
-
-
 def protocol_of(name: str, folder: Path | None) -> type[Replica]:
-    """The protocol of that name, whose module may be in `folder`. Raises `LookupError` as `load_protocol` does."""
-    if folder is not None:
-        look_in(str(folder))
-    return load_protocol(name)
+    """Load the protocol of a scenario, whose module may be in `folder`.
+
+    Raises `LookupError` as `load_protocol` does, and if this process has loaded other code under the module's name.
+    """
+    path = _path(name, folder)
+    protocol = _load(name, path, folder)
+    if folder is not None and (other := find_other_version(path.partition(":")[0], folder)) is not None:
+        wanted, found = other
+        if is_kept(folder):
+            raise LookupError(
+                f"protocol {name!r} was kept with its run, but this process has loaded {found}, which differs from "
+                f"{wanted}; repeat the run in a new process"
+            )
+        raise LookupError(f"protocol {name!r} is in {wanted}, but Python finds {found} first; rename one of them")
+    if any(entry.name == name for entry in _kept_entries(folder)):
+        _KEPT_PATHS[name] = path
+    return protocol
 
 
 def load_protocol(name: str) -> type[Replica]:
-    """The protocol class of that name or of that `"package.module:Class"`.
+    """Load the protocol class of that name or of that `"package.module:Class"`.
 
     Raises `LookupError` with one sentence for a name that leads nowhere, or to a class that is not yet a protocol.
     """
-    module_name, colon, class_name = _path(name).partition(":")
+    return _load(name, _path(name), None)
+
+
+def needs_import(name: str, folder: Path | None) -> bool:
+    """Tell if `protocol_of` would execute code: the protocol is neither on Quorbit's menu nor loaded already."""
+    try:
+        path = _path(name, folder)
+    except LookupError:
+        return True
+    return path not in PROTOCOLS.values() and path.partition(":")[0] not in sys.modules
+
+
+def is_kept_in(name: str, folder: Path) -> bool:
+    """Tell if a folder holds the copy of this protocol that was kept with a run."""
+    if name in PROTOCOLS or not is_kept(folder):
+        return False
+    paths = [name] if ":" in name else [entry.value for entry in _kept_entries(folder) if entry.name == name]
+    return any(module_file(folder, path.partition(":")[0]) is not None for path in paths)
+
+
+def file_to_import(name: str, folder: Path | None) -> Path | None:
+    """Find the file that `protocol_of` would import, without executing anything."""
+    try:
+        module, colon, _ = _path(name, folder).partition(":")
+    except LookupError:
+        return None
+    return locate(module, folder) if colon else None
+
+
+def _load(name: str, path: str, folder: Path | None) -> type[Replica]:
+    module_name, colon, class_name = path.partition(":")
     if not colon:
         menu = ", ".join(protocol_names())
         raise LookupError(f"there is no protocol {name!r}: use {menu}, or package.module:Class")
     try:
         with exits_heard():
-            found = getattr(import_module(module_name), class_name)
+            found = getattr(import_protocol(module_name, folder), class_name)
     except RAISED as error:  # a module from outside may raise anything while it is imported
         nowhere = isinstance(error, ModuleNotFoundError) and f"{module_name}.".startswith(f"{error.name}.")
-        hint = _searched(module_name, class_name) if nowhere else _moved(error)
+        hint = _searched(module_name, class_name) if nowhere else ""
         raise LookupError(f"protocol {name!r} cannot be loaded: {_in_words(error)}{hint}") from error
     if not (isinstance(found, type) and issubclass(found, Replica)):
         raise LookupError(f"protocol {name!r} is not a subclass of quorbit.protocol.Replica")
@@ -107,59 +142,34 @@ def load_protocol(name: str) -> type[Replica]:
 def _searched(module: str, class_name: str) -> str:
     """Where a module was looked for in vain, and how to name one that lies in a subfolder of where the command runs."""
     python = tuple(get_paths().values())
-    folders = dict.fromkeys(os.path.abspath(each) for each in sys.path if os.path.isdir(each or "."))
+    folders = dict.fromkeys(os.path.abspath(each) for each in (*sys.path, ".") if os.path.isdir(each or "."))
     places = [*(each for each in folders if not each.startswith(python)), "the scenario's folder"]
     found = sorted(file for file in Path().glob(f"*/{module.replace('.', '/')}.py") if file.parts[0].isidentifier())
     hint = f"; {found[0]} is '{found[0].parts[0]}.{module}:{class_name}'" if found else ""
     return f", neither among installed packages nor in {' or '.join(places)}{hint}"
 
 
-def _moved(error: BaseException) -> str:
-    """The imports to write in place of a module's old ones; "" unless it is one of these that failed."""
-    missing = str(error.name).partition(".")[0] if isinstance(error, ModuleNotFoundError) else ""
-    if missing not in _MOVED:
-        return ""
-    file = Path(traceback.extract_tb(error.__traceback__)[-1].filename)
-    old = [each for each in ast.parse(file.read_bytes()).body if isinstance(each, ast.ImportFrom)]
-    new = []
-    for package, module in _MOVED.items():
-        names = {one.name for each in old if str(each.module).partition(".")[0] == package for one in each.names}
-        if names:
-            new.append(f"`from {module} import {', '.join(sorted(names))}`")
-    needs = " and ".join(new) or f"`from {_MOVED[missing]} import …`"
-    return f"; in place of its old imports, {file} needs {needs}"
-
-
 def files_of(name: str) -> list[Path]:
-    """The files that decide what a protocol does: its module's, and those of the modules beside it that are loaded too.
+    """List the files that decide what a protocol does: its module, and the modules of its folder that it imports.
 
-    Modules beside it are those of its package or, if it is in none, of its folder. Of Quorbit's own protocols it is the
-    module alone.
+    Of Quorbit's own protocols it is the module alone.
     """
-    module = load_protocol(name).__module__
-    file, package = getattr(sys.modules[module], "__file__", None), module.partition(".")[0]
-    if file is None or package == __package__.partition(".")[0]:
-        return [] if file is None else [Path(file)]
-    found = {Path(file)}
-    for other, loaded in list(sys.modules.items()):
-        beside = getattr(loaded, "__file__", None)
-        if beside and (other.partition(".")[0] == package or Path(beside).parent == Path(file).parent):
-            found.add(Path(beside))
-    return sorted(found)
+    protocol = load_protocol(name)
+    if (source := loaded_source(_path(name).partition(":")[0])) is not None:
+        return sorted(file for file, _ in source.files.values())
+    file = getattr(sys.modules[protocol.__module__], "__file__", None)
+    return [] if file is None else [Path(file)]
 
 
-def source_of(name: str) -> tuple[Path, list[Path]] | None:
-    """The folder in which Python finds the module of a protocol, and `files_of` the protocol there.
-
-    None for Quorbit's own protocols, and for those without files, as in a notebook.
-    """
-    module = _path(name).partition(":")[0]
-    files = files_of(name)
-    file = getattr(sys.modules[module], "__file__", None)
-    if file is None or module.partition(".")[0] == __package__.partition(".")[0]:
+def source_of(name: str, folder: Path | None) -> Source | None:
+    """Return the source of a protocol that is loaded and not Quorbit's own, without importing anything."""
+    if needs_import(name, folder):
         return None
-    root = Path(file).parents[module.count(".") + (Path(file).name == "__init__.py")]
-    return root, [each for each in {Path(file), *files} if each.is_relative_to(root)]
+    try:
+        protocol_of(name, folder)
+    except LookupError:
+        return None
+    return loaded_source(_path(name, folder).partition(":")[0])
 
 
 def entry_point_of(name: str) -> str | None:
@@ -167,14 +177,27 @@ def entry_point_of(name: str) -> str | None:
     return None if ":" in name or name in PROTOCOLS else _path(name)
 
 
-def _entries() -> EntryPoints:
-    return entry_points(group=ENTRY_POINT_GROUP)
+def _entries() -> list[EntryPoint]:
+    return list(entry_points(group=ENTRY_POINT_GROUP))
 
 
-def _path(name: str) -> str:
+def _kept_entries(folder: Path | None) -> list[EntryPoint]:
+    """Read the entry point of a protocol that was kept with a run; a damaged file has none."""
+    kept = distributions(path=[str(folder)]) if folder is not None and is_kept(folder) else ()
+    try:
+        return [entry for each in kept for entry in each.entry_points.select(group=ENTRY_POINT_GROUP)]
+    except (OSError, ValueError, TypeError):
+        return []
+
+
+def _path(name: str, folder: Path | None = None) -> str:
     """`"package.module:Class"` for a name; a name that leads nowhere stays as it is."""
-    if name in PROTOCOLS:
-        return PROTOCOLS[name]
+    if name in PROTOCOLS or ":" in name:
+        return PROTOCOLS.get(name, name)
+    if kept := [entry.value for entry in _kept_entries(folder) if entry.name == name]:
+        return kept[0]
+    if name in _KEPT_PATHS:
+        return _KEPT_PATHS[name]
     found = [entry for entry in _entries() if entry.name == name]
     paths = {entry.value for entry in found}
     if len(paths) > 1:

@@ -10,7 +10,15 @@ Scenario -> World -> {Clock, Bus, Hosts} -> Trace -> {Checks, Metrics, Bounds} -
     result.blocks
 """
 
-from __future__ import annotations
+import os
+import sys
+
+# `python -m quorbit` puts the working directory first on the path, where a file such as `typer.py` in a run's folder
+# would replace a library. This comes before any other import. The folder stays if Quorbit itself was found there.
+if sys.argv[:1] == ["-m"] and not sys.flags.safe_path:
+    _main = sys.orig_argv[-len(sys.argv)].removeprefix("-m")
+    if _main.partition(".")[0] == __name__ and sys.path[0] != os.path.dirname(__path__[0]):
+        del sys.path[0]
 
 TYPE_CHECKING = False  # for type checkers it is True; `typing` takes longer to load than all the rest of this
 

@@ -122,7 +122,6 @@ def quorbit(
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run a command line and return its exit code; the user's mistakes become sentences on stderr."""
-    _find_protocols_here()
     for stream in (sys.stdout, sys.stderr):
         speak_plainly(stream)
     # Before numpy is loaded: its idle threads spin for a fifth of a second, and no matrix here is large.
@@ -219,13 +218,6 @@ def _usage_mistake(error: typer.TyperException) -> int:
     sentence = " ".join(error.format_message().split()).rstrip(".")
     print(f"{command}: {sentence} (see {command} --help)", file=sys.stderr)
     return MISTAKE
-
-
-def _find_protocols_here() -> None:
-    """Let protocols named "package.module:Class" be found where the command runs, after installed ones."""
-    here = os.getcwd()
-    if here not in sys.path:
-        sys.path.append(here)
 
 
 if __name__ == "__main__":

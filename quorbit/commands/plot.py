@@ -9,7 +9,7 @@ import typer
 
 from quorbit.commands.options import runs_beginning
 from quorbit.commands.progress import ProgressLine
-from quorbit.commands.run_folder import LATEST_RUN, read_run, read_study_in, run_place
+from quorbit.commands.run_folder import LATEST_RUN, import_matplotlib, read_run, read_study_in, run_place
 from quorbit.commands.terminal import DONE, print_line, sentence_if_unwritable, sentences_for_mistakes, warn
 
 if TYPE_CHECKING:
@@ -50,6 +50,7 @@ def plot(
     ] = None,
 ) -> int:
     """Draw one figure of a run for a paper."""
+    import_matplotlib()
     from quorbit.report.figures.gallery import FIGURES
 
     run, name = _run_and_figure(words or (), FIGURES)

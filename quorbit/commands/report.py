@@ -8,15 +8,26 @@ import typer
 
 from quorbit.commands.options import RunFolder, Show
 from quorbit.commands.progress import ProgressLine
-from quorbit.commands.run_folder import LATEST_RUN, read_emulation_in, read_run, read_study_in, run_place
+from quorbit.commands.run_folder import (
+    LATEST_RUN,
+    RunProtocol,
+    import_matplotlib,
+    load_run_protocol,
+    read_emulation_in,
+    read_run,
+    read_study_in,
+    run_place,
+)
 from quorbit.commands.terminal import DONE, print_page, sentence_if_unwritable, sentences_for_mistakes, warn
 from quorbit.whole_files import write_whole
 
 
-def _run_page(run: Path) -> str:
+def _run_page(run: Path, run_protocol: bool) -> str:
     from quorbit.report.page.run_page import report_page
 
     result = read_run(run)
+    if run_protocol:
+        load_run_protocol(result)
     with ProgressLine("drawing") as line:
         return report_page(result, run_place(run), line)
 
@@ -49,14 +60,16 @@ def report(
         typer.Option("-o", "--out", metavar="FILE", help="File to write. [default: report.html in the run's folder]"),
     ] = None,
     show: Show = False,
+    run_protocol: RunProtocol = False,
 ) -> int:
     """Write the report of a run, or of a study: one HTML file, the answer first."""
+    import_matplotlib()
     folder = run_place(run)
     file = out or folder / "report.html"
     study = read_study_in(folder)
     page = _emulation_page(folder) if study is None else _study_page(study, folder)
     if page is None:
-        page = _run_page(run)
+        page = _run_page(run, run_protocol)
     with sentence_if_unwritable(file, "--out"):
         write_whole(file, page)
     if study is not None and read_study_in(folder) != study:  # a sweep has replaced it meanwhile

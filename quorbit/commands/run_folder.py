@@ -2,10 +2,11 @@
 
 import os
 import sys
-from contextlib import suppress
+from contextlib import chdir, suppress
 from hashlib import blake2b
+from importlib import import_module
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -15,6 +16,14 @@ if TYPE_CHECKING:
     from quorbit.emulate.emulation_result import EmulationResult
     from quorbit.result.artefacts import Result
     from quorbit.scenario import Scenario
+
+RunProtocol = Annotated[
+    bool,
+    typer.Option(
+        "--run-protocol",
+        help="Execute the run's own protocol, for the parts of the page that were not stored with an older run.",
+    ),
+]
 
 RUNS: Final = Path("runs")
 LATEST: Final = "latest"
@@ -83,6 +92,29 @@ def read_run(folder: Path) -> "Result":
         why = f"cannot be read: {error.strerror}" if (place / "result.json").exists() else "holds no run"
         hint = "; quorbit run SCENARIO makes one" if folder == LATEST_RUN else _nearby_runs()
         raise typer.BadParameter(f"{folder}: {why}{hint}", param_hint="RUN") from error
+
+
+def load_run_protocol(result: "Result") -> None:
+    """Import the protocol of a stored run, after printing which file is about to run. Raises ScenarioError."""
+    from quorbit.node.protocol_menu import file_to_import, needs_import
+    from quorbit.scenario import ScenarioError
+    from quorbit.scenario.check_protocol import load_scenario_protocol
+
+    name, folder = result.scenario.consensus.protocol, result.scenario.consensus.protocol_folder
+    if needs_import(name, folder) and (file := file_to_import(name, folder)) is not None:
+        print(f"running the protocol of this run: {str(file)!r}", file=sys.stderr, flush=True)
+    try:
+        load_scenario_protocol(result.scenario)
+    except ScenarioError as error:
+        raise ScenarioError([f"repeating this run takes its protocol, and {error.problems[0]}"]) from None
+
+
+def import_matplotlib() -> None:
+    """Import matplotlib without the `matplotlibrc` of the working directory, which may be a run's folder: matplotlib
+    evaluates expressions in that file, and figures do not use its settings."""
+    if os.path.exists("matplotlibrc"):
+        with chdir(Path(__file__).parent):
+            import_module("quorbit.report.figures.canvas")
 
 
 def read_emulation_in(folder: Path) -> "EmulationResult | None":

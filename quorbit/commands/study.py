@@ -242,8 +242,9 @@ def _compare_scenarios(paths: Sequence[Path], given: Mapping[str, Any], carrying
 
 def _compare_runs(runs: "Mapping[str, Result]", given: Mapping[str, Any], carrying: Carrying) -> int:
     """Compare single runs, without a verdict that one run each could not support."""
+    from quorbit.report.figures.block_times import is_mined
     from quorbit.report.table import doubts
-    from quorbit.study.comparison import Comparison, metric_for
+    from quorbit.study.comparison import Comparison, default_metric
     from quorbit.study.differences import differences
     from quorbit.study.row import row_of
 
@@ -251,7 +252,8 @@ def _compare_runs(runs: "Mapping[str, Result]", given: Mapping[str, Any], carryi
     doubted = {name: doubts(partial=result.partial, invalid=result.invalid) for name, result in runs.items()}
     warn(f"{name}: {doubt.strip()}" for name, doubt in doubted.items() if doubt)
     rows = [row_of(result, key=result.digest, variant=name, repetition=1) for name, result in runs.items()]
-    comparison = Comparison.of(rows, given.get("metric") or metric_for(scenarios.values()), ())
+    metric = given.get("metric") or default_metric(mined=all(map(is_mined, runs.values())))
+    comparison = Comparison.of(rows, metric, ())
     print_comparison(comparison.of_scenarios(scenarios.values()), carrying.form)
     _print_differences(differences(scenarios), carrying.form)
     return DONE

@@ -8,7 +8,7 @@ import typer
 
 from quorbit.commands.options import AsJson, runs_beginning
 from quorbit.commands.progress import ProgressLine
-from quorbit.commands.run_folder import LATEST_RUN, read_run
+from quorbit.commands.run_folder import LATEST_RUN, load_run_protocol, read_run
 from quorbit.commands.terminal import DONE, print_json, print_table, sentences_for_mistakes, warn
 from quorbit.time_units import seconds_in
 
@@ -65,6 +65,8 @@ def trace(
     window_s = (between[0], between[1]) if between else None
     with ProgressLine("reading the run") as line:
         result = _result(run, line)
+    load_run_protocol(result)
+    with ProgressLine("reading the run") as line:
         found = _excerpt(result, block, frozenset(replica or ()), window_s, around is not None, line)
     warn([found.doubt] if found.doubt else [])
     if as_json:

@@ -7,7 +7,15 @@ import typer
 
 from quorbit.commands.options import RunFolder, Show
 from quorbit.commands.progress import ProgressLine
-from quorbit.commands.run_folder import LATEST_RUN, read_emulation_in, read_run, run_place
+from quorbit.commands.run_folder import (
+    LATEST_RUN,
+    RunProtocol,
+    import_matplotlib,
+    load_run_protocol,
+    read_emulation_in,
+    read_run,
+    run_place,
+)
 from quorbit.commands.terminal import DONE, print_page, sentence_if_unwritable, sentences_for_mistakes
 from quorbit.whole_files import write_whole
 
@@ -20,8 +28,10 @@ def view(
         typer.Option("-o", "--out", metavar="FILE", help="File to write. [default: view.html in the run's folder]"),
     ] = None,
     show: Show = False,
+    run_protocol: RunProtocol = False,
 ) -> int:
     """Write a run's globe: one HTML file that fills the window."""
+    import_matplotlib()
     from quorbit.report.globe.page import globe_page, page_of
     from quorbit.report.globe.scene import why_no_globe
     from quorbit.report.page.emulation_page import emulation_scene
@@ -31,6 +41,8 @@ def view(
     result = read_emulation_in(folder) or read_run(run)
     if (why := why_no_globe(result.scenario)) is not None:
         raise typer.BadParameter(f"{folder}: {why}", param_hint="RUN")
+    if run_protocol and isinstance(result, Result):
+        load_run_protocol(result)
     file = out or folder / "view.html"
     with ProgressLine("drawing"):
         page = globe_page(result) if isinstance(result, Result) else page_of(emulation_scene(result))

@@ -7,9 +7,10 @@ from importlib.metadata import version
 from typing import TYPE_CHECKING, Final
 
 from quorbit.launch.nodes_result import replay_result
-from quorbit.node.protocol_menu import protocol_of
+from quorbit.node.protocol_menu import needs_import
 from quorbit.report.trace.transcript import Happening, Transcript
-from quorbit.scenario import ScenarioError
+from quorbit.scenario import Scenario, ScenarioError
+from quorbit.scenario.check_protocol import load_scenario_protocol
 from quorbit.virtual.simulation import Progress, simulate
 from quorbit.world.needs import check_needs
 from quorbit.world.run_settings import Setup
@@ -17,17 +18,24 @@ from quorbit.world.run_settings import Setup
 if TYPE_CHECKING:
     from pyarrow import Table
 
+    from quorbit.consensus.replica import Replica
     from quorbit.result.artefacts import Result
 
 
+def loaded_protocol(scenario: Scenario) -> type[Replica]:
+    """Return a scenario's protocol if it is Quorbit's own or this process has loaded it. Nothing else is imported,
+    because the scenario of a stored run may name any code. Raises ScenarioError."""
+    name, folder = scenario.consensus.protocol, scenario.consensus.protocol_folder
+    if needs_import(name, folder):
+        why = f"repeating this run takes its protocol {name!r}, which was not executed"
+        raise ScenarioError([f"{why}; if you trust it, add --run-protocol"])
+    return load_scenario_protocol(scenario)
+
+
 def setup_of(result: Result) -> Setup:
-    """What it takes to repeat a stored run. Raises ScenarioError if its protocol has gone, or its network cannot be
-    built here."""
-    consensus = result.scenario.consensus
-    try:
-        protocol = protocol_of(consensus.protocol, consensus.protocol_folder)
-    except LookupError as error:
-        raise ScenarioError([f"repeating this run takes its protocol, and {error}"]) from None
+    """Build the setup that repeats a stored run. Raises ScenarioError as `loaded_protocol` does, and if the network
+    cannot be built here."""
+    protocol = loaded_protocol(result.scenario)
     return Setup(result.sky, protocol)
 
 

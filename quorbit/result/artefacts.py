@@ -260,13 +260,15 @@ class Result(TabledReport, frozen=True, kw_only=True, eq=False, dict=True):
         They replace those of an earlier run together, once all are written: one run's numbers never stand beside
         another's tables. Raises OSError.
         """
-        FILES.write(Path(folder), self.to_dict(), {name: getattr(self, name) for name in TABLES}, self.scenario)
+        folder, tables = Path(folder), {name: getattr(self, name) for name in TABLES}
+        if FILES.write(folder, self.to_dict(), tables, self.scenario).has_protocol:
+            _report("protocol_notes").store_notes(self, folder)
 
     @classmethod
     def read(cls, folder: str | Path) -> Result:
         """Read what `write` has written, in this release or an earlier one.
 
-        Nothing of the scenario is checked or needed for that: only `sky`, and whatever repeats the run, asks for a
+        No code is executed, and the scenario is not checked: only `sky`, and whatever repeats the run, asks for a
         protocol and for memory. Raises OSError where there is no run, and ValueError with a sentence for one that is
         not whole or was written by a later release.
         """

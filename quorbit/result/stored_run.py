@@ -93,10 +93,12 @@ class RunFiles(msgspec.Struct, frozen=True):
         again = command_line(*self.command.split(), folder / SCENARIO_FILE)
         return UnreadableRunError(f"{folder}: is not whole: {why}; make it again: {again}")
 
-    def write(self, folder: Path, content: Mapping[str, Any], tables: Mapping[str, Table], scenario: Scenario) -> None:
+    def write(
+        self, folder: Path, content: Mapping[str, Any], tables: Mapping[str, Table], scenario: Scenario
+    ) -> Portable:
         """Write everything, which replaces the files of an earlier run together, once all are written.
 
-        Raises OSError.
+        Returns the scenario as it was written. Raises OSError.
         """
         from pyarrow import parquet
 
@@ -118,7 +120,9 @@ class RunFiles(msgspec.Struct, frozen=True):
             for name in self.tables:
                 table = tables[name].replace_schema_metadata(about)
                 parquet.write_table(table, unfinished / f"{name}.parquet", compression="zstd")
-            Portable.of(scenario, files).write(unfinished)
+            portable = Portable.of(scenario, files)
+            portable.write(unfinished)
+        return portable
 
     def read(self, folder: Path) -> dict[str, Any]:
         """The numbers as today's format has them, the tables by their names, and the scenario.

@@ -8,9 +8,7 @@ of the two was meant.
 
 import inspect
 import math
-import os
 import re
-import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final, Literal, get_args, get_origin
@@ -18,9 +16,11 @@ from typing import Final, Literal, get_args, get_origin
 import msgspec
 
 from quorbit.consensus.replica import Lottery, ProtocolFacts, Replica
-from quorbit.node.protocol_menu import PROTOCOLS, is_kept, load_protocol, protocol_names, protocol_of
+from quorbit.node.protocol_menu import PROTOCOLS, load_protocol, protocol_names, protocol_of
+from quorbit.node.protocol_source import module_file
 from quorbit.scenario.lines import KeyPath
-from quorbit.scenario.mistakes import Mistake
+from quorbit.scenario.mistakes import Mistake, ScenarioError
+from quorbit.scenario.models import Scenario
 from quorbit.scenario.places import Places
 from quorbit.scenario.quantities import ETERNITY_S, did_you_mean, whole
 
@@ -34,7 +34,7 @@ def remember_folder(tables: dict[str, object], folder: Path) -> None:
     consensus = tables.get("consensus")
     if isinstance(consensus, dict) and "protocol_folder" not in consensus:
         name = consensus.get("protocol")
-        if isinstance(name, str) and _module_file(folder, name) is not None:
+        if isinstance(name, str) and ":" in name and module_file(folder, name.partition(":")[0]) is not None:
             consensus["protocol_folder"] = str(folder.absolute())
 
 
@@ -56,56 +56,43 @@ def protocol_in(tables: Mapping[str, object], folder: Path) -> type[Replica] | N
     if not isinstance(consensus, dict) or not isinstance(name := consensus.get("protocol"), str):
         return None
     own = consensus.get("protocol_folder")
+    place = folder / own if isinstance(own, str) else None
     try:
-        return load_from(folder / own if isinstance(own, str) else None, name) if _name_mistake(name) is None else None
+        return protocol_of(name, place) if _name_mistake(name, place) is None else None
     except (LookupError, OSError):
         return None
 
 
-def load_from(folder: Path | None, name: str) -> type[Replica]:
-    """The protocol of that name, whose module may be in `folder`. Raises `LookupError` with one sentence."""
-    protocol = protocol_of(name, folder)
-    wanted = None if folder is None else _module_file(folder, name)
-    found = getattr(sys.modules.get(name.partition(":")[0]), "__file__", None)
-    if wanted is not None and found is not None and not _is_same(wanted, Path(found)):
-        raise LookupError(f"protocol {name!r} is in {wanted}, but Python finds {found} first; rename one of them")
-    return protocol
+def load_scenario_protocol(scenario: Scenario) -> type[Replica]:
+    """Load a scenario's protocol from where the scenario says, as a process must before it refers to it by name.
 
-
-def _is_same(wanted: Path, found: Path) -> bool:
-    """True for one file, and for a copy of it that was kept with a run."""
-    return wanted.samefile(found) or (is_kept(wanted) and wanted.read_bytes() == found.read_bytes())
-
-
-def _module_file(folder: Path, name: str) -> Path | None:
-    """The file of the module of "package.module:Class", if it is in this folder."""
-    module, colon, _ = name.partition(":")
-    if not colon:
-        return None
-    stem = folder.joinpath(*module.split("."))
-    files = (stem / "__init__.py", stem.with_name(f"{stem.name}.py"))
-    return next((file for file in files if os.path.isfile(file)), None)
+    Raises ScenarioError.
+    """
+    try:
+        return protocol_of(scenario.consensus.protocol, scenario.consensus.protocol_folder)
+    except LookupError as error:
+        raise ScenarioError([str(error)]) from error
 
 
 def check_protocol(places: Places) -> Iterator[Mistake]:
     """The protocol exists and takes its parameters."""
     consensus = places.draft.consensus
     name = consensus.protocol
-    why = _name_mistake(name)
+    why = _name_mistake(name, consensus.protocol_folder)
     if why is not None:
         yield Mistake(("consensus", "protocol"), why, name)
         return
     try:
-        model = load_from(consensus.protocol_folder, name).Parameters
+        model = protocol_of(name, consensus.protocol_folder).Parameters
     except LookupError as error:
         yield Mistake(("consensus", "protocol"), str(error), name)
         return
     yield from _check_parameters(name, model, consensus.parameters)
 
 
-def _name_mistake(name: str) -> str | None:
+def _name_mistake(name: str, folder: Path | None) -> str | None:
     # Ours first: to read all entry points takes longer than the rest of the checks.
-    if name in PROTOCOLS or re.fullmatch(r"[\w.]+:\w+", name) or name in (menu := tuple(protocol_names())):
+    if name in PROTOCOLS or re.fullmatch(r"[\w.]+:\w+", name) or name in (menu := tuple(protocol_names(folder))):
         return None
     names = ", ".join(f'"{known}"' for known in menu)
     return f'must be one of {names}, or "package.module:Class"{did_you_mean(name, menu)}'

@@ -6,7 +6,8 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from quorbit.node.protocol_menu import ENTRY_POINT_GROUP, KEPT, entry_point_of, source_of
+from quorbit.node.protocol_menu import ENTRY_POINT_GROUP, entry_point_of, is_kept_in, source_of
+from quorbit.node.protocol_source import KEPT
 from quorbit.scenario.models import Scenario
 
 SCENARIO_FILE: Final = "scenario.toml"
@@ -24,7 +25,10 @@ class Portable(NamedTuple):
 
     @classmethod
     def of(cls, scenario: Scenario, taken: Collection[str] = ()) -> Portable:
-        """Gather a scenario and its files, none of which gets a name that is `taken`. Raises OSError."""
+        """Gather a scenario and its files, none of which gets a name that is `taken`. Raises OSError.
+
+        Nothing is imported: a protocol goes along if it was kept with a run, or is loaded.
+        """
         files: dict[str, bytes] = {}
         names: dict[Path, str] = {}
         for file in scenario.files():
@@ -33,15 +37,18 @@ class Portable(NamedTuple):
                 name = f"_{name}"
             names[file] = name
             files[name] = file.read_bytes()
-        source = _source(scenario)
-        if source is not None:
-            root, modules = source
+        if (protocol := _protocol_files(scenario)) is not None:
+            root, contents = protocol
             names[root] = PROTOCOL_FOLDER
-            files |= {f"{PROTOCOL_FOLDER}/{each.relative_to(root).as_posix()}": each.read_bytes() for each in modules}
-            files |= _as_package(scenario.consensus.protocol)
+            files |= {f"{PROTOCOL_FOLDER}/{name}": content for name, content in contents.items()}
             consensus = scenario.consensus.model_copy(update={"protocol_folder": root})
             scenario = scenario.model_copy(update={"consensus": consensus})
         return cls(scenario.toml(names), files)
+
+    @property
+    def has_protocol(self) -> bool:
+        """True if the files include the source of a protocol."""
+        return any(name.startswith(f"{PROTOCOL_FOLDER}/{KEPT}/") for name in self.files)
 
     def write(self, folder: Path) -> Path:
         """Write everything into a folder; returns the scenario's file. Raises OSError."""
@@ -55,20 +62,25 @@ class Portable(NamedTuple):
         return written
 
 
-def _source(scenario: Scenario) -> tuple[Path, list[Path]] | None:
-    """`source_of` the scenario's protocol; None also if it has gone, as it may have since the run was made."""
-    try:
-        return source_of(scenario.consensus.protocol)
-    except LookupError:
+def _protocol_files(scenario: Scenario) -> tuple[Path, dict[str, bytes]] | None:
+    """Return the folder of a scenario's protocol and the files to keep, if any, by their paths in it."""
+    name, folder = scenario.consensus.protocol, scenario.consensus.protocol_folder
+    if folder is not None and is_kept_in(name, folder):
+        kept = (file for file in sorted(folder.rglob("*")) if file.is_file() and not file.is_symlink())
+        named = {file.relative_to(folder).as_posix(): file for file in kept}
+        return folder, {path: file.read_bytes() for path, file in named.items() if "__pycache__/" not in path}
+    source = source_of(name, folder)
+    if source is None:
         return None
+    modules = {file.relative_to(source.root).as_posix(): content for file, content in source.files.values()}
+    return source.root, modules | _as_package(name)
 
 
 def _as_package(name: str) -> dict[str, bytes]:
     """The files that mark modules as kept with a run. They also let Python find a protocol by the name of its entry
     point, where its package is not installed."""
-    about = f"{PROTOCOL_FOLDER}/{KEPT}"
-    files = {f"{about}/METADATA": b"Metadata-Version: 2.1\nName: quorbit-kept\nVersion: 0\n"}
+    files = {f"{KEPT}/METADATA": b"Metadata-Version: 2.1\nName: quorbit-kept\nVersion: 0\n"}
     path = entry_point_of(name)
     if path is not None:
-        files[f"{about}/entry_points.txt"] = f"[{ENTRY_POINT_GROUP}]\n{name} = {path}\n".encode()
+        files[f"{KEPT}/entry_points.txt"] = f"[{ENTRY_POINT_GROUP}]\n{name} = {path}\n".encode()
     return files

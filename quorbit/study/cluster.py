@@ -84,7 +84,6 @@ def rows_there(parcels: Sequence[Parcel]) -> list[Row]:
             for module, loaded in list(sys.modules.items()):
                 if folder in Path(getattr(loaded, "__file__", None) or "").parents:
                     del sys.modules[module]
-            sys.path[:] = [each for each in sys.path if folder not in Path(each).parents]
 
 
 def _unpack(parcel: Parcel, folder: Path) -> Scenario:

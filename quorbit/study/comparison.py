@@ -12,10 +12,9 @@ from typing import Any, Final
 
 import numpy as np
 
-from quorbit.consensus.replica import Lottery
-from quorbit.node.protocol_menu import protocol_of
 from quorbit.report.digits import number, rate_between
 from quorbit.scenario import Scenario
+from quorbit.scenario.check_protocol import is_lottery
 from quorbit.study.left_out import left_out
 from quorbit.study.metric import PREDICTED, Metric, Told, is_share
 from quorbit.study.row import Row
@@ -36,18 +35,14 @@ LONGER: Final = 1.1
 """The verdict on blocks says so if transactions take so many times as long in its first variant as in another."""
 
 
+def default_metric(*, mined: bool) -> str:
+    """Choose the metric of a comparison that names none: finality, or the stale rate if all chains are mined."""
+    return "consensus.stale_rate.value" if mined else "consensus.finality_ms.p50"
+
+
 def metric_for(scenarios: Iterable[Scenario]) -> str:
-    """The number by which scenarios are compared if nobody says: finality, or the stale rate of longest chains."""
-    return "consensus.stale_rate.value" if all(map(_is_mined, scenarios)) else "consensus.finality_ms.p50"
-
-
-def _is_mined(scenario: Scenario) -> bool:
-    """True for a longest chain; not known, and so False, if the protocol of a stored run has gone."""
-    try:
-        protocol = protocol_of(scenario.consensus.protocol, scenario.consensus.protocol_folder)
-    except LookupError:
-        return False
-    return isinstance(protocol.facts.shape, Lottery)
+    """Choose the `default_metric` of scenarios that are about to run, whose protocols may be imported."""
+    return default_metric(mined=all(is_lottery(scenario.consensus.protocol) for scenario in scenarios))
 
 
 _SURE: Final = 1e-4

@@ -25,9 +25,9 @@ from quorbit.network.delivery.faults import NETWORK_FAULTS
 from quorbit.network.space.constants import DAY_S
 from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.network.spreading.shreds import ShredRules, Shreds
-from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
+from quorbit.node.protocol_menu import PROTOCOLS
 from quorbit.scenario import Scenario
-from quorbit.scenario.check_protocol import PARAMETERS
+from quorbit.scenario.check_protocol import PARAMETERS, load_scenario_protocol
 from quorbit.scenario.lines import KeyPath
 from quorbit.scenario.mistakes import ABSENT, Mistake, ScenarioError
 from quorbit.scenario.places import Places
@@ -156,7 +156,7 @@ def needs_of(scenario: Scenario, on_nodes: bool = False) -> Iterator[Need]:
     yield from _network_needs(scenario, places, on_nodes)
     yield from change_needs(scenario, scenario.duration_s)
     yield from _load_needs(scenario)
-    protocol = load_protocol(scenario.consensus.protocol)
+    protocol = load_scenario_protocol(scenario)
     parameters = msgspec.convert(scenario.consensus.parameters, protocol.Parameters)
     yield from _message_needs(scenario, parameters, places.replicas)
     if scenario.consensus.protocol in PROTOCOLS:  # the costs of other protocols are unknown

@@ -28,7 +28,8 @@ def test_all_messages_of_a_short_run_are_kept() -> None:
     assert result.recorded.messages == result.recorded.of == result.network.messages == len(messages)
     assert result.recorded.blocks == result.consensus.proposed_blocks
     assert result.blocks["recorded"].to_pylist() == [True] * len(result.blocks)
-    assert (messages["due_ns"].to_numpy() - messages["sent_ns"].to_numpy() == 10 * MS).all()
+    due_ns = [sent_ns + 10 * MS for sent_ns in messages["sent_ns"].to_pylist()]
+    assert messages["due_ns"].to_pylist() == [each if each <= 1000 * MS else None for each in due_ns]
     first = messages.filter(np.array(messages["block"].to_pylist()) == 0)
     assert {kind: first["kind"].to_pylist().count(kind) for kind in first["kind"].unique().to_pylist()} == {
         "pre_prepare": 3,

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import subprocess
 import sys
 import tomllib
@@ -16,7 +15,6 @@ import pytest
 from quorbit import ScenarioError, load_scenario, make_scenario, simulate
 from quorbit.cli import main
 from quorbit.node.protocol_menu import PROTOCOLS, hidden_entries, load_protocol, protocol_names
-from tests.shared import shared
 
 ROOT = Path(__file__).parents[2]
 SCENARIO = """
@@ -124,59 +122,6 @@ def test_another_module_of_that_name_is_a_mistake_and_not_run(tmp_path: Path) ->
         f"protocol 'outside_twice:Mine' is in {tmp_path}/other/outside_twice.py, but Python finds "
         f"{tmp_path}/one/outside_twice.py first; rename one of them"
     )
-
-
-# -- written for names of before --------------------------------------------------------------------------------------
-
-OLD_IMPORTS = {
-    "consensus.chain": "ChainReplica",
-    "consensus.effects": "Adopted, Broadcast, Entered, Persist, Reason, Send, SetTimer",
-    "consensus.messages": "GENESIS, Block, Message, Proposal, QuorumCertificate, Timeout, Vote, genesis_certificate",
-    "consensus.pacemaker": "BftParameters, epoch_ns",
-    "consensus.replica": "AllToAll, ProtocolFacts, Recovered, Seat",
-    "consensus.tally": "Tally",
-    "consensus.types": "Height, ReplicaId, View",
-    "testbed": "load_scenario, make_scenario, simulate",
-}
-"""What the starter and the documentation of 27 November 2026 import, by module."""
-
-
-@pytest.fixture
-def elsewhere(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As where Quorbit is installed: in its repository there is a folder `consensus`."""
-    monkeypatch.setattr(sys, "path", [each for each in sys.path if Path(each or ".").resolve() != ROOT])
-
-
-@pytest.mark.parametrize("module", OLD_IMPORTS)
-def test_an_old_import_is_answered_with_the_one_that_took_its_place(elsewhere, tmp_path: Path, module: str) -> None:
-    name = f"outside_{module.replace('.', '_')}"
-    text = f"import os\nfrom {module} import {OLD_IMPORTS[module]}\n"
-    with pytest.raises(ScenarioError) as caught:
-        load_scenario(write(tmp_path, f"{name}:Mine", **{name: text}))
-    (sentence,) = caught.value.problems
-    advice = re.search(r"in place of its old imports, (\S+) needs `(from quorbit\S* import ([^`]*))`$", sentence)
-    assert advice is not None, sentence
-    assert advice[1] == str(tmp_path / f"{name}.py")
-    assert set(advice[3].split(", ")) == set(OLD_IMPORTS[module].split(", "))
-    exec(advice[2], {})  # all of these names are there
-
-
-def test_a_module_that_is_no_old_one_gets_no_such_answer(elsewhere, tmp_path: Path) -> None:
-    text = "import outside_nowhere\nfrom consensus.chain import ChainReplica\n"
-    with pytest.raises(ScenarioError, match=r"No module named 'outside_nowhere'$"):
-        load_scenario(write(tmp_path, "outside_other:Mine", outside_other=text))
-
-
-def test_the_starter_of_27_november_runs_once_its_imports_are_as_the_sentence_says(elsewhere, tmp_path: Path) -> None:
-    text = (shared("data/reliability/protocol_of_27_november") / "my_protocol.py").read_text(encoding="utf-8")
-    with pytest.raises(ScenarioError) as caught:
-        load_scenario(write(tmp_path, "outside_november:MyProtocol", outside_november=text))
-    new = caught.value.problems[0].split("`")[1]
-    kept = re.sub(r"^from consensus\S* import .*$", "", text, flags=re.MULTILINE)
-    mended = write(tmp_path, "outside_mended:MyProtocol", outside_mended=kept.replace('"""\n\n', f'"""\n{new}\n', 1))
-    result = simulate(load_scenario(mended, ["duration_s=10"]))
-    assert result.ok
-    assert result.consensus.committed_blocks > 3
 
 
 # -- installed --------------------------------------------------------------------------------------------------------

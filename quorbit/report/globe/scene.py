@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import numpy as np
 import numpy.typing as npt
 
-from quorbit.consensus.replica import NUMBERED, Lottery, ViewNames
+from quorbit.consensus.replica import NUMBERED, ViewNames
 from quorbit.judge.contact_arrivals import ContactArrivals
 from quorbit.network.arrays import NO_PLANE, BoolArray, FloatArray, IntArray
 from quorbit.network.routes.orbit_plan import OrbitPlan
@@ -23,15 +23,14 @@ from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.frames import Epoch
 from quorbit.network.space.sunlight import sun_itrs_km
 from quorbit.network.space.terrestrial import MILLISECOND_NS
-from quorbit.node.protocol_menu import protocol_of
 from quorbit.report.digits import targeted
 from quorbit.report.globe.drawn_network import MOST_CHOICES, DrawnNetwork, StandingLinks
 from quorbit.report.globe.packed_columns import LARGEST_CODE, PackedColumns
+from quorbit.report.protocol_notes import ProtocolNotes, stored_notes, voting_of
 from quorbit.result.columns import COLUMNS
 from quorbit.scenario.quantities import seconds
 from quorbit.world.build import World
 from quorbit.world.episodes import Episodes, outages_of, struck_until
-from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:
     from pyarrow import ChunkedArray, Table
@@ -124,15 +123,18 @@ def scene_of(result: Result, world: World | None = None) -> Scene:
         raise ValueError(why)
     world = result.sky if world is None else world
     run = SeenRun.of(result)
-    return Stage(world, shown_s(world, run.until_s, run.blocks["proposed_ns"].to_numpy())).scene(run)
+    until_s = shown_s(world, run.until_s, run.blocks["proposed_ns"].to_numpy())
+    return Stage(world, until_s, notes=stored_notes(result)).scene(run)
 
 
 class Stage:
     """What a scene has before its run begins: places, links and the land."""
 
-    def __init__(self, world: World, until_s: float, *, alone: bool = False) -> None:
+    def __init__(
+        self, world: World, until_s: float, *, alone: bool = False, notes: ProtocolNotes | None = None
+    ) -> None:
         """`until_s` is how much of the run will be shown. On a stage that is `alone` nobody takes part: the members of
-        the plan are only places."""
+        the plan are only places. `notes` are those of a stored run."""
         start = world.scenario.start
         assert start is not None, "element sets decide it where the scenario does not"
         self._world, self._until_s = world, until_s
@@ -144,7 +146,7 @@ class Stage:
         if network.links is not None:
             _add_links(columns, network.links)
         _add_land(columns)
-        quorum, self._view_name = (None, NUMBERED) if alone else _votes(world)
+        quorum, self._view_name = (None, NUMBERED) if alone else voting_of(world, notes)
         self._contacts = _contacts(world)
         self._about = _about(world, quorum) | {
             "start": start.isoformat(),
@@ -178,23 +180,6 @@ def shown_s(world: World, until_s: float, proposed_ns: IntArray) -> float:
     links_s = max(LINKS_S, world.scenario.network.reconfiguration_interval_s)
     limits_s += [KEYFRAME_S * keyframes, links_s * MOST_CHOICES]
     return min(until_s, *limits_s)
-
-
-def _votes(world: World) -> tuple[float | None, ViewNames]:
-    """The quorum as a number of average replicas, None where blocks are mined, and what the protocol calls its views.
-
-    The protocol of a stored run may have gone: then nobody knows its quorum.
-    """
-    consensus = world.scenario.consensus
-    try:
-        protocol = protocol_of(consensus.protocol, consensus.protocol_folder)
-    except LookupError:
-        return None, NUMBERED
-    setup = Setup(world, protocol)
-    if isinstance(setup.facts.shape, Lottery):
-        return None, setup.view_name
-    committee = setup.committee
-    return committee.quorum * committee.n / committee.total, setup.view_name
 
 
 def _about(world: World, quorum: float | None) -> dict[str, Any]:

@@ -18,9 +18,8 @@ from quorbit.report.figures.gallery import FIGURES, figure_svg, figures_of
 from quorbit.report.figures.message_picker import message_picker
 from quorbit.report.globe.page import globe_page
 from quorbit.report.globe.scene import why_no_globe
-from quorbit.report.limits import limits
+from quorbit.report.protocol_notes import failure_excerpt, finality_parts_ms
 from quorbit.report.table import cells, facts_table, head, times_table
-from quorbit.report.trace.excerpts import around_failure
 from quorbit.scenario import ScenarioError
 from quorbit.time_units import length_text
 from quorbit.written_text import command_line
@@ -61,7 +60,7 @@ def report_page(result: Result, folder: Path, progress: Callable[[Progress], Non
     figures = [_unless_gone(partial(_figure, result, name), lacking) for name in names]
     shown = {
         "limits": _unless_gone(lambda: _limits(result), lacking),
-        "story": _unless_gone(lambda: around_failure(result, progress), lacking),
+        "story": _unless_gone(lambda: failure_excerpt(result, progress), lacking),
         "globe": _unless_gone(lambda: "" if why_no_globe(result.scenario) else globe_page(result), lacking),
         "figures": list(filter(None, figures)),
     }
@@ -80,8 +79,8 @@ def report_page(result: Result, folder: Path, progress: Callable[[Progress], Non
 
 
 def _unless_gone(make: Callable[[], Part], lacking: dict[str, None]) -> Part | None:
-    """A part of the page; None if a stored run's protocol or files have gone, or this machine has no room for its
-    network. The reasons are noted in `lacking`, each once."""
+    """A part of the page; None if a stored run's protocol is not loaded, its files have gone, or this machine has no
+    room for its network. The reasons are noted in `lacking`, each once."""
     try:
         return make()
     except ScenarioError as error:
@@ -141,14 +140,13 @@ def _verdict(result: Result) -> str:
 
 def _limits(result: Result) -> list[dict[str, Any]]:
     """The parts of finality that can be seen beside the others."""
-    found, words = limits(result), _PARTS
+    parts, words = finality_parts_ms(result), _PARTS
     if result.scenario.network.store_and_forward:
         words = words | _WHERE_MESSAGES_WAIT
-    parts = {} if found is None else found._asdict()
     return [
         {"name": name, "called": words[name][0], "meaning": words[name][1], "ms": ms}
         for name, ms in parts.items()
-        if ms >= max(0.05, 1e-3 * sum(parts.values()))
+        if name in words and ms >= max(0.05, 1e-3 * sum(parts.values()))
     ]
 
 

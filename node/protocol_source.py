@@ -1,0 +1,243 @@
+"""The source of a protocol that is not Quorbit's own: where its modules are found, and which files belong to it.
+
+A protocol's folder and the working directory are on `sys.path` only while its module is imported. Otherwise any import
+of Quorbit or of a library, such as pyarrow's attempt to import pandas, could execute a file from there.
+"""
+
+from __future__ import annotations
+
+import ast
+import os
+import sys
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from functools import cache
+from importlib import import_module, invalidate_caches
+from importlib.machinery import ModuleSpec, PathFinder, all_suffixes
+from importlib.metadata import packages_distributions
+from importlib.util import find_spec, resolve_name
+from pathlib import Path
+from types import ModuleType
+from typing import Final
+
+KEPT: Final = "quorbit_kept-0.dist-info"
+"""The folder that marks its parent as a copy of a protocol that was kept with a run."""
+_IMPORT_SYSTEM: Final = ("importlib", "_frozen_importlib")
+
+
+@dataclass
+class Source:
+    """A protocol's module and the modules of the same folder that it imports, as they were when it was loaded."""
+
+    root: Path
+    """The folder in which Python finds the module."""
+    files: dict[str, tuple[Path, bytes]] = field(default_factory=dict)
+    """The file and its content, by the name of the module."""
+    specs: dict[str, object] = field(default_factory=dict)
+    """The `__spec__` of the modules that are loaded. Reloading a module replaces it."""
+
+    def add(self, names: Iterable[str], belongs: Callable[[str], bool]) -> None:
+        """Add these modules and all that they import, as far as they are in `root` and their package `belongs`."""
+        waiting = list(names)
+        while waiting:
+            name = waiting.pop()
+            if not name or name in self.files:
+                continue
+            waiting.append(name.rpartition(".")[0])
+            file = module_file(self.root, name)
+            if file is not None and belongs(name.partition(".")[0]):
+                self.files[name] = file, file.read_bytes()
+                if name in sys.modules:
+                    self.specs[name] = sys.modules[name].__spec__
+                waiting += _imports(name, *self.files[name])
+
+    def is_current(self) -> bool:
+        """Tell if the modules are still the ones that were read."""
+        return all(getattr(sys.modules.get(name), "__spec__", None) is spec for name, spec in self.specs.items())
+
+
+_SOURCES: Final[dict[str, Source]] = {}
+"""The source of each loaded protocol, by the name of its module."""
+
+
+def is_kept(folder: Path) -> bool:
+    """Tell if a folder holds a protocol that was kept with a run."""
+    return os.path.isdir(folder / KEPT)
+
+
+def is_ours(module: str) -> bool:
+    """Tell if a module is part of Quorbit."""
+    return module.partition(".")[0] == "quorbit"
+
+
+def module_file(folder: Path, module: str) -> Path | None:
+    """Find the file of a module in a folder, without importing anything."""
+    parts = module.split(".")
+    if not all(part and os.path.basename(part) == part for part in parts):
+        return None
+    stem = folder.joinpath(*parts)
+    files = (stem / "__init__.py", *(stem.with_name(stem.name + suffix) for suffix in all_suffixes()))
+    return next((file for file in files if os.path.isfile(file)), None)
+
+
+def locate(module: str, folder: Path | None) -> Path | None:
+    """Find the file that `import_protocol` would execute, without executing anything."""
+    package = module.partition(".")[0]
+    with _searching(folder), suppress(ImportError, ValueError):
+        if (spec := find_spec(package)) is not None:
+            roots = [Path(each).parent for each in spec.submodule_search_locations or [str(spec.origin)]]
+            return next(filter(None, (module_file(root, module) for root in roots)), None)
+    return None
+
+
+def import_protocol(module: str, folder: Path | None) -> ModuleType:
+    """Import the module of a protocol, and note its source.
+
+    A `folder` that was kept with a run is searched first, any other after Python's own path, and the working directory
+    last. Raises whatever the module raises.
+    """
+    if is_ours(module):
+        return import_module(module)
+    imported: set[str] = set()
+    if module not in sys.modules:
+        before = set(sys.modules)
+        with _searching(folder):
+            import_module(module)
+        imported = sys.modules.keys() - before
+    if imported or module not in _SOURCES or not _SOURCES[module].is_current():
+        _note_source(module, imported)
+    return sys.modules[module]
+
+
+def loaded_source(module: str) -> Source | None:
+    """Return the source of a module that `import_protocol` has loaded. Quorbit's own, notebooks and the running script
+    have none."""
+    return _SOURCES.get(module)
+
+
+def find_other_version(module: str, folder: Path) -> tuple[Path, Path] | None:
+    """Find a file of the protocol in `folder` in whose place this process has loaded other code; return both files.
+
+    A copy that was kept with a run counts as the same code if its content is equal.
+    """
+    wanted, loaded = module_file(folder, module), _SOURCES.get(module)
+    if wanted is None or loaded is None or module not in loaded.files:
+        return None
+    if not is_kept(folder) and not is_kept(loaded.root):
+        found = loaded.files[module][0]
+        return None if os.path.realpath(wanted) == os.path.realpath(found) else (wanted, found)
+    there = Source(folder)
+    there.add([module], lambda package: package not in sys.stdlib_module_names and not is_ours(package))
+    for name, (file, content) in there.files.items():
+        if name in loaded.files:
+            found, found_content = loaded.files[name]
+        elif os.path.isfile(origin := getattr(sys.modules.get(name), "__file__", None) or ""):
+            found, found_content = Path(origin), Path(origin).read_bytes()
+        else:
+            continue
+        if found_content != content:
+            return file, found
+    return None
+
+
+@contextmanager
+def _searching(folder: Path | None) -> Iterator[None]:
+    """Put a protocol's folder and the working directory on `sys.path` for the duration of the block."""
+    kept = folder is not None and is_kept(folder)
+    first = [str(folder)] if kept else []
+    last = [] if folder is None or kept else [str(folder)]
+    with suppress(OSError):  # the working directory may have been deleted
+        last.append(os.getcwd())
+    last = [each for each in dict.fromkeys(last) if each not in sys.path]
+    sys.path[:] = [*first, *sys.path, *last]
+    wrote_none, sys.dont_write_bytecode = sys.dont_write_bytecode, sys.dont_write_bytecode or kept
+    invalidate_caches()
+    try:
+        yield
+    finally:
+        sys.dont_write_bytecode = wrote_none
+        for each in (*first, *last):
+            with suppress(ValueError):
+                sys.path.remove(each)
+
+
+def _note_source(module: str, imported: Iterable[str]) -> None:
+    """Read the files of a loaded module. `imported` are the modules that were loaded with it."""
+    _SOURCES.pop(module, None)
+    file = getattr(sys.modules[module], "__file__", None)
+    if file is None or module in ("__main__", "__mp_main__"):
+        return
+    file = Path(file).absolute()
+    source = Source(file.parents[module.count(".") + (file.name == "__init__.py")])
+    source.add([module, *imported], _belonging(module, source.root))
+    _SOURCES[module] = source
+    if _LaterImports not in sys.meta_path:
+        sys.meta_path.insert(0, _LaterImports)
+
+
+def _belonging(module: str, root: Path) -> Callable[[str], bool]:
+    """Make the test of whether a top-level package in `root` is part of the protocol in `module`."""
+    own, owners_of = module.partition(".")[0], cache(packages_distributions)
+
+    def belongs(package: str) -> bool:
+        if package == own:
+            return True
+        if is_ours(package) or package in sys.stdlib_module_names:
+            return False
+        if root.name in ("site-packages", "dist-packages"):  # the libraries that it uses are there, too
+            owners = owners_of()
+            return not set(owners.get(package, ())).isdisjoint(owners.get(own, ()))
+        file = getattr(sys.modules.get(package), "__file__", None)
+        return file is None or Path(file).absolute() == module_file(root, package)
+
+    return belongs
+
+
+def _imports(module: str, file: Path, content: bytes) -> Iterator[str]:
+    """List the names that a module imports anywhere in its text, also in functions. Some may not be modules."""
+    try:
+        nodes = list(ast.walk(ast.parse(content))) if file.suffix == ".py" else []
+    except (SyntaxError, ValueError, RecursionError):
+        return
+    package = module if file.name == "__init__.py" else module.rpartition(".")[0]
+    for node in nodes:
+        match node:
+            case ast.Import():
+                yield from (alias.name for alias in node.names)
+            case ast.ImportFrom():
+                with suppress(ImportError):  # a relative import that leads out of the package
+                    base = resolve_name("." * node.level + (node.module or ""), package)
+                    yield from (f"{base}.{alias.name}" for alias in node.names)
+            case ast.Call(
+                func=ast.Name(id="import_module" | "__import__") | ast.Attribute(attr="import_module"),
+                args=[ast.Constant(value=str(name)), *_],
+            ):
+                yield name
+
+
+class _LaterImports:
+    """Finds the modules that a loaded protocol imports later, as in a handler, when its folder is off `sys.path`."""
+
+    @staticmethod
+    def find_spec(name: str, path: Sequence[str] | None = None, target: object = None) -> ModuleSpec | None:
+        """Look in a protocol's folder if one of its own modules is importing; see `importlib.abc.MetaPathFinder`."""
+        frame = sys._getframe(1)
+        while frame.f_back is not None and str(frame.f_globals.get("__name__")).startswith(_IMPORT_SYSTEM):
+            frame = frame.f_back
+        importer, spec = frame.f_globals.get("__name__"), None
+        for module, source in list(_SOURCES.items()):
+            if importer not in source.files or name in sys.stdlib_module_names or not source.is_current():
+                continue
+            if path is None:
+                if not is_kept(source.root) and _is_elsewhere(name, source.root):
+                    continue
+                spec = PathFinder.find_spec(name, [str(source.root)])
+            source.add([name], _belonging(module, source.root))
+        return spec
+
+
+def _is_elsewhere(package: str, root: Path) -> bool:
+    """Tell if Python's own path leads to another top-level module than the one in `root`."""
+    spec = PathFinder.find_spec(package)
+    return spec is not None and spec.origin is not None and Path(spec.origin).absolute() != module_file(root, package)
