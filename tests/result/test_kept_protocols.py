@@ -31,8 +31,8 @@ class Mine(Tendermint):
         super().on_start(recovered)
 """
 SCENARIO = """
-duration_s = 1.5
-consensus = { protocol = "kept_mine:Mine", quorum = 2 }
+duration_s = 6
+consensus = { protocol = "kept_mine:Mine", quorum = 2, delta_ms = 150 }
 committee = [{ on = "s1", count = 4 }]
 fault = [{ kind = "partition", target = ["replica/0", "replica/1"] }]
 ground_station = []

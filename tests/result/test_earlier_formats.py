@@ -1,0 +1,91 @@
+"""Every format that Quorbit has ever stored opens, with every command."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+from pyarrow import parquet
+
+from quorbit import Result
+from quorbit.cli import main
+from quorbit.emulate.emulation_result import EmulationResult
+from quorbit.measure.statistics import wilson
+from quorbit.result.artefacts import FILES, TABLES
+from quorbit.result.columns import COLUMNS
+
+HERE = Path(__file__).parent / "stored"
+RELEASES = Path(__file__).parents[1] / "releases"
+
+
+def folders(file, *, of_releases=True):
+    found = [*HERE.glob(f"*/*/{file}"), *(RELEASES.glob(f"*/stored/*/{file}") if of_releases else ())]
+    return [pytest.param(each.parent, id="-".join(each.parts[-4:-1])) for each in sorted(found)]
+
+
+def format_numbers(file):
+    schemas = (json.loads((each.values[0] / file).read_text(encoding="utf-8"))["schema"] for each in folders(file))
+    return {int(schema.rpartition("/")[2]) for schema in schemas}
+
+
+def test_there_is_a_folder_of_each_earlier_format():
+    assert format_numbers("result.json") >= set(range(1, FILES.format.number))
+    assert format_numbers("emulation.json") >= {1, 2, 3}
+
+
+@pytest.mark.parametrize("folder", folders("result.json"))
+def test_a_run_has_all_columns_and_no_arrival_after_its_end_and_can_be_copied(folder, tmp_path):
+    result = Result.read(folder)
+    for name in TABLES:
+        assert set(getattr(result, name).column_names) == set(COLUMNS[name])
+    assert max(result.messages["due_ns"].drop_null().to_pylist(), default=0) <= result.engine.virtual_s * 1e9
+
+    result.write(tmp_path)
+    copy = Result.read(tmp_path)
+    assert {file.name for file in folder.iterdir()} <= {file.name for file in tmp_path.iterdir()}
+    assert copy.to_dict() | {"scenario": None} == result.to_dict() | {"scenario": None}
+    assert all(getattr(copy, name).equals(getattr(result, name)) for name in TABLES)
+
+
+def test_only_arrivals_after_the_end_become_null():
+    folder = RELEASES / "ae17e35/stored/run_with_contacts"
+    result, stored = Result.read(folder), parquet.read_table(folder / "messages.parquet")["due_ns"].to_pylist()
+    end_ns = result.engine.virtual_s * 1e9
+    assert any(due_ns is not None and due_ns > end_ns for due_ns in stored)
+    assert result.messages["due_ns"].to_pylist() == [None if (due or 0) > end_ns else due for due in stored]
+
+
+def test_the_first_format_gains_intervals_and_the_outcome_of_the_bound():
+    mined, clients = (Result.read(HERE / "28e265e" / name) for name in ("mined", "clients"))
+    rate = mined.consensus.fork_rate
+    assert (rate.low, rate.high) == wilson(rate.count, rate.of)
+    assert (mined.bound.ok, clients.bound.ok) == (None, True)
+    assert clients.blocks["bound_ns"].null_count == len(clients.blocks) > 0
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("folder", folders("result.json", of_releases=False))
+def test_every_command_takes_a_run(folder, tmp_path, monkeypatch):
+    shutil.copytree(folder, tmp_path / "run")
+    monkeypatch.chdir(tmp_path)
+    exports = (f"export run {file}" for file in ("a.xlsx", "blocks.csv", "a.czml", "a.graphml", "a.trace.json"))
+    for words in ("report run", "view run", "plot run blocks", "trace run", *exports):
+        assert main(words.split()) == 0, words
+    assert main(["compare", "run", str(HERE / "d4d5bea/run")]) == 0
+
+
+@pytest.mark.parametrize("folder", folders("emulation.json"))
+def test_an_emulation_opens(folder):
+    stored = json.loads((folder / "emulation.json").read_text(encoding="utf-8"))
+    result = EmulationResult.read(folder)
+    assert [each.name for each in result.programs] == [each["name"] for each in stored["programs"]] != []
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    ("kind", "words"), [("emulation", "report"), ("emulation", "view"), ("study", "report"), ("study", "plot")]
+)
+def test_commands_take_a_study_and_an_emulation(kind, words, tmp_path):
+    file = tmp_path / ("a.svg" if words == "plot" else "a.html")
+    assert main([words, str(HERE / "d4d5bea" / kind), "-o", str(file)]) == 0
+    assert file.stat().st_size > 1000
