@@ -118,6 +118,7 @@ def _head(result: Result) -> dict[str, Any]:
     applied = [check for check in safety.checks if check.applies]
     replicas = counted(len(result.replicas), "replica")
     run = f"{scenario.consensus.protocol}, {replicas}, {length_text(result.engine.virtual_s)}"
+    no_blocks = [] if len(result.blocks) else ["No block was proposed in this run, so there are no figures of blocks."]
     return {
         "title": scenario.title or scenario.consensus.protocol,
         "question": scenario.question or scenario.title,
@@ -128,7 +129,7 @@ def _head(result: Result) -> dict[str, Any]:
         "violated": bool(safety.violations),
         "violations": untold(result),
         "run": f"{run}, seed {result.seed}{', stopped before its end' if result.partial else ''}",
-        "warnings": [*result.warnings, *([result.invalid] if result.invalid else [])],
+        "warnings": [*result.warnings, *([result.invalid] if result.invalid else []), *no_blocks],
     }
 
 
