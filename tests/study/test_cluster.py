@@ -44,7 +44,6 @@ def test_a_parcel_has_the_protocol_and_the_files_and_gives_the_same_run(
     for name in ("mine_alone.py", "mine_beside.py", "delays.csv", "mine.toml"):
         (tmp_path / name).unlink()
     del sys.modules["mine_alone"], sys.modules["mine_beside"]  # the other machine has never heard of them
-    sys.path.remove(str(tmp_path))
     assert [row.digest for row in rows_there(parcels)] == [row.digest for row in here]
     assert all(row.ok for row in here)
 
