@@ -24,6 +24,7 @@ from quorbit.network.spreading import delays_needed
 from quorbit.network.spreading.dissemination import Flood
 from quorbit.node.chance import drawn
 from quorbit.scenario import CommitteeTable, Fault, GroundStationTable, Network, Scenario, ScenarioError
+from quorbit.scenario.check_protocol import load_scenario_protocol
 from quorbit.scenario.fault_menu import FAULTS
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.place_names import PlaceNames
@@ -274,6 +275,7 @@ def world_for(scenario: Scenario, world: World) -> World:
 
     The seed counts, as it may decide where replicas sit.
     """
+    load_scenario_protocol(scenario)  # as `build_world` does; the world of a stored run was built without it
     built = world.scenario
     start = built.start if scenario.start is None else scenario.start
     wanted = with_drawn_targets(scenario.model_copy(update={"start": start}), world.directory)

@@ -173,6 +173,11 @@ def test_a_stored_scenario_repeats_and_leaves_the_path_and_the_folder_as_they_we
     assert {name for name in files_in(run / "protocol") if "__pycache__" not in name} == files.keys()
 
 
+def test_a_stored_scenario_repeats_on_its_stored_network(run):
+    result = Result.read(run)
+    assert simulate(result.scenario, sky=result.sky).digest == result.digest
+
+
 @pytest.mark.parametrize("edited", ["kept_mine", "kept_settings"])
 def test_a_process_that_has_loaded_an_edited_protocol_refuses_to_repeat(run, tmp_path, edited):
     load_scenario(write_protocol(tmp_path / "mine", MODULES | {edited: MODULES[edited] + "\nEDITED = True"}))
