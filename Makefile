@@ -15,16 +15,18 @@ demo: .venv/ready
 
 # Tests start hundreds of Python processes, which would each compile everything where bytecode is not kept.
 test quick evidence validate: export PYTHONDONTWRITEBYTECODE =
+# Both cores run tests, and idle threads of OpenBLAS spin.
+test quick evidence validate: export OPENBLAS_NUM_THREADS = 1
 
 # Tests of real processes in real time run one after the other, without others beside them. Something else that the machine
 # does can still make one fail, so that it is tried again, and named in the summary.
-IN_REAL_TIME := -m pytest --reruns 1 -rR tests/realtime
+IN_REAL_TIME := -m pytest --reruns 1 -rR --cpu-report tests/realtime
 
 test: quick
 	$(BIN)/python $(IN_REAL_TIME) -m "realtime and not validate"
 
 quick: .venv/ready
-	$(BIN)/python -m pytest -n 2 --dist worksteal -m "not realtime and not validate"
+	$(BIN)/python -m pytest -n 2 --dist worksteal --cpu-report -m "not realtime and not validate"
 
 # The long statistical evidence: what a release, or a change of an engine or a protocol, has to bear. `make evidence` is the
 # part in virtual time.
@@ -35,7 +37,7 @@ evidence validate: export FUZZ_RUNS ?= 300
 evidence validate: export QUORBIT_EXAMPLES = all
 evidence: .venv/ready
 	@echo "fuzzing with FUZZ_SEED=$(FUZZ_SEED)"
-	$(BIN)/python -m pytest -n 2 --dist worksteal -m "(validate or drawn) and not realtime"
+	$(BIN)/python -m pytest -n 2 --dist worksteal --cpu-report -m "(validate or drawn) and not realtime"
 
 validate: evidence
 	$(BIN)/python $(IN_REAL_TIME) -m "validate and realtime"

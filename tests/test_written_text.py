@@ -7,7 +7,7 @@ import shlex
 
 import networkx as nx
 import pytest
-from hypothesis import example, given, settings
+from hypothesis import example, given
 from hypothesis import strategies as st
 from markdown_it import MarkdownIt
 from pylatexenc.latex2text import LatexNodes2Text
@@ -49,7 +49,6 @@ def cells_of_markdown(text):
     return rows
 
 
-@settings(deadline=None)
 @given(TABLES)
 @example([["_a_", "*b*"], ["`c`", "~~d~~"], ["[e](f)", "<g> &amp; \\|"]])
 def test_markdown(table):
@@ -85,7 +84,6 @@ def cells_of_latex(text):
     return rows[:-1]
 
 
-@settings(deadline=None)
 @given(TABLES)
 @example([["[a]", "*b*"], ["*c", "--d---"], ["\\e{f}", "`g'"]])
 def test_latex(table):
@@ -96,7 +94,6 @@ def test_latex(table):
 # CSV
 
 
-@settings(deadline=None)
 @given(TABLES)
 @example([["=1+1", "-a"], ["-5", "+1e3"], ["\ta", "@b"]])
 def test_csv(table):
@@ -120,14 +117,12 @@ def test_numbers_stay_numbers_in_csv():
 # Others
 
 
-@settings(deadline=None)
 @given(TEXTS)
 def test_gml(text):
     graph = f"graph [\n  node [\n    id 0\n    label {gml_string(text)}\n  ]\n]"
     assert nx.parse_gml(graph.encode("ascii").decode(), label="id").nodes[0]["label"] == text
 
 
-@settings(deadline=None)
 @given(TEXTS)
 def test_czml_references(identity):
     """Read as Cesium does: a sign after a backslash is a sign, and the first other # ends the identity."""
@@ -136,7 +131,6 @@ def test_czml_references(identity):
     assert re.sub(r"\\(.)", r"\1", found[1], flags=re.DOTALL) == identity
 
 
-@settings(deadline=None)
 @given(st.lists(TEXTS))
 def test_commands(words):
     assert shlex.split(command_line(*words)) == words

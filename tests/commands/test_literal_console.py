@@ -3,7 +3,7 @@
 import io
 
 import pytest
-from hypothesis import example, given, settings
+from hypothesis import example, given
 from hypothesis import strategies as st
 from rich.table import Table
 from rich.text import Text
@@ -16,7 +16,6 @@ TEXTS = st.text("ab[/]:=#\\$ \x1b", min_size=1, max_size=12) | st.sampled_from(
 )
 
 
-@settings(deadline=None)
 @given(TEXTS, TEXTS, TEXTS)
 @example("[/b]", "[bold]a", ":rocket:")
 def test_texts_are_printed_as_they_stand(title, header, cell):

@@ -7,7 +7,7 @@ from collections import Counter
 import networkx as nx
 import numpy as np
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from quorbit.judge.bounds import FAR
@@ -23,7 +23,6 @@ from tests.laboratory import ZERO_LOAD, Stepping
 
 
 @given(st.data())
-@settings(deadline=None)
 def test_nothing_that_is_sent_later_arrives_sooner(data: st.DataObject) -> None:
     """Against every instant at which a message can leave, with routes that come and go."""
     delays = st.one_of(st.integers(0, 9), st.just(UNREACHABLE))

@@ -71,7 +71,7 @@ def collected(hand_in: NodeReport) -> Collection:
 
 
 @given(size=st.integers(1, 60), seed=st.integers(0, 1000))
-@settings(deadline=None, max_examples=50)
+@settings(max_examples=50)
 def test_pieces_may_come_in_any_order_and_more_than_once(size: int, seed: int) -> None:
     rng, all_pieces = random.Random(seed), pieces(HAND_IN, size)
     coming = all_pieces + rng.choices(all_pieces, k=5)
@@ -130,7 +130,7 @@ def test_more_than_any_node_has_to_say_is_not_unpacked(monkeypatch: pytest.Monke
 
 
 @given(old=st.sets(st.integers(0, 20)), more=st.booleans(), size=st.integers(5, 40))
-@settings(deadline=None, max_examples=50)
+@settings(max_examples=50)
 def test_pieces_of_two_incarnations_do_not_stay_mixed_up(old: set[int], more: bool, size: int) -> None:
     """Killed while it handed in, and started again: what it hands in then is longer, or, packed, shorter."""
     one, other = NodeReport([b"1" * 40, b"two"], []), NodeReport([b"1" * 40, b"two", b"three", bytes(range(60))], [])
@@ -236,7 +236,7 @@ def test_a_death_stands_where_it_belongs(events: list[TraceRecord], stops_ns: li
     gaps=st.lists(st.tuples(st.integers(0, 5), st.booleans()), max_size=30),
     stops_ns=st.lists(st.integers(0, 80), max_size=8),
 )
-@settings(deadline=None, max_examples=200)
+@settings(max_examples=200)
 def test_however_it_died_time_goes_on_and_every_new_start_follows_a_death(
     gaps: list[tuple[int, bool]], stops_ns: list[int]
 ) -> None:

@@ -69,7 +69,7 @@ programs = st.lists(st.tuples(st.integers(0, 6), st.lists(st.integers(0, 4), max
 
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
 @given(program=programs)
-@settings(deadline=None, max_examples=50)
+@settings(max_examples=50)
 def test_what_is_late_happens_in_the_same_order_and_at_the_same_instants_as_in_virtual_time(
     loop: str, program: Program
 ) -> None:

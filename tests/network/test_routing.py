@@ -62,7 +62,7 @@ small_graphs = st.integers(2, 6).flatmap(
 
 
 @pytest.mark.parametrize("few_costs", [0, sys.maxsize], ids=["Dijkstra", "settled"])
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=150)
 @given(drawn=small_graphs)
 def test_routes_are_the_least_by_delay_hops_and_next_node(few_costs, drawn):
     nodes, edges = drawn

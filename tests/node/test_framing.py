@@ -127,7 +127,7 @@ def test_a_frame_that_goes_on_after_its_end_is_refused() -> None:
 
 
 @given(payload=st.binary(max_size=300))
-@settings(deadline=None, max_examples=500)
+@settings(max_examples=500)
 def test_random_bytes_are_refused(payload: bytes) -> None:
     assert isinstance(judge(payload), Refusal)
     assert isinstance(judge_config(payload), Refusal)
@@ -141,14 +141,14 @@ anything = st.recursive(
 
 
 @given(fields=st.lists(anything, min_size=4, max_size=7), body=st.lists(anything, max_size=6), tag=st.integers(-1, 10))
-@settings(deadline=None, max_examples=100)
+@settings(max_examples=100)
 def test_well_formed_nonsense_is_refused(fields: list[Any], body: list[Any], tag: int) -> None:
     for content in (fields, ["r", 1, ALL, 1, 1, body], ["r", 1, ALL, 1, 1, [tag, *body]]):
         assert isinstance(judge(bytes(SIGNATURE_BYTES) + packed(content)), Refusal)
 
 
 @given(body=st.sampled_from(BODIES), place=st.integers(0, 10**6), junk=st.binary(max_size=9), cut=st.integers(0, 9))
-@settings(deadline=None, max_examples=500)
+@settings(max_examples=500)
 def test_a_frame_that_was_tampered_with_is_refused(body: Body, place: int, junk: bytes, cut: int) -> None:
     good = sign_frame(Frame("r", 1, ALL, 5, 2, body), KEYS[1])
     place %= len(good)

@@ -203,7 +203,7 @@ def test_what_is_no_frame_is_refused_and_leaves_nothing_behind() -> None:
     frames=st.lists(st.tuples(st.integers(0, 8), st.none() | st.integers(-5, 120)), max_size=40),
     most=st.integers(1, 6),
 )
-@settings(deadline=None, max_examples=150)
+@settings(max_examples=150)
 def test_whatever_comes_when_the_order_is_kept_and_nothing_is_released_too_late(
     frames: list[tuple[int, int | None]], most: int
 ) -> None:

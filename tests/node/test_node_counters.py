@@ -30,7 +30,7 @@ def late(latenesses: list[int]) -> Lateness:
 
 
 @given(latenesses=latenesses_us, percent=shares, missing=st.integers(0, 30))
-@settings(deadline=None, max_examples=200)
+@settings(max_examples=200)
 def test_a_share_of_the_deliveries_was_at_most_so_late(latenesses: list[int], percent: int, missing: int) -> None:
     """Nearest rank: the ⌈share·m⌉-th smallest of m, where what never came is later than all that did."""
     ascending_us = sorted(three_digits(max(0, lateness_us)) for lateness_us in latenesses) + [math.inf] * missing

@@ -195,7 +195,7 @@ def play(net: Net, story: list[Step], rng: random.Random, pause_ns: int = 0) -> 
 
 
 @given(n=st.integers(2, 4), story=steps, seed=st.integers(0, 2**32), pause_ns=st.sampled_from([0, REQUEST_TIMEOUT_NS]))
-@settings(deadline=None, max_examples=300)
+@settings(max_examples=300)
 def test_whatever_is_lost_everybody_has_everything_once_all_have_greeted(
     n: int, story: list[Step], seed: int, pause_ns: int
 ) -> None:
@@ -213,7 +213,7 @@ def test_whatever_is_lost_everybody_has_everything_once_all_have_greeted(
 
 
 @given(n=st.integers(2, 4), story=steps, seed=st.integers(0, 2**32), kept=st.integers(0, 400))
-@settings(deadline=None, max_examples=150)
+@settings(max_examples=150)
 def test_messages_that_have_left_the_buffer_hold_nobody_up(n: int, story: list[Step], seed: int, kept: int) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(reliable_stream, "BUFFER_BYTES", kept)

@@ -55,7 +55,7 @@ def test_the_examples_of_rfc_8032(secret: str, public: str, message: str, signat
 
 
 @given(seed=st.binary(min_size=32, max_size=32), content=st.binary(max_size=200))
-@settings(deadline=None, max_examples=50)
+@settings(max_examples=50)
 def test_it_signs_and_verifies_what_openssl_does(seed: bytes, content: bytes) -> None:
     ours, theirs = SigningKey(seed), Ed25519PrivateKey.from_private_bytes(seed)
     signature = ours.sign(content)

@@ -63,7 +63,7 @@ def study_of(names, question=""):
     return {**found.to_dict(), "variants": variants, "header": found.header, "cells": found.cells(), **texts}
 
 
-@settings(deadline=None, max_examples=12)
+@settings(max_examples=12)
 @given(st.lists(TEXTS, min_size=2, max_size=3, unique_by=lambda text: " ".join(text.split())))
 def test_a_studys_page_and_its_chart(names):
     """The page is read as a browser reads it, and the chart in it as the text that it keeps."""
@@ -151,14 +151,13 @@ def test_delays_for_other_testbeds(folder, tmp_path, capsys):
         assert {row["source"] for row in csv.DictReader(file)} == {f"gs/{name}" for name in STATIONS}
 
 
-@settings(deadline=None, max_examples=30)
+@settings(max_examples=30)
 @given(title=st.text(st.characters(exclude_categories=["Cs"])))
 def test_perfetto_has_any_title(run, title):
     named = msgspec.structs.replace(run, scenario=run.scenario.model_copy(update={"title": title}))
     assert json.loads(msgspec.json.encode(trace_of(named)))["otherData"]["title"] == title
 
 
-@settings(deadline=None)
 @given(st.sets(st.text(st.characters(exclude_categories=["Cc", "Cn", "Cs", "Zl", "Zp", "Zs"]), min_size=1)))
 def test_graphml_has_any_name(names):
     """Scenarios allow no control characters and no spaces in names."""

@@ -15,7 +15,7 @@ from quorbit.judge.checks import Verdict, progress_verdict
 from quorbit.protocol import Block, QuorumCertificate
 from tests.simulation.epochs import Epochs, Schedule
 
-quick = settings(deadline=None, max_examples=100, derandomize=True)
+quick = settings(max_examples=100, derandomize=True)
 
 SYNCHRONOUS = 4
 """Epochs with honest leaders that make a new block final: the paper proves five, TLC finds four for small models."""
