@@ -81,6 +81,8 @@ def sky(
     elif domains or data:
         from quorbit.commands.sky_domains import show_domains
 
+        if domains:
+            _check_span(loaded, loaded.duration_s, delays=False)  # a cut is followed to the end of the run
         again = ("quorbit", "run", scenario, *chain.from_iterable(("--set", setting) for setting in settings))
         show_domains(loaded, at_s[0] if at_s else 0.0, domains, data, again, as_json)
     elif spread_from:
@@ -170,8 +172,8 @@ def _check_span(scenario: "Scenario", until_s: float, *, delays: bool) -> None:
     if scenario.shell and until_s > _MOST_CHOICES * interval_s and os.environ.get(LIMITS) != "off":
         raise typer.BadParameter(
             f"the {until_s:g} s from the start have more than {_MOST_CHOICES:,} choices of links; ask for an earlier"
-            f" time, move start, or raise network.reconfiguration_interval_s = {interval_s:g}; {LIFT}",
-            param_hint="'--at'",
+            f" end, move start, or raise network.reconfiguration_interval_s = {interval_s:g}; {LIFT}",
+            param_hint="--at or duration_s",
         )
     require(scenario, change_needs(scenario, until_s, delays=delays))
 

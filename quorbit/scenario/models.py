@@ -37,6 +37,7 @@ from quorbit.scenario.quantities import (
     Positive,
     Seed,
     Text,
+    TimeScale,
     WholeOrZero,
 )
 from quorbit.scenario.space import GroundStationTable, Network, Shell
@@ -268,7 +269,7 @@ class Mqtt(Table):
     """Broker to use: a URL such as "mqtt://localhost:1883" or "mqtts://user@host", or "mosquitto", "nats" or "amqtt" to
     start one. When left out, the first of these three that is installed is started. Passwords come from the
     environment, never from here."""
-    time_scale: Positive = 1.0
+    time_scale: TimeScale = 1.0
     """Wall seconds for each emulated second. More than 1 keeps runs with many replicas valid on small machines."""
     lateness_budget_ms: Milliseconds = 5.0
     """Lateness in emulated ms that 99 % of the messages must not exceed; otherwise the run is invalid. It holds for the

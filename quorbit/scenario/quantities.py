@@ -266,6 +266,7 @@ PositiveShare = Annotated[float, Strict(), Field(gt=0, le=1), Allowed("more than
 # Sums and ratios of these are still finite.
 _HUGE, _TINY = (1e100, "1e100"), (1e-100, "1e-100")
 Positive = Annotated[float, Strict(), _FINITE_POSITIVE, Allowed("more than 0", most=_HUGE, least=_TINY)]
+TimeScale = Annotated[float, Strict(), _FINITE_POSITIVE, Allowed("more than 0", most=_HUGE, least=(1e-6, "1e-6"))]
 PerSecond = Annotated[float, Strict(), _FINITE_OR_ZERO, Allowed("0 or more per second", most=_TRILLION)]
 _GBPS, _MBPS = ((rate, f"{rate:g}, a bit in 1,000 seconds") for rate in (1e-12, 1e-9))
 Gigabits = Annotated[float, Strict(), Field(gt=0), Allowed("more than 0 Gbit/s (inf: no limit)", least=_GBPS)]
@@ -364,7 +365,10 @@ def _utc(value: object) -> datetime:
         value = datetime.combine(value, time())
     if not isinstance(value, datetime):
         raise mistake("must be a date and time without quotes, such as 2026-11-22T00:00:00Z")
-    return value.replace(tzinfo=UTC) if value.tzinfo is None else value.astimezone(UTC)
+    try:
+        return value.replace(tzinfo=UTC) if value.tzinfo is None else value.astimezone(UTC)
+    except OverflowError:
+        raise mistake("must lie in the years 1 to 9999 in UTC") from None
 
 
 # JSON has no type for a TOML date-time; calling it a string would ask for quotes.

@@ -156,6 +156,9 @@ def needs_of(scenario: Scenario, on_nodes: bool = False) -> Iterator[Need]:
     yield from _network_needs(scenario, places, on_nodes)
     yield from change_needs(scenario, scenario.duration_s)
     yield from _load_needs(scenario)
+    if on_nodes and (scale := scenario.mqtt.time_scale) > 1:
+        what = f"{scenario.duration_s:g} emulated seconds"
+        yield Need(("mqtt", "time_scale"), scale, what, cpu_s=scenario.duration_s * scale)
     protocol = load_scenario_protocol(scenario)
     parameters = msgspec.convert(scenario.consensus.parameters, protocol.Parameters)
     yield from _message_needs(scenario, parameters, places.replicas)

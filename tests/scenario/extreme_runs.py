@@ -34,7 +34,7 @@ def ladders(key):
     if key.whole:
         return [[math.inf, math.nan, *huge], lowest]
     # The first tiny times are rounded to 0 ns, which often switches something off. The others are not.
-    tiny = [[5e-324, 1e-300, 1e-100, 1e-12, 1e-9]]
+    tiny = [[5e-324, 1e-300, 1e-100, 1e-12, 1e-9, 1e-6]]
     if key.name.endswith(("_s", "_ms", "_deltas")):
         tiny.append([1e-6, 1e-3])
     return [[math.inf], [math.nan], huge if key.most is None else [huge[0], key.most], lowest, *tiny]

@@ -86,6 +86,7 @@ def _little_memory(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         (LABORATORY.replace("delay_ms = 20", "delay_ms = 1e300"), "9: network.delay_ms = 1e+300: must be at most 1,000,000,000 seconds, some 32 years"),
         (LABORATORY + "[workload]\ntransaction_bytes = 1000000000000000000", "11: workload.transaction_bytes = 1000000000000000000: must be at most 1,000,000,000,000"),
         ("seed = 99999999999999999999\n" + LABORATORY, "1: seed = 99999999999999999999: must fit into 64 bits, as all whole numbers in TOML do"),
+        ("start = 0001-01-01T00:00:00+10:00\n" + LABORATORY, "1: start = 0001-01-01T00:00:00+10:00: must lie in the years 1 to 9999 in UTC"),
         # Text that is no scenario.
         (f"x = {'[' * 30_000}{']' * 30_000}\n", " has brackets or keys that are nested more than 64 levels deep"),
         (f"x = {'{a=' * 30_000}1{'}' * 30_000}\n", " has brackets or keys that are nested more than 64 levels deep"),
@@ -244,3 +245,12 @@ def test_sky_does_not_apply_the_limits_of_a_run(capsys, tmp_path, options):
 def test_sky_names_the_limit_of_its_times(capsys, at_s, sentence):
     assert main(["sky", "smoke", "--at", at_s]) == 2
     assert sentence in capsys.readouterr().err
+    assert main(["sky", "smoke", "--at", at_s, "--domains"]) == 2
+    assert sentence in capsys.readouterr().err
+
+
+def test_real_nodes_may_not_take_years_because_of_their_time_scale():
+    scenario = make_scenario(tomllib.loads(LABORATORY), ["mqtt.time_scale=1e9"])
+    check_needs(scenario)
+    with pytest.raises(ScenarioError, match=r"time_scale.*would take some 11,574 days"):
+        check_needs(scenario, on_nodes=True)
