@@ -115,7 +115,7 @@ def compare(
     if len(what) < 2:
         raise typer.BadParameter("name two scenarios or runs, or one scenario with --worlds", param_hint="WHAT")
     if all(stored):
-        for_studies = {"set": sets, "seed": seed, "repeat": repeat, "until": until, "over": over}
+        for_studies: dict[str, object] = {"set": sets, "seed": seed, "repeat": repeat, "until": until, "over": over}
         for_studies |= {"workers": workers, "scheduler": scheduler, "out": out}
         unused = [f"--{option}" for option, value in for_studies.items() if value not in (None, [])]
         warn(f"{option} has no effect on stored runs: compare their scenario.toml files instead" for option in unused)
