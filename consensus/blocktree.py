@@ -33,6 +33,10 @@ class BlockTree:
         final = self._final
         return final[height] if 0 <= height < len(final) and final[height].id == block_id else None
 
+    def open_heights(self) -> set[Height]:
+        """Return the heights of the highest final block and of all held blocks that have not been pruned."""
+        return {self.final.height, *(block.height for block in self._open.values())}
+
     def parent(self, block: Block) -> Block:
         """The parent of a held block. Raises `KeyError` for genesis and for blocks that are not held."""
         parent = self.get(block.parent, Height(block.height - 1))

@@ -1,26 +1,31 @@
 """The base of every chain protocol: a replica with a block tree and a way to fetch missing ancestors.
 
 A message that refers to a block not yet held waits for it. Because the block is most often just behind, nothing is
-asked for until Δ has passed; then its sender is asked, and after that one replica after the other. All of it
+asked for until Δ has passed; `consensus/fetching.py` then says which peer is asked, and for how many bytes. All of it
 travels as ordinary messages and costs what messages cost. Answers run downwards from the block asked for, so each
-block is checked against the name its child gives it before it is believed.
+block is checked against the name its child gives it before it is believed. A block is fetched once: not if it came
+in a proposal that still waits, and a request ends above the next block that is held or being fetched.
 
-Peers may lie: they name blocks that nobody has, answer with chains that lead nowhere, or with little at a time. So what
-is remembered for them has limits, and these protect one peer from another as well as our memory: when a room is full,
-whoever fills most of it makes room.
+Peers may lie: they name blocks that nobody has, or real ones under a wrong height, and answer with chains that lead
+nowhere. So each peer's claim is kept apart, and every table has a limit that protects one peer from another as well
+as our memory: when a table is full, the entries of the peer that fills most of it are evicted.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from itertools import islice
 from typing import ClassVar
 
 import msgspec
 
 from quorbit.consensus.blocktree import BlockTree
+from quorbit.consensus.bounded import BoundedDict
 from quorbit.consensus.effects import Committed, Held, Persist, Reason, Send, SetTimer
+from quorbit.consensus.fetching import AnswerQuota, Request, block_bytes
 from quorbit.consensus.messages import Ancestors, Block, Fetch, Message
 from quorbit.consensus.replica import Recovered, Replica, Seat
 from quorbit.consensus.types import BlockId, Height, ReplicaId
@@ -33,8 +38,6 @@ ORPHAN_LIMIT = 16 * MISSING_LIMIT
 first: what was dropped above is asked for when it is named again."""
 MADE_ROOM = 16
 """One entry in so many goes when a room is full: to look for the right ones takes as long as the room is large."""
-ROUNDS = 3
-"""Times that every replica is asked for a block before it is given up: it may lie on a branch that all have pruned."""
 
 _FETCH = "fetch"
 
@@ -43,14 +46,11 @@ _FETCH = "fetch"
 class _Missing:
     """A block that others refer to and that cannot join the tree yet, with the messages and blocks that wait for it."""
 
-    height: Height
-    named_by: set[ReplicaId]
-    """The replicas that have referred to it, or brought it."""
-    ask: ReplicaId
-    """The replica to ask for it next."""
-    ask_ns: int
-    """The time at which to ask that replica."""
-    asked: int = 0
+    named_by: dict[ReplicaId, Height]
+    """The replicas that have referred to it, or brought it, each with the height that it claims."""
+    request: Request
+    above: Height | None = None
+    """The height at which its chain probably meets what is held or being fetched; None until it is asked for."""
     messages: list[tuple[ReplicaId, Message]] = field(default_factory=list)
     children: list[Block] = field(default_factory=list)
     parent: BlockId | None = None
@@ -58,12 +58,23 @@ class _Missing:
 
     def add(self, sender: ReplicaId, message: Message) -> None:
         """Let a message wait for the block. When the room is full, the replica with most messages in it loses one."""
-        self.named_by.add(sender)
         if len(self.messages) >= MISSING_LIMIT:
             count = Counter(other for other, _ in self.messages)
             heaviest = max(count, key=lambda other: (count[other], other == sender))
             del self.messages[next(place for place, (other, _) in enumerate(self.messages) if other == heaviest)]
         self.messages.append((sender, message))
+
+
+@dataclass(slots=True)
+class _FetchState:
+    """The rest of a replica's state of fetching, in one attribute, because `Replica` may have few."""
+
+    quota: AnswerQuota
+    proposed: BoundedDict[BlockId, tuple[ReplicaId, Block]]
+    """The blocks of proposals that wait for another block, each with its sender."""
+    orphans: dict[BlockId, _Missing] = field(default_factory=dict)
+    timer_ns: int = 0
+    """The time at which the fetch timer fires."""
 
 
 def _to_drop(room: Mapping[BlockId, _Missing]) -> list[BlockId]:
@@ -78,7 +89,7 @@ def _to_drop(room: Mapping[BlockId, _Missing]) -> list[BlockId]:
 
 
 def blocks_in(recovered: Recovered) -> list[Block]:
-    """The blocks that were held before a crash, in the order in which they came."""
+    """The blocks that were held or fetched before a crash, in the order in which they came."""
     return [value for key, value in recovered.items() if isinstance(key, bytes)]
 
 
@@ -102,17 +113,29 @@ class ChainReplica(Replica):
         super().__init__(seat)
         self.tree = BlockTree()
         self._missing: dict[BlockId, _Missing] = {}
-        self._orphans: dict[BlockId, _Missing] = {}
+        self._fetching = _FetchState(AnswerQuota(seat.delta_ns), BoundedDict(MISSING_LIMIT))
+
+    @property
+    def _orphans(self) -> dict[BlockId, _Missing]:
         """Blocks that have come, but before their parents, which are missing or orphans themselves."""
+        return self._fetching.orphans
 
     def recover_tree(self, recovered: Recovered) -> None:
-        """Rebuild the tree and its final part from the blocks and the mark that were persisted."""
+        """Rebuild the tree and its final part from what was persisted, and resume the fetches that were under way."""
+        orphans = []
         for block in sorted(blocks_in(recovered), key=lambda block: block.height):
-            self.tree.insert(block)
+            if self.tree.insert(block):
+                self._fetching.quota.held_bytes += block_bytes(block)
+            else:
+                orphans.append(block)
         mark = recovered.get("final")
         final = self.tree.get(mark.block, mark.height) if mark else None
         if final:
             self.tree.finalise(final)
+        for block in reversed(orphans[:ORPHAN_LIMIT]):
+            if block.height > self.tree.final.height:
+                self.want(block.id, block.height, self.me)
+                self._keep_orphan(self.me, block)
 
     def persist_final(self) -> None:
         """Make the height of the last commit durable, so that a restart does not commit anything twice."""
@@ -127,20 +150,31 @@ class ChainReplica(Replica):
             self.tree.prune(block.height)
 
     def hold(self, block: Block) -> None:
-        """Insert a block whose parent is held; messages that waited for it are handled right after this event."""
-        pending = [block]
+        """Insert a block whose parent is held; messages that waited for it are handled right after this event.
+
+        If fetched descendants join with it, the messages of the highest come first: a replica that went through the
+        views that it has missed one by one would propose and vote in each.
+        """
+        pending, fetching = [block], self._fetching
+        released: list[_Missing] = []
         while pending:
             block = pending.pop()
-            awaited = self._missing.pop(block.id, None) or self._orphans.pop(block.id, None)
+            awaited = self._missing.pop(block.id, None) or fetching.orphans.pop(block.id, None)
             if not self.tree.insert(block):
                 # A child that lies about its height has no parent there.
                 continue
-            self.emit(Persist(block.id, block), Held(block))
+            if awaited is None or awaited.parent is None:
+                self.emit(Persist(block.id, block))
+            self.emit(Held(block))
+            fetching.quota.held_bytes += block_bytes(block)
+            fetching.proposed.pop(block.id, None)
             if awaited is not None:
-                for sender, message in awaited.messages:
-                    self.handle_later(sender, message)
+                released.append(awaited)
                 pending.extend(awaited.children)
             self.on_held(block)
+        for awaited in reversed(released):
+            for sender, message in awaited.messages:
+                self.handle_later(sender, message)
 
     def on_held(self, block: Block) -> None:
         """Handle a block that has joined the tree; parents come before their children."""
@@ -150,20 +184,31 @@ class ChainReplica(Replica):
         block = self.tree.get(block_id, Height(height))
         if block is None:
             self.want(block_id, Height(height), sender).add(sender, message)
+            if (proposed := message.proposes()) is not None:
+                self._fetching.proposed.put(proposed.id, (sender, proposed))
         return block
 
     def want(self, block_id: BlockId, height: Height, source: ReplicaId) -> _Missing:
         """Note that a block is missing, and that `source` should have it."""
         missing = self._missing.get(block_id) or self._orphans.get(block_id)
         if missing is None:
-            if not self._missing:
-                self.emit(SetTimer(_FETCH, self.delta_ns))
-            elif len(self._missing) >= MISSING_LIMIT:
+            due_ns = self.now_ns + self.delta_ns
+            if not self._missing or due_ns < self._fetching.timer_ns:
+                self._set_fetch_timer(due_ns)
+            if len(self._missing) >= MISSING_LIMIT:
                 for name in _to_drop(self._missing):
                     self._forget_missing(name)
-            missing = self._missing[block_id] = _Missing(height, {source}, source, self.now_ns + self.delta_ns)
-        missing.named_by.add(source)
+            missing = self._missing[block_id] = _Missing({source: height}, Request(self._seat, source, due_ns))
+        elif source not in missing.named_by:
+            missing.named_by[source] = height
+            missing.request.add_source(source)
         return missing
+
+    def _serve(self, peer: ReplicaId, block: Block, above: int, max_bytes: int) -> None:
+        """Send a peer a held block and its ancestors higher than `above`, within `max_bytes` and the peer's quota."""
+        chain = islice(self.tree.ancestors(block, max(0, above)), BLOCKS_PER_ANSWER)
+        if blocks := self._fetching.quota.take(peer, self.now_ns, chain, block_bytes, max_bytes):
+            self.emit(Send(peer, Ancestors(blocks)))
 
     def on_message(self, sender: ReplicaId, message: Message) -> None:
         if isinstance(message, Fetch):
@@ -176,25 +221,42 @@ class ChainReplica(Replica):
     def on_timer(self, timer: str) -> None:
         if timer != _FETCH:
             return
+        known: list[Height] = []
         for block_id, missing in list(self._missing.items()):
-            if missing.asked >= ROUNDS * self.committee.n:
+            if missing.request.due_ns > self.now_ns:
+                continue
+            sender, block = self._fetching.proposed.pop(block_id, (self.me, None))
+            if block is not None and block.height in missing.named_by.values():
+                self.handle_later(sender, Ancestors((block,)))
+            elif missing.request.exhausted:
                 self._forget_missing(block_id)
-            elif missing.ask_ns <= self.now_ns:
+            else:
+                if missing.above is None:
+                    known = known or self._known_heights()
+                    missing.above = known[max(0, bisect_left(known, min(missing.named_by.values())) - 1)]
                 self._ask(block_id, missing)
         if self._missing:
-            next_ns = min(missing.ask_ns for missing in self._missing.values())
-            self.emit(SetTimer(_FETCH, max(1, next_ns - self.now_ns)))
+            self._set_fetch_timer(min(missing.request.due_ns for missing in self._missing.values()))
+
+    def _set_fetch_timer(self, due_ns: int) -> None:
+        self._fetching.timer_ns = due_ns
+        self.emit(SetTimer(_FETCH, max(1, due_ns - self.now_ns)))
+
+    def _known_heights(self) -> list[Height]:
+        """Return the heights at which a block is held, has come or is missing, in ascending order."""
+        entries = (*self._missing.values(), *self._orphans.values())
+        return sorted(self.tree.open_heights().union(*(each.named_by.values() for each in entries)))
 
     def _ask(self, block_id: BlockId, missing: _Missing) -> None:
-        if missing.ask == self.me:
-            missing.ask = ReplicaId((missing.ask + 1) % self.committee.n)
-        final = self.tree.final.height
-        # A branch that left ours below what we call final is fetched piece by piece, further and further down.
-        above = final if missing.height > final else max(0, missing.height - BLOCKS_PER_ANSWER)
-        self.emit(Send(missing.ask, Fetch(block_id, missing.height, Height(above))))
-        missing.ask = ReplicaId((missing.ask + 1) % self.committee.n)
-        missing.ask_ns = self.now_ns + 2 * self.delta_ns
-        missing.asked += 1
+        """Ask the next peer for a block, under each height that is claimed: it answers for the true one only."""
+        request, final = missing.request, self.tree.final.height
+        peer = request.send(self.now_ns)
+        for height in dict.fromkeys(missing.named_by.values()):
+            # A branch that left ours below what we call final is fetched piece by piece, further and further down.
+            above = final if height > final else max(0, height - BLOCKS_PER_ANSWER)
+            if missing.above is not None and above < missing.above < height:
+                above = missing.above
+            self.emit(Send(peer, Fetch(block_id, height, Height(above), request.max_bytes)))
 
     def _forget_missing(self, block_id: BlockId) -> None:
         """Give a block up, with what has come of its descendants; whoever names it again starts anew."""
@@ -206,40 +268,55 @@ class ChainReplica(Replica):
     def _on_fetch(self, sender: ReplicaId, fetch: Fetch) -> None:
         block = self.tree.get(fetch.block, fetch.height)
         if block is not None:
-            lowest = max(fetch.above, block.height - BLOCKS_PER_ANSWER, 0)
-            self.emit(Send(sender, Ancestors(tuple(self.tree.ancestors(block, lowest)))))
+            self._serve(sender, block, fetch.above, fetch.max_bytes)
 
     def _on_ancestors(self, sender: ReplicaId, answer: Ancestors) -> None:
         if len(answer.blocks) > BLOCKS_PER_ANSWER:
             self.reject(sender, Reason.MALFORMED)
             return
+        highest: _Missing | None = None
         for block in answer.blocks:
             missing = self._missing.get(block.id)
             if missing is None:
+                if block.id in self._orphans:
+                    continue
                 # It may have come another way meanwhile; anything else was never asked for.
-                if block.id not in self._orphans and self.tree.get(block.id, block.height) is None:
+                if self.tree.get(block.id, block.height) is None:
                     self.reject(sender, Reason.UNREQUESTED)
-                return
-            if block.height < 1 or block.height != missing.height:
+                break
+            if block.height < 1 or block.height not in missing.named_by.values():
                 self.reject(sender, Reason.MALFORMED)
-                return
-            parent = Height(block.height - 1)
-            if self.tree.get(block.parent, parent) is not None:
+                break
+            if self.tree.get(block.parent, Height(block.height - 1)) is not None:
                 self.hold(block)
-                return
-            # What waits for this block keeps waiting under its own name.
-            self._orphans[block.id] = self._missing.pop(block.id)
-            missing.named_by.add(sender)
-            missing.parent = block.parent
-            self.want(block.parent, parent, sender).children.append(block)
+                break
+            # A replica that sleeps again before the gap is closed must not have to begin anew.
+            self.emit(Persist(block.id, block))
+            self._keep_orphan(sender, block)
+            highest = highest or missing
         if len(self._orphans) > ORPHAN_LIMIT:
             self._drop_orphans()
-        lowest = self._missing.get(answer.blocks[-1].parent) if answer.blocks else None
-        if lowest is not None:
-            if len(answer.blocks) < BLOCKS_PER_ANSWER:
-                # It could have brought more, so somebody else is asked for the rest.
-                lowest.ask = ReplicaId((sender + 1) % self.committee.n)
-            self._ask(answer.blocks[-1].parent, lowest)
+        if highest is not None:
+            self._fetch_rest(sender, answer, highest)
+
+    def _keep_orphan(self, sender: ReplicaId, block: Block) -> None:
+        """Keep a missing block that has come before its parent. What waits for it keeps waiting under its name."""
+        orphan = self._orphans[block.id] = self._missing.pop(block.id)
+        orphan.named_by.setdefault(sender, block.height)
+        orphan.parent = block.parent
+        self.want(block.parent, Height(block.height - 1), sender).children.append(block)
+
+    def _fetch_rest(self, sender: ReplicaId, answer: Ancestors, highest: _Missing) -> None:
+        """Hand the request for an answer's highest new block down to the parent of its lowest, if that is missing."""
+        last = answer.blocks[-1]
+        lowest = self._missing.get(last.parent)
+        if lowest is None or lowest.request.under_way or not highest.request.under_way:
+            return
+        request = lowest.request = highest.request
+        lowest.above = highest.above
+        complete = len(answer.blocks) == BLOCKS_PER_ANSWER or last.height - 1 == highest.above
+        if request.answered(sender, self.now_ns, sum(map(block_bytes, answer.blocks)), complete=complete):
+            self._ask(last.parent, lowest)
 
     def _drop_orphans(self) -> None:
         """Make room among the blocks that have come without their parents: the highest of a chain came first."""

@@ -291,12 +291,17 @@ class Timeout(Message, frozen=True, array_like=True, tag=True):
             yield self.timeout_certificate
 
 
+MIN_ANSWER_BYTES = 32_000
+"""The size of the first answer that a replica asks a peer for: 26 ms on a link of 10 Mbit/s."""
+
+
 class Fetch(Message, frozen=True, array_like=True, tag=True):
-    """Please send `block` and those of its ancestors that are higher than `above`."""
+    """Please send `block` and those of its ancestors that are higher than `above`, until they reach `max_bytes`."""
 
     block: BlockId
     height: Height
     above: Height
+    max_bytes: int = MIN_ANSWER_BYTES
 
 
 class Ancestors(Message, frozen=True, array_like=True, tag=True):

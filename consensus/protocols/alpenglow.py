@@ -23,6 +23,7 @@ Deviations:
   that a leader has crashed, and a leader that has begun on the last block of the window before may still exchange it.
 - Finalize votes name their block, so that 60 % of them are enough of a proof.
 - Of the certificates only a block's first one and the first proof of its finality are sent on, and skip certificates.
+- A leader that restarts makes no blocks in a window that had begun before.
 - A slot takes 1.6Δ, which is Solana's 400 ms at its Δ of 250 ms. Leaders take turns, by stake, and are not drawn.
 
 Faults: Byzantine replicas have less than 20 % of the stake, n > 5f. A further 20 % may have crashed, but only if no
@@ -330,6 +331,12 @@ class Alpenglow(ChainReplica):
         self._proof = recovered.get("proof")
         self._root()
         self._await_standstill()
+        if recovered:
+            # My window may be long over, and its blocks would carry all transactions since then.
+            self._making = None
+        if self._proof is not None and self._proof.view > self.tree.final.view:
+            # The crash came while the final block was being fetched.
+            self.handle_later(self.me, Certificates(final=(self._proof,)))
 
     def on_message(self, sender: ReplicaId, message: Message) -> None:
         if type(message) is Vote:

@@ -104,7 +104,8 @@ class LongestChain(ChainReplica):
     def on_start(self, recovered: Recovered) -> None:
         self.recover_tree(recovered)
         # Equal heights: what was persisted first was seen first.
-        self._follow(max(blocks_in(recovered), key=lambda block: block.height, default=GENESIS))
+        held = (block for block in blocks_in(recovered) if self.tree.get(block.id, block.height))
+        self._follow(max(held, key=lambda block: block.height, default=GENESIS))
         # Instants that passed while we were down are lost.
         self._await_instant(self.now_ns)
 

@@ -444,7 +444,7 @@ class MonadBft(ChainedReplica):
         assert tip is not None, "without a tip there would be a fault"
         self._enter(recovery.view, recovery.timeout_certificate)
         if self.tree.get(tip.block.id, tip.block.height) is not None:
-            self.emit(Send(sender, Ancestors((tip.block,))))
+            self._serve(sender, tip.block, tip.block.height - 1, 0)
         elif recovery.view == self.view > max(self.voted, self.refused_in):
             self.refused, self.refused_in = tip.block, self.view
             self.emit(Persist("promise", self._promise()))

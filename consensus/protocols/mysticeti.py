@@ -20,7 +20,8 @@ github.com/asonnino/mysticeti (August 2026), and so are the numbers in `FAMILIES
   `threshold_clock.rs`, messages that are late within Δ are enough: `scenarios/attacks/round_jumping.toml`.
 
 - What is missing: all of it is asked for, as the authors' synchronizer does. Made-up names can be older than those of
-  vertices that somebody has, so to ask for the oldest first would never get to these.
+  vertices that somebody has, so to ask for the oldest first would never get to these. A member that is several rounds
+  behind asks one peer at a time for the rounds that it lacks of each author, earliest first (`consensus/fetching.py`).
 - Of several vertices of one place, a member stands on the first that has come. It holds another one only if somebody
   stands on that; so a Byzantine member's other histories cost one fetch, not thousands, and take no memory for good.
 
@@ -42,13 +43,15 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import cached_property
 from hashlib import blake2b
+from itertools import islice
 from typing import ClassVar, Literal, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
 
 from quorbit.consensus.effects import Broadcast, Committed, Entered, Held, Persist, Reason, Send, SetTimer
-from quorbit.consensus.messages import GENESIS, Block, CastVote, Evidence, Message
+from quorbit.consensus.fetching import AnswerQuota, Request, block_bytes
+from quorbit.consensus.messages import GENESIS, MIN_ANSWER_BYTES, Block, CastVote, Evidence, Message
 from quorbit.consensus.pacemaker import timeout_ns
 from quorbit.consensus.replica import Dag, ProtocolFacts, Recovered, Replica, Seat
 from quorbit.consensus.types import BlockId, Committee, Height, ReplicaId, View
@@ -63,8 +66,10 @@ WAITING_LIMIT = 4096
 """The largest number of vertices that wait for others; beyond that the member with most of them gives way."""
 SPARE_LIMIT = 16
 """The number of second vertices of one author that are kept in case that somebody stands on them."""
-ASKED_IN_VAIN = 3
-"""Times that every member is asked for a vertex before it is given up."""
+NEAR_ROUNDS = 2
+"""Rounds above a member's own in which it asks for single vertices; f+1 authors beyond that show that it is behind."""
+REFERENCE_BYTES = 40
+"""The approximate size of a reference."""
 
 
 class Family(NamedTuple):
@@ -142,16 +147,25 @@ class Vertex(Message, frozen=True, array_like=True, tag=True, dict=True):
 
 
 class FetchVertices(Message, frozen=True, array_like=True, tag=True):
-    """Please send these vertices, and what they stand on that is later than round `above`."""
+    """Please send these vertices, and their authors' earlier ones that are later than round `above`."""
 
     vertices: tuple[VertexId, ...]
     above: View
 
 
+class FetchRounds(Message, frozen=True, array_like=True, tag=True):
+    """Please send each author's vertices between two rounds, both excluded, until they reach `max_bytes`."""
+
+    gaps: tuple[tuple[View, View], ...]
+    max_bytes: int
+
+
 class Vertices(Message, frozen=True, array_like=True, tag=True):
-    """The answer to a `FetchVertices`, earliest rounds first; each vertex is signed by its author."""
+    """The answer to a `FetchVertices` or `FetchRounds`, earliest rounds first; each vertex is signed by its author."""
 
     vertices: tuple[Vertex, ...]
+    of_rounds: bool = False
+    """True if it answers a `FetchRounds`."""
 
     def evidence(self) -> Iterator[Evidence]:
         for vertex in self.vertices:
@@ -201,13 +215,16 @@ class DagParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_
 class _Wanted:
     """A vertex that is missing, and those that wait for it."""
 
-    ask: ReplicaId
-    """The member to ask for it next."""
-    ask_ns: int
-    """The time at which to ask that member: messages may take Δ, and most come by themselves."""
-    asked: int = 0
-    """The number of members that were asked in vain."""
+    request: Request
+    round: int
+    """The earliest round of the vertices that stand on it."""
+    depth: int
+    """The number of rounds below `round` down to which its author's vertices are asked for with it."""
     waiting: list[Vertex] = field(default_factory=list)
+
+
+def _vertex_bytes(vertex: Vertex) -> int:
+    return block_bytes(vertex.block) + REFERENCE_BYTES * len(vertex.references)
 
 
 SKIPPED = "skipped"
@@ -383,7 +400,7 @@ class Mysticeti(Replica):
         timeout_deltas=2.0,
     )
     Parameters = DagParameters
-    messages: ClassVar[tuple[type[Message], ...]] = (Vertex, FetchVertices, Vertices)
+    messages: ClassVar[tuple[type[Message], ...]] = (Vertex, FetchVertices, FetchRounds, Vertices)
 
     @classmethod
     def facts_with(cls, parameters: DagParameters) -> ProtocolFacts:
@@ -413,6 +430,11 @@ class Mysticeti(Replica):
         """The time at which the first of it is asked for."""
         self._waits = dict.fromkeys(range(seat.committee.n), 0)
         """The number of waiting vertices of each author."""
+        self._waiting: dict[VertexId, Vertex] = {}
+        """All waiting vertices: they have come, and are not asked for."""
+        self._rounds_request: Request | None = None
+        """The fetch of whole rounds, while this member is behind."""
+        self._quota = AnswerQuota(seat.delta_ns)
         self._spare: dict[VertexId, Vertex] = {}
         """Second vertices of a place on which nobody stands yet."""
         self._blocks: set[BlockId] = set()
@@ -442,18 +464,11 @@ class Mysticeti(Replica):
             else:
                 self._take_in(sender, message, self.now_ns + self.delta_ns)
         elif type(message) is Vertices:
-            count = len(self.graph.held)
-            for vertex in message.vertices:
-                self._take_in(sender, vertex, self.now_ns)
-            if self._wanted and len(self.graph.held) > count:
-                # What is missing comes in parts: nobody has been asked in vain, and the next part is asked for at once,
-                # of the next member, as this one may have brought little.
-                for wanted in self._wanted.values():
-                    if wanted.asked:
-                        wanted.asked, wanted.ask_ns = 0, self.now_ns
-                self._ask_at(self.now_ns)
+            self._on_vertices(sender, message)
         elif type(message) is FetchVertices:
             self._answer(sender, message)
+        elif type(message) is FetchRounds:
+            self._answer_rounds(sender, message)
         else:
             self.reject(sender, Reason.UNKNOWN)
 
@@ -475,7 +490,7 @@ class Mysticeti(Replica):
 
     def _take_in(self, sender: ReplicaId, vertex: Vertex, ask_ns: int) -> None:
         """Add a vertex to the graph once all that it stands on is there; what is missing is asked for at that time."""
-        if vertex.name.vertex in self.graph.held:
+        if vertex.name.vertex in self.graph.held or vertex.name.vertex in self._waiting:
             return
         if fault := self._fault_in(vertex):
             self.reject(sender, fault)
@@ -494,7 +509,9 @@ class Mysticeti(Replica):
             elif missing is not None:
                 self._wait(vertex, missing, ask_ns)
             elif vertex.name.vertex not in self.graph.held:
-                if self._continues(vertex):
+                if not self._names_true_places(vertex):
+                    self.reject(sender, Reason.MALFORMED)
+                elif self._continues(vertex):
                     self._insert(vertex)
                     self.emit(Persist(vertex.name.vertex, vertex), Held(vertex.block), SetTimer(_NEXT, 0))
                     pending += self._waited_for(vertex.name.vertex)
@@ -519,6 +536,14 @@ class Mysticeti(Replica):
             return Reason.UNJUSTIFIED_VIEW
         return None
 
+    def _names_true_places(self, vertex: Vertex) -> bool:
+        """Return whether each reference has the round and author of the held vertex that it names.
+
+        Quorums and votes are counted by these: with false ones, a vertex could claim any round, or be a certificate.
+        """
+        held = self.graph.held
+        return tuple([held[each.vertex].name for each in vertex.references]) == vertex.references
+
     def _continues(self, vertex: Vertex) -> bool:
         """True if the block is the child of its author's last one, which is named first."""
         first, block = next(iter(vertex.references), None), vertex.block
@@ -528,6 +553,7 @@ class Mysticeti(Replica):
 
     def _insert(self, vertex: Vertex) -> None:
         self.graph.insert(vertex)
+        self._quota.held_bytes += _vertex_bytes(vertex)
         if len(self.graph.at(vertex.name.round)[vertex.name.author]) == 1:
             # Second ones are held for others' sake, and need not be named again.
             self._loose[vertex.name.vertex] = vertex
@@ -628,16 +654,26 @@ class Mysticeti(Replica):
 
     def _wait(self, vertex: Vertex, missing: VertexId, ask_ns: int) -> None:
         """Let a vertex wait for another one, which is asked for at that time unless it comes by itself."""
-        wanted = self._wanted.get(missing)
+        if missing not in self._wanted and (not self._wanted or ask_ns < self._ask_ns):
+            self._ask_at(ask_ns)
+        self._want(missing, vertex, ask_ns).waiting.append(vertex)
+        self._waiting[vertex.name.vertex] = vertex
+        self._waits[vertex.name.author] += 1
+        if len(self._waiting) > WAITING_LIMIT:
+            self._make_room()
+
+    def _want(self, missing: VertexId, above: Vertex, ask_ns: int) -> _Wanted:
+        """Note that a vertex is missing, and that the author of `above`, which stands on it, should have it."""
+        name, wanted = above.name, self._wanted.get(missing)
         if wanted is None:
-            if not self._wanted or ask_ns < self._ask_ns:
-                self._ask_at(ask_ns)
-            wanted = self._wanted[missing] = _Wanted(vertex.name.author, ask_ns)
-        if vertex not in wanted.waiting:
-            wanted.waiting.append(vertex)
-            self._waits[vertex.name.author] += 1
-            if sum(self._waits.values()) > WAITING_LIMIT:
-                self._make_room()
+            # Of an author that shows each member another history, each answer reveals more: ask for twice as much.
+            before = self._wanted.get(name.vertex)
+            depth = min(2 * before.depth, ROUNDS_PER_ANSWER) if before and before.request.under_way else 2
+            wanted = self._wanted[missing] = _Wanted(Request(self._seat, name.author, ask_ns), name.round, depth)
+        else:
+            wanted.request.add_source(name.author)
+            wanted.round = min(wanted.round, name.round)
+        return wanted
 
     def _waited_for(self, name: VertexId) -> list[Vertex]:
         """The vertices that wait for this one; they do no longer."""
@@ -645,51 +681,123 @@ class Mysticeti(Replica):
         waiting = [] if wanted is None else wanted.waiting
         for vertex in waiting:
             self._waits[vertex.name.author] -= 1
+            del self._waiting[vertex.name.vertex]
         return waiting
 
     def _make_room(self) -> None:
         """Forget the newer half of the waiting vertices of whoever has most; what others stand on is fetched again."""
         heaviest = max(self._waits, key=self._waits.__getitem__)
-        theirs = [each for found in self._wanted.values() for each in found.waiting if each.name.author == heaviest]
-        last = sorted(each.name.round for each in theirs)[len(theirs) // 2]
+        theirs = [each.name for each in self._waiting.values() if each.name.author == heaviest]
+        theirs.sort(key=lambda each: each.round)
+        for each in theirs[len(theirs) // 2 :]:
+            del self._waiting[each.vertex]
+        self._waits[heaviest] = len(theirs) // 2
         for name, wanted in list(self._wanted.items()):
-            kept = [each for each in wanted.waiting if each.name.author != heaviest or each.name.round < last]
-            self._waits[heaviest] -= len(wanted.waiting) - len(kept)
-            wanted.waiting = kept
-            if not kept:
+            wanted.waiting = [each for each in wanted.waiting if each.name.vertex in self._waiting]
+            if not wanted.waiting:
                 del self._wanted[name]
 
     def _ask(self) -> None:
-        """Ask for all that should have come: for each vertex one member after the other, first who stands on it."""
+        """Ask for all that should have come: for whole rounds if this member is behind, and for single vertices."""
+        rounds = self._ask_for_rounds()
+        near = [
+            (name, wanted)
+            for name, wanted in self._wanted.items()
+            if rounds is None or wanted.round <= self._round + NEAR_ROUNDS
+        ]
+        for name, wanted in near:
+            if name in self._waiting and wanted.request.due_ns <= self.now_ns:
+                self._want_other_references(wanted)
         questions: dict[tuple[ReplicaId, int], list[VertexId]] = {}
+        times_ns = [self.now_ns + self.delta_ns, *(() if rounds is None else (rounds.due_ns,))]
         for name, wanted in list(self._wanted.items()):
-            if wanted.asked > ASKED_IN_VAIN * self.committee.n:
-                self._waited_for(name)  # nobody has it: whoever names it has made it up
-            elif wanted.ask_ns <= self.now_ns:
-                to = wanted.ask if wanted.ask != self.me else ReplicaId((wanted.ask + 1) % self.committee.n)
-                questions.setdefault((to, wanted.asked), []).append(name)
-                wanted.ask, wanted.ask_ns = ReplicaId((to + 1) % self.committee.n), self.now_ns + 2 * self.delta_ns
-                wanted.asked += 1
-        for (to, asked), names in questions.items():
-            # Of one who shows each member another history, older vertices are missing too: in vain, ask for more below.
-            above = View(max(0, self._round - min(2 << asked, ROUNDS_PER_ANSWER)))
+            if name in self._waiting or (rounds is not None and wanted.round > self._round + NEAR_ROUNDS):
+                continue
+            if wanted.request.due_ns <= self.now_ns:
+                if wanted.request.exhausted:
+                    self._waited_for(name)  # nobody has it: the vertices that name it have made it up
+                    continue
+                questions.setdefault((wanted.request.send(self.now_ns), wanted.round - wanted.depth), []).append(name)
+            times_ns.append(wanted.request.due_ns)
+        for (to, above), names in questions.items():
             for begin in range(0, len(names), ASKED_AT_ONCE):
-                self.emit(Send(to, FetchVertices(tuple(names[begin : begin + ASKED_AT_ONCE]), above)))
+                self.emit(Send(to, FetchVertices(tuple(names[begin : begin + ASKED_AT_ONCE]), View(max(0, above)))))
         if self._wanted:
-            self._ask_at(min(each.ask_ns for each in self._wanted.values()))
+            self._ask_at(min(times_ns))
+
+    def _want_other_references(self, wanted: _Wanted) -> None:
+        """Want all else that is missing below the vertices that wait for a waiting one, so that it comes meanwhile."""
+        for vertex in wanted.waiting:
+            for each in vertex.references:
+                if each.vertex not in self.graph.held and each.vertex not in self._spare:
+                    self._want(each.vertex, vertex, self.now_ns)
+
+    def _ask_for_rounds(self) -> Request | None:
+        """Ask for the rounds between each author's last held vertex and its first waiting one, if that is due.
+
+        Returns the request, or None unless f+1 authors show that this member is behind.
+        """
+        first: dict[ReplicaId, View] = {}
+        for vertex in self._waiting.values():
+            name = vertex.name
+            first[name.author] = min(name.round, first.get(name.author, name.round))
+        ahead = [author for author, number in first.items() if number > self._round + NEAR_ROUNDS]
+        if self.committee.votes(ahead) <= self.committee.f:
+            self._rounds_request = None
+            return None
+        request = self._rounds_request = self._rounds_request or Request(self._seat, ahead[0], self.now_ns)
+        for author in ahead:
+            request.add_source(author)
+        if request.due_ns <= self.now_ns:
+            lowest, highest = max(0, self._round - ROUNDS_PER_ANSWER), max(first.values())
+            last = {author: number for number in range(lowest, self.graph.top + 1) for author in self.graph.at(number)}
+            authors = map(ReplicaId, range(self.committee.n))
+            gaps = tuple((View(last.get(author, lowest)), first.get(author, highest)) for author in authors)
+            self.emit(Send(request.send(self.now_ns), FetchRounds(gaps, request.max_bytes)))
+        return request
+
+    def _on_vertices(self, sender: ReplicaId, answer: Vertices) -> None:
+        """Take in an answer and, if it has brought something new, ask for the next part at once."""
+        count = len(self.graph.held) + len(self._waiting)
+        for vertex in answer.vertices:
+            self._take_in(sender, vertex, self.now_ns)
+        if not self._wanted:
+            self._rounds_request = None
+        elif len(self.graph.held) + len(self._waiting) != count:
+            if answer.of_rounds and self._rounds_request is not None:
+                complete = len(answer.vertices) == ROUNDS_PER_ANSWER * self.committee.n
+                size_bytes = sum(map(_vertex_bytes, answer.vertices))
+                self._rounds_request.answered(sender, self.now_ns, size_bytes, complete=complete)
+            self._ask_at(self.now_ns)
 
     def _ask_at(self, at_ns: int) -> None:
         self._ask_ns = at_ns
         self.emit(SetTimer(_FETCH, max(1, at_ns - self.now_ns)))
 
     def _answer(self, sender: ReplicaId, request: FetchVertices) -> None:
-        pending = [self.graph.held[name] for name in request.vertices if name in self.graph.held]
-        found = {vertex.name.vertex: vertex for vertex in pending}
-        while pending:
-            for each in pending.pop().references:
-                if each.round > request.above and each.vertex not in found:
-                    found[each.vertex] = self.graph.held[each.vertex]
-                    pending.append(found[each.vertex])
-        if found:
-            first = sorted(found.values(), key=lambda vertex: (vertex.name.round, vertex.name.author))
-            self.emit(Send(sender, Vertices(tuple(first[: ROUNDS_PER_ANSWER * self.committee.n]))))
+        held = self.graph.held
+        found = {name: held[name] for name in request.vertices[:ASKED_AT_ONCE] if name in held}
+        max_bytes = sum(map(_vertex_bytes, found.values())) + MIN_ANSWER_BYTES
+        chains = list(found.values())
+        for vertex in chains:
+            for each in vertex.references[:1]:
+                own = each.author == vertex.name.author and each.round > request.above
+                if own and each.vertex not in found and len(chains) < ROUNDS_PER_ANSWER * ASKED_AT_ONCE:
+                    chains.append(found.setdefault(each.vertex, held[each.vertex]))
+        if taken := self._quota.take(sender, self.now_ns, chains, _vertex_bytes, max_bytes):
+            self.emit(Send(sender, Vertices(tuple(sorted(taken, key=lambda each: each.name.round)))))
+
+    def _answer_rounds(self, sender: ReplicaId, request: FetchRounds) -> None:
+        gaps = request.gaps
+        if len(gaps) != self.committee.n:
+            self.reject(sender, Reason.MALFORMED)
+            return
+        found = (
+            vertices[0]
+            for number in range(max(0, min(above for above, _ in gaps)) + 1, self.graph.top + 1)
+            for author, vertices in self.graph.at(number).items()
+            if gaps[author][0] < number < gaps[author][1]
+        )
+        first = islice(found, ROUNDS_PER_ANSWER * self.committee.n)
+        if taken := self._quota.take(sender, self.now_ns, first, _vertex_bytes, request.max_bytes):
+            self.emit(Send(sender, Vertices(taken, of_rounds=True)))

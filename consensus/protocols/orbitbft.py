@@ -36,9 +36,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from quorbit.consensus.chain import blocks_in
 from quorbit.consensus.effects import Broadcast, Effect, Persist, Reason, Send, Settled
 from quorbit.consensus.groups import GROUPS, Group, Within
-from quorbit.consensus.messages import GENESIS, Ancestors, Block, Evidence, Fetch, Message, Vote
+from quorbit.consensus.messages import Ancestors, Block, Evidence, Fetch, Message, Vote
 from quorbit.consensus.pacemaker import timeout_ns
 from quorbit.consensus.protocols.pbft import (
     NewView,
@@ -50,7 +51,7 @@ from quorbit.consensus.protocols.pbft import (
 )
 from quorbit.consensus.replica import PlaneByPlane, ProtocolFacts, Recovered, Seat
 from quorbit.consensus.tally import Tally
-from quorbit.consensus.types import BlockId, Height, ReplicaId, View
+from quorbit.consensus.types import BlockId, Height, ReplicaId
 
 TIMEOUT_DELTAS = 12.0
 """PBFT's timeout and the time that a plane may need: a decision takes up to 7Δ."""
@@ -96,10 +97,10 @@ class OwnPlane:
     """Agreements that the replica takes part in, or has, about blocks above its final one."""
     put_off: dict[BlockId, tuple[ReplicaId, PrePrepare]] = field(default_factory=dict)
     """Proposals that a representative looks at once its plane has agreed."""
-    joined: Block = GENESIS
-    """The last block about whose agreement the replica took part."""
-    forgotten: Block = GENESIS
-    """The same before a crash, which has left nothing else of it: it takes no part in those up to there."""
+    forgotten: frozenset[BlockId] = frozenset()
+    """The blocks that were held before a crash. The replica may have voted on them in its plane, and votes there are
+    not persisted, so it takes no part in their agreements. They are listed by name: a mark such as the highest view
+    could be moved by one Byzantine proposal."""
 
     def forget(self, final: Height) -> None:
         """Drop all about blocks that are settled."""
@@ -125,7 +126,7 @@ class OrbitBft(Pbft):
 
     facts = ProtocolFacts(
         name="orbitbft",
-        paper="after Sun et al., ICDCS 2026 (arXiv 2605.08132)",
+        paper="our reading of the abstract of Sun et al., ICDCS 2026 (arXiv 2605.08132), not the authors' protocol",
         fault_bound="m > 3F planes",
         responsive="yes",
         commit_delays="7δ",
@@ -158,7 +159,7 @@ class OrbitBft(Pbft):
 
     def on_start(self, recovered: Recovered) -> None:
         if self._plane is not None:
-            self._plane.joined = self._plane.forgotten = recovered.get("joined", GENESIS)
+            self._plane.forgotten = frozenset(block.id for block in blocks_in(recovered))
         super().on_start(recovered)
 
     def on_message(self, sender: ReplicaId, message: Message) -> None:
@@ -218,12 +219,13 @@ class OrbitBft(Pbft):
     # In the plane
 
     def _is_for_plane(self, plane: OwnPlane, sender: ReplicaId, proposal: PrePrepare) -> bool:
-        """True if a proposal is the leader's, and my plane, whom I represent, has still to agree on it."""
+        """True if a proposal is the leader's, of no later view than mine, and my plane has still to agree on it."""
         block, agreement = proposal.block, plane.agreements.get(proposal.block.id)
         return (
             len(plane.members) > 1
             and self.me == plane.members[0]
             and sender == self.leader(proposal.view) == block.proposer
+            and block.view == proposal.view <= self.view
             and block.height > self.tree.final.height
             and (agreement is None or agreement.group is not None)
         )
@@ -238,11 +240,8 @@ class OrbitBft(Pbft):
 
     def _join(self, plane: OwnPlane, block: Block, proposal: PrePrepare | None) -> PlaneAgreement | None:
         """My part in my plane's agreement on a block; None if I may have had one before a crash."""
-        if block.id in plane.agreements or _place(block) <= _place(plane.forgotten):
+        if block.id in plane.agreements or block.id in plane.forgotten:
             return plane.agreements.get(block.id)
-        if _place(block) > _place(plane.joined):
-            plane.joined = block
-            self.emit(Persist("joined", block))
 
         def within(message: Any, signers: tuple[ReplicaId, ...]) -> InPlane:
             return InPlane(block.id, message, signers, block.height, proposal if type(message) is PrePrepare else None)
@@ -283,7 +282,3 @@ class OrbitBft(Pbft):
                 if agreement.block.id in plane.put_off:
                     self.handle_later(*plane.put_off.pop(agreement.block.id))
                 return
-
-
-def _place(block: Block) -> tuple[View, Height]:
-    return block.view, block.height

@@ -18,14 +18,17 @@ view, an entry of the log is a block, and a replica's log is the chain that ends
 Known faults of the published protocol: a replica that was cut off comes back with a later term, which ends that of a
 working leader; and where some pairs of replicas cannot reach each other, such elections may never end (Howard and
 Abraham, decentralizedthoughts.github.io, 12 December 2020). So, as etcd can and unless `prevote` is false, a replica
-first asks whether it would be elected; who hears a leader says no; and a leader that a majority has not answered for a
-timeout steps down (sections 6.2 and 9.6 of Ongaro's thesis).
+first asks whether it would be elected; one that has heard a leader within the timeout ignores that question and real
+requests for votes alike; and a leader that a majority has not answered for a timeout steps down (sections 4.2.3, 6.2
+and 9.6 of Ongaro's thesis; `PreVote` and `CheckQuorum` in `raft.go` of github.com/etcd-io/raft, August 2026). As there,
+the lease ends with a new term, a restart or the replica's own candidacy, and every heartbeat is answered.
 
 Deviations:
 - The first term needs no election: all begin as if they had voted for the replica whose turn is first.
 - A replica that lacks blocks fetches them, instead of having its leader go back through the log entry by entry.
 - A leader that has nothing to propose when a block is final says so at once, as etcd does, and not with its next
   heartbeat.
+- A refused vote is not answered, so a candidate that has lost waits for its timeout or for the winner.
 - There are no clients' requests to answer, no snapshots and no changes of membership.
 
 Faults: n > 2f crashes, and nothing Byzantine. Constant delay δ: final for the leader after 2δ, for the others after 3δ;
@@ -117,6 +120,12 @@ class Outdated(Message, frozen=True, array_like=True, tag=True):
     view: View
 
 
+class Behind(Message, frozen=True, array_like=True, tag=True):
+    """The answer to a heartbeat of `view` from a follower that lacks the leader's tip: it is alive, and fetches."""
+
+    view: View
+
+
 class RaftPromise(msgspec.Struct, frozen=True):
     """The state that a replica keeps over a restart, beside its blocks."""
 
@@ -163,7 +172,7 @@ class Raft(ChainReplica):
     )
     Parameters = RaftParameters
     parameters: RaftParameters
-    messages = (AppendEntries, LeaderHeartbeat, Vote, RequestVote, Granted, Outdated, Fetch, Ancestors)
+    messages = (AppendEntries, LeaderHeartbeat, Vote, RequestVote, Granted, Outdated, Behind, Fetch, Ancestors)
 
     def __init__(self, seat: Seat) -> None:
         super().__init__(seat)
@@ -177,11 +186,11 @@ class Raft(ChainReplica):
         self._for_me: set[ReplicaId] = set()
         """The replicas that have said yes to it."""
         self._answered: set[ReplicaId] = set()
-        """The replicas that have acknowledged something since I last looked, as a leader, whether a majority does."""
+        """The replicas that have answered since I last looked, as a leader, whether a majority does."""
         self._votes = Tally(seat.committee.quorum, seat.committee.stakes)
         self._timeout_ns = timeout_ns(seat, TIMEOUT_DELTAS)
-        self._heard_ns = 0
-        """When I last heard from a leader."""
+        self._heard_ns: int | None = None
+        """When I last heard from the leader of my term; None if I know of none, or have given it up."""
         self._pace = ProposalPace.of(seat, self._timeout_ns)
         self._proposed, self._proposed_ns = GENESIS, 0
 
@@ -202,7 +211,6 @@ class Raft(ChainReplica):
         if promise is not None:
             self.view, self.voted_for = promise.view, promise.voted_for
             self.tip = self.tree.get(promise.tip, promise.height) or self.tree.final
-        self._heard_ns = self.now_ns
         self.emit(Entered(self.view))
         self._await_leader()
         if promise is None:
@@ -221,6 +229,9 @@ class Raft(ChainReplica):
             self._on_request_vote(sender, message)
         elif type(message) is Granted:
             self._on_granted(sender, message)
+        elif type(message) is Behind:
+            if message.view == self.view:
+                self._answered.add(sender)
         elif type(message) is Outdated:
             if message.view > self.view:
                 self._enter(message.view)
@@ -258,6 +269,7 @@ class Raft(ChainReplica):
         if not early:
             self._enter(view)
         self._request = RequestVote(view, self.tip.view, self.tip.height, early)
+        self._heard_ns = None
         self._for_me.clear()
         self.emit(Broadcast(self._request))
         self._await_leader()
@@ -267,6 +279,7 @@ class Raft(ChainReplica):
         if self.leads:
             self._await_leader()
         self.view, self.voted_for, self.leads, self._request = view, None, False, None
+        self._heard_ns = None
         self._persist_promise()
         self.emit(Entered(view, timed_out=True))
 
@@ -275,8 +288,10 @@ class Raft(ChainReplica):
         as_new = (request.last_view, request.last_height) >= (self.tip.view, self.tip.height)
         if request.view < self.view or (request.early and request.view == self.view):
             self.emit(Send(sender, Outdated(self.view)))
+        elif self._in_lease():
+            return
         elif request.early:
-            if as_new and not self.leads and self.now_ns - self._heard_ns >= self._timeout_ns:
+            if as_new:
                 self.emit(Send(sender, Granted(request.view, early=True)))
         else:
             if request.view > self.view:
@@ -286,6 +301,11 @@ class Raft(ChainReplica):
                 self._persist_promise()
                 self._await_leader()
                 self.emit(Send(sender, Granted(request.view, early=False)))
+
+    def _in_lease(self) -> bool:
+        """Return whether I lead, or have heard my leader within the shortest timeout: etcd's `inLease`."""
+        heard = self._heard_ns is not None and self.now_ns - self._heard_ns < self._timeout_ns
+        return self.parameters.prevote and (self.leads or heard)
 
     def _on_granted(self, sender: ReplicaId, vote: Granted) -> None:
         asked = self._request
@@ -363,6 +383,8 @@ class Raft(ChainReplica):
             tip = self.holds_or_waits(message.tip, message.height, leader, message)
             if tip is not None:
                 self._match(leader, tip, message.final)
+            else:
+                self.emit(Send(leader, Behind(self.view)))
 
     def _follows(self, leader: ReplicaId, view: View) -> bool:
         """True if a message is from the leader of my term, which may have begun without me."""

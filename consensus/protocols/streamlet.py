@@ -18,6 +18,8 @@ Deviations:
 - For liveness the paper needs honest leaders in a row, and so does this: with n = 4 three of them always are. If the
   first is refused, its two followers and the next Byzantine leader's block, without which nothing could be refused, are
   the three in a row; if that leader stays silent, the next three honest ones are.
+- A leader that is still fetching a notarized chain two blocks longer than its own leaves its epoch out: a quorum would
+  refuse its block, which would only take the links' time.
 - A certificate speaks for the chain below its block: somebody honest saw that notarized before it voted.
 - The scenario's `block_interval_ms` makes epochs longer than 2Δ; with `propose_empty` off, a leader with nothing to
   say or to bring to its end leaves its epoch out.
@@ -111,6 +113,8 @@ class Streamlet(ChainReplica):
         """The certificate of the head of the longest notarized chain seen."""
         self._epoch_ns = epoch_ns(seat.timeout_ns, seat.delta_ns, EPOCH_DELTAS, self.parameters)
         self._proposed = self._echoed = View(0)
+        self._heard_length = 0
+        """The length of the longest notarized chain that a proposal has proved, held or not."""
         self._votes = seat.tally(seat.committee.quorum, seat.committee.stakes)
 
     def length(self, certificate: QuorumCertificate) -> int:
@@ -156,7 +160,7 @@ class Streamlet(ChainReplica):
 
     def _propose(self) -> None:
         parent = self.tree.get(self.longest.block, self.longest.height)
-        if parent is None:
+        if parent is None or self._heard_length > self.length(self.longest) + 1:
             return
         payload = self.payload_for(parent)
         unfinished = any(block.payload.count for block in self.tree.ancestors(parent, self.tree.final.height))
@@ -173,6 +177,7 @@ class Streamlet(ChainReplica):
         if fault := self._fault_in(sender, proposal):
             self.reject(sender, fault)
             return
+        self._heard_length = max(self._heard_length, self.length(justify))
         if not self.holds_or_waits(justify.block, justify.height, sender, proposal):
             return
         self.hold(block)

@@ -412,11 +412,14 @@ class Tendermint(ChainReplica):
             self.reject(sender, Reason.MALFORMED)
         elif not self.holds_or_waits(block.parent, block.height - 1, sender, message):
             return
+        new = view not in self.proposals
         first = self.proposals.setdefault(view, message)
         if first.block != block or first.valid_view != message.valid_view:
             self.reject(sender, Reason.EQUIVOCATION)
             return
-        self._seen_ns = self.now_ns
+        if new and (view <= self.view or view == self.first_view(self.height + 1)):
+            # The block interval counts from here: repeated proposals, or those of far rounds, must not restart it.
+            self._seen_ns = self.now_ns
         if sound:
             self.hold(block)
             self._settle()

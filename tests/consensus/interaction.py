@@ -45,10 +45,10 @@ from quorbit.consensus.protocols.autobahn import (
     Prepare,
 )
 from quorbit.consensus.protocols.monadbft import REFUSE, Advance, Recovery, Reproposal, TipCertificate
-from quorbit.consensus.protocols.mysticeti import FetchVertices, Vertices
+from quorbit.consensus.protocols.mysticeti import FetchRounds, FetchVertices, Vertices
 from quorbit.consensus.protocols.orbitbft import InPlane
 from quorbit.consensus.protocols.pbft import NewView, PrePrepare, StableCheckpoint, ViewChange
-from quorbit.consensus.protocols.raft import Granted, LeaderHeartbeat, Outdated, RequestVote
+from quorbit.consensus.protocols.raft import Behind, Granted, LeaderHeartbeat, Outdated, RequestVote
 from quorbit.consensus.protocols.streamlet import Echo
 from quorbit.consensus.protocols.tendermint import NIL, Standing, Tendermint, TendermintProposal
 from quorbit.protocol import (
@@ -342,7 +342,7 @@ class Words:
                 return f"ask what was decided since slot {message.above}"
             case Cuts():
                 return f"send {joined(f'cut {each.cut.slot}' for each in reversed(message.decisions))}"
-            case FetchVertices():
+            case FetchVertices() | FetchRounds():
                 return "ask for what is missing"
             case Vertices():
                 return f"send {joined(self.block(each.block.id) for each in message.vertices)}"
@@ -376,6 +376,8 @@ class Words:
                 return f"{'say that it would' if message.early else 'vote for it'} in {self.view(message.view)}"
             case LeaderHeartbeat():
                 return f"tell that b{message.final} is final" if message.final else "tell that it is there"
+            case Behind():
+                return "answer that it is behind"
             case Outdated():
                 return f"tell that it is {self.view(message.view)}"
             case Notarized() | Echo():
@@ -418,6 +420,8 @@ class Words:
                 return f"{count} would" if message.early else many.format("vote")
             case LeaderHeartbeat():
                 return f"heartbeat of {source}"
+            case Behind():
+                return f"{source} is behind"
             case Outdated():
                 return f"{self.view(message.view)} has begun"
             case Notarized() | Echo():

@@ -21,6 +21,7 @@ from quorbit.consensus.protocols.alpenglow import (
     Skip,
     SkipCertificate,
     SlotBlock,
+    SlotPromise,
     first_of,
 )
 from quorbit.protocol import (
@@ -376,3 +377,15 @@ def test_an_equivocating_leader_stops_everybody_if_another_fifth_has_crashed() -
     stuck = equivocating(11, crashed=2)
     assert failed(stuck) == {"progress"}
     assert max(heights(stuck)) == 0
+
+
+def test_a_restart_resumes_the_fetch_of_a_final_block() -> None:
+    effects = fresh().start({"proof": certificate(FINALIZE, 1, FIRST, 1, 2, 3, 4)}, 0)
+    assert SetTimer("fetch", DELTA_NS) in effects
+
+
+def test_a_leader_that_restarts_makes_no_blocks_in_a_window_that_had_begun() -> None:
+    leader = fresh(1)
+    leader.start({"promise": SlotPromise((), View(0))}, 10**6)
+    assert not leader.fire("make", 10**6 + SLOT_NS)
+    assert started(1).fire("make", SLOT_NS)

@@ -5,7 +5,9 @@ from __future__ import annotations
 import pytest
 
 from quorbit.consensus import chain
-from quorbit.consensus.chain import BLOCKS_PER_ANSWER, MISSING_LIMIT, ORPHAN_LIMIT, ROUNDS
+from quorbit.consensus.chain import BLOCKS_PER_ANSWER, MISSING_LIMIT, ORPHAN_LIMIT
+from quorbit.consensus.fetching import ROUNDS
+from quorbit.consensus.messages import MIN_ANSWER_BYTES
 from quorbit.consensus.protocols.longest_chain import LongestChain, LongestChainParameters, Mined
 from quorbit.protocol import (
     GENESIS,
@@ -18,6 +20,7 @@ from quorbit.protocol import (
     Held,
     Message,
     Payload,
+    Persist,
     Reason,
     Rejected,
     ReplicaId,
@@ -35,10 +38,10 @@ def replica(me: int = 0) -> LongestChain:
     return made
 
 
-def line(length: int, parent: Block = GENESIS, by: int = 1) -> list[Block]:
+def line(length: int, parent: Block = GENESIS, by: int = 1, size_bytes: int = 0) -> list[Block]:
     blocks = [parent]
     for view in range(1, length + 1):
-        blocks.append(Block(blocks[-1].id, Height(blocks[-1].height + 1), View(view), ReplicaId(by), Payload(0, 0, 0)))
+        blocks.append(Block(blocks[-1].id, blocks[-1].height + 1, view, by, Payload(0, 0, size_bytes)))
     return blocks[1:]
 
 
@@ -67,11 +70,11 @@ def test_the_sender_is_asked_first_and_then_one_after_the_other_but_never_onesel
     late = replica(me=3)
     tell(late, 1, Mined(line(2)[1]))
     now_ns, whom = DELTA_NS, []
-    for _ in range(4):
+    for deltas in (2, 4, 8, 8):
         effects = list(late.fire("fetch", now_ns))
         whom += asked(effects)
-        assert effects[-1] == SetTimer("fetch", 2 * DELTA_NS)
-        now_ns += 2 * DELTA_NS
+        assert effects[-1] == SetTimer("fetch", deltas * DELTA_NS)
+        now_ns += deltas * DELTA_NS
     assert whom == [(1, 1), (2, 1), (0, 1), (1, 1)]
 
 
@@ -252,6 +255,99 @@ def test_a_branch_below_the_final_block_is_fetched_down_to_where_it_left() -> No
     _, effects = fetch_all(deep, source)
     assert held(effects) == other
     assert deep.tip == other[-1]
+
+
+def holding(blocks):
+    source = replica(1)
+    for block in blocks:
+        tell(source, block.proposer, Mined(block))
+    return source
+
+
+def sent(effects):
+    return [effect.message for effect in effects if isinstance(effect, Send)]
+
+
+def test_an_answer_ends_with_the_block_that_reaches_the_bytes_asked_for():
+    blocks = line(50, size_bytes=10_000)
+    (answer,) = sent(tell(holding(blocks), 0, Fetch(blocks[-1].id, 50, 0, 35_000)))
+    assert [block.height for block in answer.blocks] == [50, 49, 48, 47]
+
+
+def test_a_peer_that_keeps_asking_is_served_the_chain_twice():
+    blocks = line(50, size_bytes=10_000)
+    source, fetch = holding(blocks), Fetch(blocks[-1].id, 50, 0, 10**9)
+    served = sum(answer.payload_bytes for _ in range(100) for answer in sent(tell(source, 2, fetch)))
+    assert 1_000_000 <= served < 1_000_000 + 2 * MIN_ANSWER_BYTES
+
+
+def test_blocks_that_came_in_waiting_proposals_are_not_fetched():
+    blocks, late = line(9), replica()
+    for block in blocks[5:]:
+        tell(late, 1, Mined(block))
+    assert sent(late.fire("fetch", DELTA_NS)) == [Fetch(blocks[4].id, 5, 0)]
+    assert sent(late.fire("fetch", DELTA_NS + 1)) == []
+    assert held(tell(late, 1, Ancestors(tuple(reversed(blocks[:5]))))) == blocks
+
+
+def test_a_request_ends_above_what_is_held_or_being_fetched():
+    blocks = line(20)
+    late = holding(blocks[:4])
+    for block in (blocks[9], blocks[19]):
+        tell(late, 1, Mined(block))
+    assert [(each.height, each.above) for each in sent(late.fire("fetch", DELTA_NS))] == [(9, 4), (19, 9)]
+
+
+def test_made_up_names_at_every_height_cost_one_round_trip():
+    blocks, late = line(60), replica()
+    for height in range(2, 60):
+        tell(late, 2, Mined(Block(b"%d" % height, height, 1, 2, Payload(0, 0, 0))))
+    tell(late, 1, Mined(blocks[-1]))
+    source, requests = holding(blocks), sent(late.fire("fetch", DELTA_NS))[-1:]
+    for _ in range(2):
+        effects = tell(late, 1, *sent(tell(source, 0, *requests)), DELTA_NS)
+        requests = sent(effects)
+    assert held(effects) == blocks
+
+
+@pytest.mark.parametrize("wrong", [0, 1, 1000])
+def test_a_block_that_was_first_named_under_a_wrong_height_is_fetched_from_any_peer(wrong):
+    blocks, late = line(3), replica()
+    tell(late, 2, Mined(Block(blocks[1].id, wrong + 1, 1, 2, Payload(0, 0, 0))))
+    tell(late, 1, Mined(blocks[2]))
+    source = holding(blocks)
+    (answer,) = [each for request in sent(late.fire("fetch", DELTA_NS)) for each in sent(tell(source, 0, request))]
+    assert held(tell(late, 3, answer)) == blocks
+
+
+def test_a_newly_missing_block_does_not_wait_for_the_backoff_of_another():
+    late = replica()
+    tell(late, 2, Mined(made_up(0, 2)))
+    for now_ns in (DELTA_NS, 3 * DELTA_NS, 7 * DELTA_NS):
+        late.fire("fetch", now_ns)
+    assert tell(late, 1, Mined(line(2)[1]), 8 * DELTA_NS) == [SetTimer("fetch", DELTA_NS)]
+
+
+def test_a_restart_resumes_a_fetch_where_it_was():
+    blocks, late = line(100), replica()
+    tell(late, 1, Mined(blocks[-1]))
+    effects = tell(late, 1, Ancestors(tuple(reversed(blocks[40:-1]))))
+    again = LongestChain(seat(0, LongestChainParameters(confirmations=10**6)))
+    again.start({each.key: each.value for each in effects if isinstance(each, Persist)}, 0)
+    assert again.tip == GENESIS
+    assert sent(again.fire("fetch", DELTA_NS)) == [Fetch(blocks[39].id, 40, 0)]
+    assert held(tell(again, 1, Ancestors(tuple(reversed(blocks[:40]))))) == blocks[:-1]
+
+
+def test_after_a_fetch_the_newest_waiting_message_is_handled_first():
+    """It takes a replica to the current view, so that it does not propose in those that are over."""
+    blocks, late, handled = line(5), replica(), []
+    for block in blocks[2:]:
+        tell(late, 1, Mined(block))
+    late.fire("fetch", DELTA_NS)
+    late._on_mined = lambda sender, message: handled.append(message.block.height)
+    tell(late, 1, Ancestors((blocks[1], blocks[0])))
+    assert handled == [5, 4, 3]
 
 
 class Unhurried(LongestChain):

@@ -342,3 +342,9 @@ def test_a_fetched_block_commits_its_parent_if_their_views_are_consecutive() -> 
     replica.hold(blocks[1])
     effects = tell(replica, 2, Advance(certificate(PHASE, 2, blocks[1])))
     assert Committed(blocks[0]) in effects
+
+
+def test_a_leader_that_keeps_asking_for_the_tip_is_not_served_for_ever() -> None:
+    tip, replica = on(FIRST, SECOND), holding(0, FIRST, SECOND)
+    recovery = Recovery(View(3), gave_up(2, tip, tip, tip))
+    assert [bool(votes(tell(replica, 3, recovery))) for _ in range(600)][::599] == [True, False]

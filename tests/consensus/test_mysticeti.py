@@ -18,6 +18,7 @@ from quorbit.consensus.protocols.mysticeti import (
     WAITING_LIMIT,
     Committer,
     DagParameters,
+    FetchRounds,
     FetchVertices,
     Mysticeti,
     Reference,
@@ -376,3 +377,60 @@ def test_a_restarted_member_makes_no_second_vertex_and_commits_nothing_twice() -
     again = list(Mysticeti(seat(0, DagParameters())).start(store, 0))
     assert {each.name.vertex for each in made(again)} <= store.keys(), "nothing but what it had made"
     assert not [effect for effect in again if isinstance(effect, Committed)]
+
+
+def test_a_vertex_that_names_real_vertices_under_false_places_is_rejected():
+    """Otherwise it could claim any round, or count one vote as a quorum's."""
+    replica, first = member(0), [vertex(1, author, ()) for author in range(4)]
+    for each in first:
+        tell(replica, each.name.author, each)
+    far = vertex(10**9, 3, first)
+    far = Vertex(far.block, tuple(msgspec.structs.replace(each, round=10**9 - 1) for each in far.references))
+    thrice = Vertex(vertex(2, 3, first).block, tuple(Reference(1, each, first[3].name.vertex) for each in (3, 0, 1)))
+    for false in (far, thrice):
+        assert tell(replica, 3, false) == [Rejected(3, Reason.MALFORMED)]
+
+
+def history(rounds, size_bytes):
+    """The vertices of replicas 1 to 3, round by round, and a member that holds them all."""
+    layers, source = [[]], member(1)
+    for number in range(1, rounds + 1):
+        layers.append([vertex(number, author, layers[-1], size_bytes) for author in (1, 2, 3)])
+        for each in layers[-1]:
+            tell(source, each.name.author, each)
+    return layers[1:], source
+
+
+def sent(effects):
+    return [effect.message for effect in effects if isinstance(effect, Send)]
+
+
+def test_a_member_that_is_behind_fetches_each_vertex_once_with_one_request_at_a_time():
+    (layers, source), late, fetched = history(40, 3000), member(0), []
+    for each in (*layers[-2], *layers[-1]):
+        tell(late, each.name.author, each)
+    while requests := sent(late.fire("fetch", DELTA_NS)):
+        assert len(requests) == 1
+        assert sent(late.fire("fetch", 2 * DELTA_NS)) == [], "its answer is under way"
+        (answer,) = sent(tell(source, 0, *requests))
+        assert answer.payload_bytes < requests[0].max_bytes + 3000
+        fetched += answer.vertices
+        tell(late, 1, answer, DELTA_NS)
+        late.fire("next", DELTA_NS)
+    assert fetched == [each for found in layers[:-2] for each in found]
+    assert late.graph.top == 40
+
+
+def test_one_author_alone_cannot_make_a_member_ask_for_rounds():
+    (layers, _), late = history(10, 0), member(0)
+    tell(late, 3, layers[-1][2])
+    assert [type(each) for each in sent(late.fire("fetch", DELTA_NS))] == [FetchVertices]
+
+
+@pytest.mark.parametrize("by_name", [False, True])
+def test_a_peer_that_keeps_asking_is_served_the_graph_twice(by_name):
+    layers, source = history(20, 10_000)
+    request = FetchVertices((layers[-1][0].name.vertex,), 0) if by_name else FetchRounds(((0, 99),) * 4, 10**9)
+    served = sum(answer.payload_bytes for _ in range(100) for answer in sent(tell(source, 0, request)))
+    assert 1_200_000 < served < 1_260_000
+    assert tell(source, 2, FetchRounds((), 1)) == [Rejected(2, Reason.MALFORMED)]

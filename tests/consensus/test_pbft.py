@@ -463,7 +463,7 @@ def test_a_committed_block_that_nobody_sent_for_long_is_asked_for_again() -> Non
     for sender in (0, 1, 2):
         tell(replica, sender, vote(COMMIT, 0, ONE))
     now_ns = 0
-    while SetTimer("fetch", 2 * DELTA_NS) in replica.fire("fetch", now_ns := now_ns + 2 * DELTA_NS):
+    while replica.fire("fetch", now_ns := now_ns + 2 * DELTA_NS):
         pass
     assert SetTimer("fetch", DELTA_NS) in replica.fire(REQUEST, now_ns)
 

@@ -115,9 +115,9 @@ PROPOSAL = PrePrepare(View(0), BLOCK)
 INVENTED = child(GENESIS, 4, 16)
 
 
-def started(me: int, **recovered: object) -> OrbitBft:
+def started(me: int, recovered: dict | None = None) -> OrbitBft:
     replica = OrbitBft(seat(me, OrbitBftParameters(), committee=SIXTEEN, leaders=OrbitBft.facts.leaders()))
-    replica.start(recovered, 0)
+    replica.start(recovered or {}, 0)
     return replica
 
 
@@ -204,10 +204,11 @@ def test_what_does_not_belong_into_the_plane_is_rejected(sender: int, message: I
 def test_after_a_crash_a_replica_takes_no_part_in_agreements_that_it_may_have_had_a_part_in() -> None:
     """It has kept nothing else of them."""
     proposal = in_plane(PrePrepare(View(0), child(GENESIS, 0, 16)), proposal=PROPOSAL)
-    assert votes_of(tell(started(5, joined=BLOCK), 4, proposal)) == []
+    held = {BLOCK.id: BLOCK}
+    assert votes_of(tell(started(5, held), 4, proposal)) == []
     assert [each.kind for each in votes_of(tell(started(5), 4, proposal))] == []
     assert any(isinstance(each, Broadcast) for each in tell(started(5), 4, proposal))
-    assert not any(isinstance(each, Broadcast) for each in tell(started(5, joined=BLOCK), 4, proposal))
+    assert not any(isinstance(each, Broadcast) for each in tell(started(5, held), 4, proposal))
 
 
 # Members that lie in their planes

@@ -12,6 +12,7 @@ from quorbit.consensus.protocols.raft import (
     ELECTION,
     HEARTBEAT,
     AppendEntries,
+    Behind,
     Granted,
     LeaderHeartbeat,
     Outdated,
@@ -126,13 +127,13 @@ def test_without_prevote_the_term_begins_with_the_question() -> None:
 def test_a_replica_votes_once_a_term_and_makes_it_durable_first() -> None:
     replica = following(0, FIRST)
     request = RequestVote(View(2), View(1), Height(1), early=False)
-    effects = tell(replica, 3, request)
+    effects = tell(replica, 3, request, TIMEOUT_NS)
     assert [effect for effect in effects if isinstance(effect, Persist | Send)][-2:] == [
         Persist("promise", RaftPromise(View(2), ReplicaId(3), FIRST.id, Height(1))),
         Send(ReplicaId(3), Granted(View(2), early=False)),
     ]
-    assert said(tell(replica, 4, request)) == []
-    assert said(tell(replica, 3, request)) == [Granted(View(2), early=False)]
+    assert said(tell(replica, 4, request, TIMEOUT_NS)) == []
+    assert said(tell(replica, 3, request, TIMEOUT_NS)) == [Granted(View(2), early=False)]
 
 
 @pytest.mark.parametrize("early", [False, True])
@@ -296,3 +297,36 @@ def test_blocks_of_earlier_terms_are_final_only_below_one_of_the_leaders_own(pro
     for who in (2, 3):
         cluster.fire(who, "fetch", 0)
     assert (len({chain[0] for chain in cluster.final if chain}) == 1) == agree
+
+
+# As etcd does it
+
+
+def test_a_leader_whose_majority_is_catching_up_stays():
+    leader = leading()
+    for follower in (0, 2, 3):
+        (answer,) = said(tell(started(follower), 1, LeaderHeartbeat(View(1), FIRST.id, Height(1), Height(0))))
+        assert answer == Behind(View(1))
+        tell(leader, follower, answer)
+    leader.fire(ELECTION, TIMEOUT_NS)
+    assert leader.leads
+    for follower in (0, 2, 3):
+        tell(leader, follower, Behind(View(0)))
+    leader.fire(ELECTION, 2 * TIMEOUT_NS)
+    assert not leader.leads, "answers of another term do not count"
+
+
+def test_a_replica_that_hears_a_leader_ignores_a_real_request_for_votes():
+    request = RequestVote(View(2), View(1), Height(1), early=False)
+    for replica in (following(0, FIRST), leading()):
+        assert tell(replica, 3, request, TIMEOUT_NS - 1) == []
+    assert said(tell(following(0, FIRST, parameters=PUBLISHED), 3, request)) == [Granted(View(2), early=False)]
+
+
+def test_the_lease_ends_with_a_candidacy_a_new_term_or_a_restart():
+    candidate, in_new_term, restarted = following(0, FIRST), following(0, FIRST), started(0)
+    candidate.fire(ELECTION, 0)
+    tell(in_new_term, 2, Outdated(View(2)))
+    restarted.start({"promise": RaftPromise(View(1), None, GENESIS.id, Height(0))}, 0)
+    for replica in (candidate, in_new_term, restarted):
+        assert said(tell(replica, 3, RequestVote(View(3), View(1), Height(1), early=True))) == [Granted(View(3), True)]

@@ -291,3 +291,10 @@ def test_a_restarted_replica_remembers_how_long_the_chain_was_for_which_it_voted
     restarted, _ = again(0, said, 2 * EPOCH_NS)
     assert (restarted.longest, restarted.tree.final) == (qc(FIRST), FIRST)
     assert votes_in(tell(restarted, 3, proposal(child(GENESIS, 3), GENESIS))) == []
+
+
+@pytest.mark.parametrize(("behind", "proposes"), [(1, True), (2, False)])
+def test_a_leader_that_is_still_fetching_a_much_longer_chain_leaves_its_epoch_out(behind: int, proposes: bool) -> None:
+    leader, blocks = started(0, epoch=3), chain(behind + 1)
+    tell(leader, blocks[-1].proposer, proposal(blocks[-1], blocks[-2]))
+    assert any(isinstance(effect, Broadcast) for effect in leader.fire("epoch", 3 * EPOCH_NS)) == proposes

@@ -663,3 +663,15 @@ def test_a_replica_that_restarts_after_a_decision_begins_the_next_height() -> No
     replica, effects = again(0, said)
     assert (replica.view, replica.step, replica.tree.final) == (at(2, 0), "propose", FIRST)
     assert Broadcast(Standing(certificate(PRECOMMIT, 4_000_001, FIRST, 1, 2, 3))) in effects
+
+
+def test_repeated_proposals_and_those_of_far_rounds_do_not_restart_the_block_interval() -> None:
+    replica = Tendermint(seat(1, TendermintParameters(block_interval_ms=1)))
+    replica.start({}, 0)
+    tell(replica, 3, proposal(block(1, 2), 2), 999_999)
+    assert Broadcast(proposal(FIRST)) in replica.fire("pace", 1_000_000)
+    follower = Tendermint(seat(2, TendermintParameters(block_interval_ms=1)))
+    follower.start({}, 0)
+    for now_ns in (0, 999_999):
+        tell(follower, 1, proposal(FIRST), now_ns)
+    assert SetTimer("pace", 1_000_000) in hear(follower, ballot(PRECOMMIT, 0, FIRST), 0, 1, 3)

@@ -1,0 +1,172 @@
+"""The flow control of catching up, for every protocol: which peer to ask, when, for how much, and how much to serve.
+
+A replica does not know the rate of its links, and answers share their queues with proposals and votes. So:
+
+- A `Request` has one answer under way at a time. The first answer is small. The next is twice as large while round
+  trips stay below 2Δ and grow by less than Δ/4, and half as large otherwise: the idea of LEDBAT (RFC 6817).
+- A request without an answer goes to the next peer after 2Δ, or twice a recent round trip. That timeout doubles with
+  every retry, up to 8Δ.
+- A peer that answers with less than it was asked for loses its turn, and no turn lasts longer than 32Δ. A Byzantine
+  peer can therefore delay a fetch, but not stop it.
+- An `AnswerQuota` serves each peer twice the bytes that the replica holds, and beyond that one small answer per 2Δ.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import TypeVar
+
+from quorbit.consensus.messages import MIN_ANSWER_BYTES, Block
+from quorbit.consensus.replica import Seat
+from quorbit.consensus.types import ReplicaId
+
+MAX_ANSWER_BYTES = 8_000_000
+"""The size at which an answer ends, whatever was asked for."""
+HEADER_BYTES = 64
+"""The approximate size of a block without its transactions."""
+ROUNDS = 3
+"""Times that every replica is asked for a block before it is given up: it may lie on a branch that all have pruned."""
+BACKOFF_DELTAS = 8
+"""The longest timeout that retries alone lead to, in multiples of Δ."""
+TURN_DELTAS = 32
+"""The longest time for which one peer is asked again and again, and the longest timeout, in multiples of Δ."""
+
+Item = TypeVar("Item")
+
+
+def block_bytes(block: Block) -> int:
+    """Return the size that a block counts with in an answer."""
+    return HEADER_BYTES + block.payload.size_bytes
+
+
+class Request:
+    """The schedule of one fetch, which may take many answers.
+
+    At `due_ns`, call `send` and ask the peer that it returns for `max_bytes`. When an answer brings something new,
+    call `answered`.
+    """
+
+    def __init__(self, seat: Seat, source: ReplicaId, due_ns: int) -> None:
+        """`source` is the first peer to ask, at `due_ns`."""
+        self.due_ns = due_ns
+        self.max_bytes = MIN_ANSWER_BYTES
+        self.unanswered = 0
+        """The number of peers that were asked since the last answer, or since the last new source."""
+        self._seat = seat
+        self._next = source
+        self._sources = {seat.me: False, source: False}
+        """The peers that claim to have the data; true for those that are still to be asked out of turn."""
+        self._sent_ns: dict[ReplicaId, int] = {}
+        self._timeout_ns = 2 * seat.delta_ns
+        self._fastest_ns: int | None = None
+        """The shortest round trip of the current peer's turn; None before its first answer."""
+        self._turn_ends_ns = 0
+
+    @property
+    def under_way(self) -> bool:
+        """True if a peer has been asked and its answer has not come."""
+        return bool(self._sent_ns)
+
+    @property
+    def exhausted(self) -> bool:
+        """True if every peer has been asked `ROUNDS` times without an answer."""
+        return self.unanswered >= ROUNDS * self._seat.committee.n
+
+    def add_source(self, peer: ReplicaId) -> None:
+        """Note a peer that claims to have the data: it is asked before those that do not, once."""
+        if peer not in self._sources:
+            self._sources[peer], self.unanswered = True, 0
+
+    def send(self, now_ns: int) -> ReplicaId:
+        """Choose the peer to ask now, and set `due_ns` to the time at which the next one is asked."""
+        if self._sent_ns:
+            longest_ns = max(self._timeout_ns, BACKOFF_DELTAS * self._seat.delta_ns)
+            self._timeout_ns = min(2 * self._timeout_ns, longest_ns)
+            self._end_turn()
+        peer = next((each for each, due in self._sources.items() if due), None) if self._sent_ns else None
+        if peer is not None:
+            self._sources[peer] = False
+        else:
+            peer = self._next if self._next != self._seat.me else self._after(self._next)
+            self._next = self._after(peer)
+        # An answer may be to any of several requests; the first of them gives the longest round trip.
+        self._sent_ns.setdefault(peer, now_ns)
+        self.due_ns = now_ns + self._timeout_ns
+        self.unanswered += 1
+        return peer
+
+    def answered(self, peer: ReplicaId, now_ns: int, size_bytes: int, *, complete: bool = False) -> bool:
+        """Adapt to an answer, and make the next request due now; False if the answer under way is still awaited.
+
+        `complete` says that the answer could not have been longer, although it has less than `max_bytes`.
+        """
+        full = complete or size_bytes >= self.max_bytes
+        if peer in self._sent_ns:
+            self._adapt(peer, now_ns, size_bytes, full)
+        elif full and self._sent_ns:
+            # A peer that was not asked does not get the turn.
+            self._next = next(reversed(self._sent_ns))
+        else:
+            return False
+        self._sent_ns.clear()
+        self.due_ns, self.unanswered = now_ns, 0
+        return True
+
+    def _adapt(self, peer: ReplicaId, now_ns: int, size_bytes: int, full: bool) -> None:
+        """Set the next request's peer, size and timeout from this answer's size and round trip."""
+        delta_ns, round_trip_ns = self._seat.delta_ns, now_ns - self._sent_ns[peer]
+        if self._fastest_ns is None:
+            self._fastest_ns, self._turn_ends_ns = round_trip_ns, self._sent_ns[peer] + TURN_DELTAS * delta_ns
+        self._fastest_ns = min(self._fastest_ns, round_trip_ns)
+        if full and now_ns < self._turn_ends_ns:
+            queued = round_trip_ns > min(self._fastest_ns + delta_ns // 4, 2 * delta_ns)
+            used = min(size_bytes, self.max_bytes)
+            self.max_bytes = min(max(used // 2 if queued else 2 * used, MIN_ANSWER_BYTES), MAX_ANSWER_BYTES)
+            self._next = peer
+        else:
+            self._end_turn()
+            self._next = self._after(peer)
+        # Blocks differ in size, so one quick answer says little about the next: the timeout falls slowly.
+        needed_ns = 2 * max(delta_ns, round_trip_ns)
+        self._timeout_ns = min(max(needed_ns, self._timeout_ns * 7 // 8), TURN_DELTAS * delta_ns)
+
+    def _end_turn(self) -> None:
+        """Forget what was measured: the route to the next peer is another one."""
+        self.max_bytes, self._fastest_ns = MIN_ANSWER_BYTES, None
+
+    def _after(self, peer: ReplicaId) -> ReplicaId:
+        return ReplicaId((peer + 1) % self._seat.committee.n)
+
+
+class AnswerQuota:
+    """The bytes that a replica serves to each peer: a leaky bucket that is twice as large as all that it holds.
+
+    An honest peer needs each block once. The replica adds the size of every block that it takes in to `held_bytes`.
+    """
+
+    __slots__ = ("_delta_ns", "_served", "held_bytes")
+
+    def __init__(self, delta_ns: int) -> None:
+        self.held_bytes = 0
+        self._delta_ns = max(1, delta_ns)
+        self._served: dict[ReplicaId, tuple[int, int]] = {}
+        """The bytes in each peer's bucket, and the time of its last answer."""
+
+    def take(
+        self, peer: ReplicaId, now_ns: int, items: Iterable[Item], size: Callable[[Item], int], max_bytes: int
+    ) -> tuple[Item, ...]:
+        """Return the first of `items`, up to the one with which they reach `max_bytes`; none if `peer` is over its
+        quota."""
+        served, then_ns = self._served.get(peer, (0, now_ns))
+        served = max(0, served - (now_ns - then_ns) * MIN_ANSWER_BYTES // (2 * self._delta_ns))
+        left = 2 * self.held_bytes + MIN_ANSWER_BYTES - served
+        if left <= 0:
+            return ()
+        taken, total, limit = [], 0, min(max_bytes, MAX_ANSWER_BYTES, left)
+        for item in items:
+            taken.append(item)
+            total += size(item)
+            if total >= limit:
+                break
+        self._served[peer] = served + total, now_ns
+        return tuple(taken)

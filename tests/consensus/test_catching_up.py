@@ -1,0 +1,153 @@
+"""Whole runs in which a replica catches up: over thin links, and beside a Byzantine replica that hinders it."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+
+import pytest
+
+from quorbit import Observer, make_scenario, simulate
+from quorbit.consensus.protocols.orbitbft import InPlane, OrbitBft
+from quorbit.consensus.protocols.pbft import PREPARE, PrePrepare
+from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
+from quorbit.protocol import GENESIS, Ancestors, Block, Broadcast, ChainReplica, Payload, Send, Vote
+from quorbit.starter.my_protocol import MyProtocol
+from tests.laboratory import constant, run_matrix
+
+SLEEPER = 3
+S = 10**9
+REPLICAS = {"alpenglow": 6, "minimmit": 6, "hotstuff": 5}
+"""The smallest committees that commit without one replica, where that is not four."""
+CHAINS = [name for name in PROTOCOLS if issubclass(load_protocol(name), ChainReplica)]
+
+
+class CatchUp(Observer):
+    """The payload bytes that were proposed during a sleep and sent in answers, and the commits of each replica."""
+
+    def __init__(self, sleep_s=(0, 0)):
+        self.sleep_s, self.missed, self.fetched, self.commits = sleep_s, {}, 0, {}
+
+    def proposed(self, now_ns, replica, block, message):
+        if self.sleep_s[0] * S < now_ns < self.sleep_s[1] * S:
+            self.missed[block.id] = block.payload.size_bytes
+
+    def sent(self, now_ns, envelope, due_ns, taken_ns):
+        if envelope.message.kind in ("ancestors", "vertices"):
+            self.fetched += envelope.message.payload_bytes
+
+    def committed(self, now_ns, replica, block):
+        self.commits.setdefault(replica, []).append(now_ns)
+
+    def longest_pause_s(self, begin_s, end_s):
+        """The longest time without a commit that began in a period, at any replica but the sleeper."""
+        pairs = (pair for replica, times in self.commits.items() if replica != SLEEPER for pair in pairwise(times))
+        return max(after - before for before, after in pairs if begin_s * S < before < end_s * S) / S
+
+
+def over_thin_links(protocol, sleeps_s, duration_s):
+    """Satellites with links of 10 Mbit/s, a load of 0.6 Mbit/s, and Δ = 250 ms."""
+    seen = CatchUp(sleeps_s[0])
+    shell = {"name": "star", "pattern": "walker_star", "planes": 6, "satellites_per_plane": 11, "phasing": 2}
+    scenario = {
+        "duration_s": duration_s,
+        "consensus": {"protocol": protocol, "delta_ms": 250},
+        "committee": [{"on": "star", "select": "spread", "count": REPLICAS.get(protocol, 4)}],
+        "shell": [shell | {"altitude_km": 780, "inclination_deg": 86.4}],
+        "network": {"model": "links", "isl_rate_gbps": 0.01},
+        # A DAG's sleeper would put its own 40 s of transactions into one block, which no link carries within Δ.
+        "workload": {"transactions_per_s": 300, "block_max_bytes": 100_000 if protocol == "mysticeti" else 1_000_000},
+        "compute": {"signatures": "modelled"},
+        "fault": [{"kind": "crash", "target": f"replica/{SLEEPER}", "window_s": each} for each in sleeps_s],
+        "expect": {"progress_after_s": duration_s - 8},
+    }
+    result = simulate(make_scenario(scenario), observers=[seen])
+    assert result.ok, result.safety.violations
+    return seen
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("protocol", [*CHAINS, "mysticeti"])
+def test_a_sleeper_fetches_what_it_missed_once_and_does_not_hold_the_others_up(protocol):
+    seen = over_thin_links(protocol, [[2, 42]], 64)
+    assert 0.7 < seen.fetched / sum(seen.missed.values()) < 2
+    if timeout_deltas := load_protocol(protocol).facts.timeout_deltas:
+        # A sleeper that leads costs the others its views, asleep or catching up.
+        assert seen.longest_pause_s(42, 64) < seen.longest_pause_s(3, 38) + timeout_deltas * 0.25
+
+
+@pytest.mark.validate
+def test_a_replica_that_is_never_awake_for_long_enough_still_catches_up():
+    seen = over_thin_links("pbft", [[2, 42], [44.5, 45], [47.5, 48]], 64)
+    assert seen.fetched < 1.2 * sum(seen.missed.values())
+
+
+def naming_wrong_heights(protocol):
+    """The protocol, in which the sleeper hears each block named under a wrong height by replica 0 before all else."""
+
+    class Misled(protocol):
+        def want(self, block_id, height, source):
+            if self.me == SLEEPER:
+                super().want(block_id, height + 1000, 0)
+            return super().want(block_id, height, 1 if source == 0 else source)
+
+    return Misled
+
+
+@pytest.mark.parametrize("protocol", [*CHAINS, "starter"])
+def test_a_wrong_height_keeps_no_replica_from_catching_up(protocol):
+    made = MyProtocol if protocol == "starter" else load_protocol(protocol)
+    pace = {"block_interval_s": 0.1} if protocol == "longest_chain" else {}
+    result = run_matrix(
+        "pbft" if protocol == "starter" else protocol,
+        constant(REPLICAS.get(protocol, 4), 20),
+        2.0,
+        protocol_class=naming_wrong_heights(made),
+        consensus={"delta_ms": 25, "parameters": pace},
+        fault=[{"kind": "crash", "target": f"replica/{SLEEPER}", "window_s": [0.1, 0.8]}],
+        expect={"progress_after_s": 1.3},
+    )
+    assert result.ok, result.safety.violations
+    assert result.network.by_kind["ancestors"].messages > 0
+
+
+def far_proposal(replica):
+    view = next(view for view in range(10**6, 10**6 + 100) if replica.leader(view) == replica.me)
+    return [Send(4, PrePrepare(view, Block(GENESIS.id, 1, view, replica.me, Payload(0, 0, 0))))]
+
+
+def far_block_in_this_view(replica):
+    return [Send(4, PrePrepare(0, Block(GENESIS.id, 1, 10**6, replica.me, Payload(0, 0, 0))))]
+
+
+def invented_block_in_the_plane(replica):
+    block = Block(GENESIS.id, 1, 10**6, replica.me, Payload(0, 0, 0))
+    vote = InPlane(block.id, Vote(PREPARE, 0, 1, block.id), (), 1)
+    return [Send(12, PrePrepare(block.view, block)), Broadcast(vote, (4,)), Send(4, Ancestors((block,)))]
+
+
+@pytest.mark.parametrize(
+    ("liar", "lie"), [(12, far_proposal), (0, far_block_in_this_view), (5, invented_block_in_the_plane)]
+)
+def test_a_far_view_does_not_keep_a_plane_from_agreeing_after_a_restart(liar, lie):
+    """One plane of four has lost its representative, so that of replica 4 is needed."""
+
+    class FarView(OrbitBft):
+        def on_start(self, recovered):
+            if self.me == liar:
+                self.emit(*lie(self))
+            else:
+                super().on_start(recovered)
+
+        def on_message(self, sender, message):
+            if self.me != liar:
+                super().on_message(sender, message)
+
+    faults = [
+        {"kind": "byzantine", "behaviour": "slow", "delay_ms": 0.001, "target": f"replica/{liar}", "window_s": [0]},
+        {"kind": "crash", "target": "replica/4", "window_s": [0.3, 0.4]},
+        *([{"kind": "crash", "target": "replica/12", "window_s": [0]}] if liar == 5 else []),
+    ]
+    consensus = {"delta_ms": 25, "parameters": {"plane_size": 4, "block_interval_ms": 200}}
+    tables = {"consensus": consensus, "fault": faults, "expect": {"progress_after_s": 1.5}}
+    result = run_matrix("orbitbft", constant(16, 20), 2.5, protocol_class=FarView, **tables)
+    assert result.ok, result.safety.violations
