@@ -2,8 +2,7 @@
 keys.
 
 Faults, ways to spread broadcasts, network models and link policies say so in plain data, with the words of this module.
-`quorbit.scenario` makes from it the keys' types, checks, schema and reference; fuzzing draws from it, and the launcher
-asks it what real nodes can do.
+`quorbit.scenario` makes from it the keys' types, checks, schema and reference, and fuzzing draws from it.
 """
 
 from __future__ import annotations

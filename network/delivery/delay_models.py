@@ -18,7 +18,7 @@ from quorbit.network.menu import Key
 
 @dataclass(frozen=True)
 class NetworkModel:
-    """All that scenarios, plans, channels and the launcher need to know of a network model (see `network.menu`)."""
+    """All that scenarios, plans and channels need to know of a network model (see `network.menu`)."""
 
     name: str
     does: str
@@ -29,8 +29,6 @@ class NetworkModel:
     """Its own numbers in `[network]`, in the order in which the functions below take them."""
     file: str | None = None
     """The key of `[network]` that names its table."""
-    on_nodes: bool = True
-    """True if real nodes can do it: a sender must know at once when its message is due."""
     typical_ms: Callable[..., float] | None = None
     """The one delay that all pairs have, or are taken to have where each message draws its own."""
     mean_ms: Callable[..., float] | None = None
@@ -70,7 +68,7 @@ MODELS: dict[str, NetworkModel] = {
         NetworkModel(
             "latency", "routed propagation delay, and transmission at the slowest link of the route", laboratory=False
         ),
-        NetworkModel("links", "messages cross every link one by one, with queues", laboratory=False, on_nodes=False),
+        NetworkModel("links", "messages cross every link one by one, with queues", laboratory=False),
         NetworkModel(
             "fixed",
             "one delay for all pairs",

@@ -66,8 +66,6 @@ class FaultKind:
     """The unit in which its effect is counted."""
     vain_because: ClassVar[str] = ""
     """The reason if such a fault can have no effect as it is described; "" if any may find nothing to do."""
-    on_nodes: ClassVar[bool] = True
-    """True if real nodes can do it."""
     certain: ClassVar[bool] = False
     """True if it takes effect whatever else happens in a run, so that fuzzing can ask whether it did."""
     drawn: ClassVar[Dice] = "alone"
@@ -385,7 +383,6 @@ class Duplicate(Chancy):
     )
     on_links = True
     on_clients = False
-    on_nodes = False
 
     def again(self, source: int, targets: IntArray, due_ns: IntArray, now_ns: int) -> IntArray:
         """Choose who gets a second copy of a message, out of those whose first one is not lost already."""

@@ -81,8 +81,6 @@ class Dissemination(ABC):
     """True if members pass on to members, so that a broadcast can be there sooner than over the direct route."""
     compacts: ClassVar[bool] = False
     """True if blocks can travel compactly."""
-    on_nodes: ClassVar[bool] = False
-    """True if real nodes can do it: a sender must know at once when its message is due."""
     delays: ClassVar[int] = 1
     """Number of one-way delays that a whole message may take, when nothing is lost and all members are peers."""
 
@@ -110,7 +108,6 @@ class Unicast(Dissemination):
     name = "unicast"
     does = "a copy to each receiver over its own route"
     compacts = True
-    on_nodes = True
 
     def __init__(self, medium: Medium) -> None:
         self._transport = medium.bodies

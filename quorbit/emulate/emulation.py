@@ -27,7 +27,7 @@ from quorbit.emulate.packet_account import PacketAccount
 from quorbit.emulate.packet_network import packet_network_of, still_transport_of
 from quorbit.emulate.placeholders import PREFIX_BITS, places_in, started_at
 from quorbit.emulate.program_logs import ProgramLogs
-from quorbit.emulate.requirements import check_members_run
+from quorbit.emulate.requirements import check_members_run, unused_keys
 from quorbit.emulate.running import claimed, delete_earlier
 from quorbit.measure.carried import Carried, carried_by_routes
 from quorbit.network.clock import VirtualClock
@@ -351,7 +351,7 @@ class Emulation:
                 fault_report(effect)
                 for effect in fault_effects(self._world, affected, [member.crashes_ns for member in self._members])
             ],
-            warnings=list(self._world.warnings),
+            warnings=[*self._world.warnings, *unused_keys(self._world.scenario)],
             links=links_table(carried),
             loads=loads_table(carried),
             log_events=log_events_table(()),

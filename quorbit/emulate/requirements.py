@@ -4,16 +4,46 @@ from __future__ import annotations
 
 import os
 import shutil
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final
 
 from quorbit.scenario.check_programs import check_program
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.scenario.places import Places
+from quorbit.world.features import Feature, features_of
 from quorbit.world.needs import check_needs
 
 if TYPE_CHECKING:
     from quorbit.scenario import Scenario
     from quorbit.world.build import World
+
+SUPPORTS: Final = frozenset(
+    {
+        *(Feature.ROUTED_DELAYS, Feature.QUEUED_LINKS, Feature.RANDOM_DELAYS, Feature.INTERNET, Feature.ACCESS_JITTER),
+        *(Feature.MESSAGE_LOSS, Feature.CRASHES, Feature.NETWORK_FAULTS, Feature.DUPLICATES),
+    }
+)
+"""Features that act on the programs and their packets."""
+_OF_REPLICAS: Final = frozenset({Feature.SIGNATURE_TIME, Feature.PAYLOAD_TIME, Feature.RECENT_VOTERS})
+UP_TO_PROGRAMS: Final = _OF_REPLICAS | {
+    *(Feature.MULTICAST, Feature.FLOODING, Feature.GOSSIP, Feature.GOSSIP_PUSH, Feature.GOSSIP_TIMERS),
+    *(Feature.SHREDS, Feature.COMPACT_BLOCKS),
+}
+"""Features of simulated replicas. A program does these things itself, so the scenario's keys for them are unused."""
+
+_REFUSALS: Final = {
+    Feature.CLIENTS: "real programs take no modelled clients: leave them out",
+    Feature.BYZANTINE: "real programs cannot be made to misbehave: use another kind",
+    Feature.STORE_AND_FORWARD: (
+        "real programs give up long before a contact comes: leave it out, or run a protocol with --bus mqtt"
+    ),
+}
+
+
+def unused_keys(scenario: Scenario) -> Iterator[str]:
+    """Yield a warning for each key of `[network]` that says how simulated replicas broadcast."""
+    for use in features_of(scenario).outside(SUPPORTS | _OF_REPLICAS):
+        yield f"{use.name} is not used: the programs decide themselves how they send their messages"
 
 
 def check_for_emulation(scenario: Scenario) -> None:
@@ -24,21 +54,15 @@ def check_for_emulation(scenario: Scenario) -> None:
         mistakes.append(
             Mistake(("program",), "missing; say what to run, as in quorbit emulate SCENARIO -- ping", ABSENT)
         )
-    if scenario.client:
-        mistakes.append(Mistake(("client",), "real programs take no modelled clients: leave them out", ABSENT))
-    if scenario.network.store_and_forward:
-        text = "real programs give up long before a contact comes: leave it out, or run a protocol with --bus mqtt"
-        mistakes.append(Mistake(("network", "store_and_forward"), text, True))
+    for use in features_of(scenario).outside(SUPPORTS | UP_TO_PROGRAMS):
+        text = _REFUSALS.get(use.feature, f"quorbit emulate does not support {use.feature.value}: remove this key")
+        mistakes.append(use.refusal(text))
     for number, program in enumerate(scenario.program):
         mistakes += check_program(Places(scenario), program, ("program", number))  # a command line may have given it
         path = program.environment.get("PATH", os.environ.get("PATH"))
         for name, how in program.install.items():
             if shutil.which(name, path=path) is None:
                 mistakes.append(Mistake(("program", number, "install", name), f"is not installed here: {how}", ABSENT))
-    for number, fault in enumerate(scenario.fault):
-        if fault.behaviour is not None:
-            text = "real programs cannot be made to misbehave: use another kind"
-            mistakes.append(Mistake(("fault", number, "kind"), text, fault.kind))
     if mistakes:
         raise scenario.error(mistakes)
     check_needs(scenario, on_nodes=True)

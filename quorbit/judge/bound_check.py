@@ -34,7 +34,8 @@ from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 from quorbit.network.routes.orbit_plan import OrbitPlan
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.scenario.places import ORBIT, place_of
-from quorbit.world.run_settings import Setup, cpu_of, epoch_length_ns, protocol_parameters
+from quorbit.world.features import Feature
+from quorbit.world.run_settings import Setup, epoch_length_ns, protocol_parameters
 
 TOLERATED_ERRORS = 6
 """Combined standard errors by which a run may miss its Monte-Carlo bound. Campaigns of a million sound runs must pass:
@@ -306,6 +307,9 @@ def _finding(early: int, blocks: int, unchecked: Mapping[str, int]) -> Finding:
 
 # Random delays: Monte Carlo
 
+MONTE_CARLO_SUPPORTS = frozenset({Feature.RANDOM_DELAYS, Feature.CLIENTS})
+"""Features with which a run's mean finality must equal that of the draws."""
+
 
 def _monte_carlo_bound(setup: Setup, metrics: BlockMetrics) -> BoundComparison:
     _, measured = metrics.finality_ns
@@ -344,16 +348,10 @@ def _not_as_drawn(setup: Setup, ledger: Ledger) -> str:
     """The reason why a run's mean may differ from that of the draws, if there is one."""
     if ledger.view_changes_ns:
         return "there were view changes"
-    if setup.scenario.network.dissemination != "unicast":
-        return "members pass broadcasts on"
-    if setup.scenario.fault or setup.scenario.network.loss:
-        return "there were faults or losses"
-    if cpu_of(setup.scenario).takes_time:
-        return "computing takes time"
+    if unsupported := setup.features.outside(MONTE_CARLO_SUPPORTS):
+        return f"the Monte-Carlo bound does not model {unsupported[0]}"
     if isinstance(setup.facts.shape, AllToAll) and setup.facts.shape.relayed:
         return "certificates and blocks overtake each other, which the bound does not follow"
-    if setup.config.elect is not None:
-        return "recent voters led, and the draws let replicas take turns"
     if isinstance(setup.facts.shape, Chained):
         pace = protocol_parameters(setup.scenario, setup.protocol)
         if pace.block_interval_ms or not pace.propose_empty:

@@ -111,7 +111,7 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
             if storing is None
             else carried_by_contacts(watch.traffic, storing),
             effects=fault_effects(setup.world, account.affected, gathered.executed_ns),
-            more=_engine(mqtt, gathered, account, outages, lateness, missed.missing),
+            more={"name": "nodes", **_engine(mqtt, gathered, account, outages, lateness, missed.missing)},
             warnings=list(_late_starts(traces, gathered.windows_down)),
             records=list(_kept_records(traces)),
         ),

@@ -71,6 +71,12 @@ class EngineMetrics(ReportPart, frozen=True, kw_only=True):
     """Number of distinct signatures that were verified, each once."""
     peak_rss_mb: Annotated[float | None, Unit("MB")]
     """Largest memory of the process so far; over MQTT, of any node. It is null where the system does not tell."""
+    name: str | None = None
+    """Engine that ran: events, batched_votes, batched_mining or nodes. The first three give the same results. Runs
+    that were stored by 0.2.0 or earlier do not have it."""
+    ruled_out: str | None = None
+    """Reason why a faster engine did not run, such as a feature that it does not support. Only for longest chains and
+    for committees of 100 replicas or more."""
     broker: str | None = None
     """Name of the broker that was started, or URL of the broker that was used. Only over MQTT."""
     time_scale: Annotated[float | None, NEITHER] = None

@@ -12,7 +12,7 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.judge.waits import prepared
 from quorbit.judge.watch import Watch, watch_run
 from quorbit.network.clock import VirtualClock
-from quorbit.network.delivery.faults import Duplicate, NetworkFault
+from quorbit.network.delivery.faults import NetworkFault
 from quorbit.network.delivery.stack import channels
 from quorbit.network.delivery.store_and_forward import StoreAndForward
 from quorbit.node.chance import seed_bytes
@@ -23,7 +23,7 @@ from quorbit.node.mempool import Pool
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.node.store import MemoryStore, NoStore
 from quorbit.node.trace import Observer, Trace
-from quorbit.virtual.ballots import Ballots
+from quorbit.virtual.ballots import SUPPORTS, Ballots
 from quorbit.virtual.client_streams import clients_of, intake_of, lanes_of
 from quorbit.virtual.messaging import Messaging, messaging_of
 from quorbit.world.run_settings import Setup
@@ -81,10 +81,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
     down = setup.down
     restarts = any(end_ns is not None for windows in down for _, end_ns in windows)
     store_class = MemoryStore if restarts else NoStore
-    ballots = None
-    if counts_votes(setup, trace):
-        crashing = frozenset(i for i in range(n) if down[i])
-        ballots = Ballots(clock, n, config.cpu, crashing, config.faulty)
+    ballots = _ballots(setup, observers, clock)
     hosts = [
         Host(
             ReplicaId(i),
@@ -123,12 +120,17 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
     )
 
 
-def counts_votes(setup: Setup, trace: Trace) -> bool:
-    """True if votes may be counted instead of being brought one by one: when each copy arrives must be known when it is
-    sent, and nobody may look at single arrivals."""
-    config = setup.config
-    if config.conditions.storage is not None:
-        return False
-    doubled = any(fault.kind == Duplicate.name for fault in config.conditions.faults)
-    watched = trace.observes_received or config.scheduled is not None
-    return setup.committee.n >= COUNTED_FROM and setup.messaging.arrivals_known and not doubled and not watched
+def why_votes_need_events(setup: Setup, observers: Sequence[Observer]) -> str | None:
+    """Return the reason why a large committee needs an event for each vote; None if it does not, or is small."""
+    if setup.committee.n < COUNTED_FROM:
+        return None
+    if unsupported := setup.features.outside(SUPPORTS):
+        return f"batched votes do not support {unsupported[0]}"
+    return "an observer watches messages arrive" if Trace(observers).observes_received else None
+
+
+def _ballots(setup: Setup, observers: Sequence[Observer], clock: VirtualClock) -> Ballots | None:
+    n, config = setup.committee.n, setup.config
+    if n < COUNTED_FROM or why_votes_need_events(setup, observers) is not None:
+        return None
+    return Ballots(clock, n, config.cpu, frozenset(i for i in range(n) if setup.down[i]), config.faulty)

@@ -37,6 +37,7 @@ from quorbit.node.cpu import SIGNATURES_REMEMBERED, Cpu, Processor
 from quorbit.node.wire import Envelope
 from quorbit.virtual.catching_up import CatchingUp
 from quorbit.virtual.poll import LOST, STEP_NS, Moment, Poll, Slot
+from quorbit.world.features import Feature
 
 _KEPT: Final = 128
 """Number of polls of which it is known who has voted. In older ones no replica waits for a quorum any more."""
@@ -44,6 +45,14 @@ _ANY: Final = BlockId(b"any")
 """Stands for all blocks, where votes are counted whatever they are for."""
 _NO_MORE: Final = 2**63 - 1
 """Stands for the next quorum where there is none."""
+
+SUPPORTS: Final = frozenset(
+    {
+        *(Feature.ROUTED_DELAYS, Feature.RANDOM_DELAYS, Feature.INTERNET, Feature.ACCESS_JITTER, Feature.MESSAGE_LOSS),
+        *(Feature.CLIENTS, Feature.SIGNATURE_TIME, Feature.PAYLOAD_TIME, Feature.RECENT_VOTERS),
+        *(Feature.CRASHES, Feature.NETWORK_FAULTS, Feature.BYZANTINE),
+    }
+)
 
 
 class Ballots:
@@ -120,6 +129,11 @@ class Ballots:
         if not self._quorums:
             self._stakes = stakes
         self._alike = self._alike and (stakes is self._stakes or stakes == self._stakes)
+
+    @property
+    def used(self) -> bool:
+        """True if any vote was counted here; in many protocols none is."""
+        return self._serial > 0
 
     def _slot(self, vote: Vote) -> Slot:
         return vote.phase, vote.view, vote.height, vote.block if self._counted is None else _ANY

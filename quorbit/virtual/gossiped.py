@@ -25,9 +25,9 @@ class Gossiped:
     def __init__(self, machine: Machine, count: int) -> None:
         """`count` blocks are mined at most."""
         messaging, rules = machine.messaging, machine.setup.messaging.spreading
-        assert isinstance(messaging.dissemination, Gossip), "see needs_events"
+        assert isinstance(messaging.dissemination, Gossip), "see why_mining_needs_events"
         assert isinstance(rules, GossipRules), "gossip has rules"
-        assert isinstance(messaging.channel, Internet), "see needs_events"
+        assert isinstance(messaging.channel, Internet), "see why_mining_needs_events"
         self._machine = machine
         self._gossip = messaging.dissemination
         self._internet = messaging.channel

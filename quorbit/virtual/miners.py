@@ -15,13 +15,13 @@ from __future__ import annotations
 
 from typing import Final
 
+import msgspec
 import numpy as np
 
 from quorbit.consensus.messages import GENESIS
 from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.measure.recorder import MOST_HELD, MOST_LANES
-from quorbit.network.spreading.dissemination import Flood
-from quorbit.network.spreading.gossip import Gossip, GossipRules
+from quorbit.network.spreading.gossip import GossipRules
 from quorbit.virtual.assemble import Machine
 from quorbit.virtual.flooded import Flooded
 from quorbit.virtual.gossiped import Gossiped
@@ -29,60 +29,57 @@ from quorbit.virtual.guessed import Guessed, Tell
 from quorbit.virtual.hindsight import Hindsight
 from quorbit.virtual.known import LATER, Known, NeedsEventsError
 from quorbit.virtual.letters import Letter, Timers, write
-from quorbit.virtual.messaging import links_behind
 from quorbit.virtual.processors import free_ns, work
+from quorbit.world.features import Feature
 from quorbit.world.run_settings import Setup, protocol_parameters
 
 LAZY_FROM: Final = 2
 """Number of miners from which on they are lazy."""
 FEW: Final = 5_000
 """Number of arrivals below which events are faster than waves."""
+TOO_MANY_MESSAGES: Final = "the run has more messages than the recorder keeps"
+
+SUPPORTS_UNICAST: Final = frozenset(
+    {Feature.ROUTED_DELAYS, Feature.RANDOM_DELAYS, Feature.INTERNET, Feature.ACCESS_JITTER, Feature.SIGNATURE_TIME}
+)
+SUPPORTS_FLOODING: Final = frozenset({Feature.FLOODING, Feature.QUEUED_LINKS, Feature.SIGNATURE_TIME})
+SUPPORTS_GOSSIP: Final = frozenset({Feature.GOSSIP, Feature.INTERNET, Feature.COMPACT_BLOCKS, Feature.SIGNATURE_TIME})
+SUPPORTED_PARAMETERS: Final = frozenset({"block_interval_s", "confirmations"})
+"""The protocol's parameters that may differ from their defaults."""
 
 
-def needs_events(setup: Setup) -> str | None:
-    """The reason why a run needs an event for each arrival; None if it can do without."""
-    if setup.protocol is not LongestChain:
-        return "it is no longest chain"
-    config, rules = setup.config, setup.messaging
+def why_mining_needs_events(setup: Setup) -> str | None:
+    """Return the reason why a run of `LongestChain` needs an event for each arrival, or None if it does not."""
+    features, n = setup.features, setup.committee.n
+    floods, gossips = Feature.FLOODING in features, Feature.GOSSIP in features
+    supported = SUPPORTS_FLOODING if floods else SUPPORTS_GOSSIP if gossips else SUPPORTS_UNICAST
+    if unsupported := features.outside(supported):
+        return f"batched mining does not support {unsupported[0]}"
     parameters = protocol_parameters(setup.scenario, LongestChain)
+    for field in msgspec.structs.fields(parameters):
+        if field.name not in SUPPORTED_PARAMETERS and getattr(parameters, field.name) != field.default:
+            return f"batched mining does not support consensus.parameters.{field.name}"
     blocks = setup.scenario.duration_s / parameters.block_interval_s
     reasons = {
-        "nobody hears of blocks": setup.committee.n < LAZY_FROM,
-        "faults strike single arrivals": bool(setup.scenario.fault or config.conditions.loss),
-        "clients send transactions": setup.submissions is not None,
-        "messages wait for contacts": config.conditions.storage is not None,
-        "coins are tossed as blocks arrive": parameters.tie_break != "first_seen",
-        "CPU time depends on what a block holds": bool(config.cpu.hash_ps_per_byte or config.cpu.execute_ns),
-        "few blocks spread in waves": not rules.arrivals_known and blocks * setup.committee.n < FEW,
-        "the recorder forgets messages": blocks * min(setup.committee.n, MOST_LANES) > 0.8 * MOST_HELD,
-        "blocks spread in another way": not (rules.arrivals_known or _floods(setup) or _gossips(setup)),
+        "there is only one miner": n < LAZY_FROM,
+        "events are faster for so few arrivals": (floods or gossips) and blocks * n < FEW,
+        TOO_MANY_MESSAGES: blocks * min(n, MOST_LANES) > 0.8 * MOST_HELD,
+        "batched gossip needs small announcements to all peers on the Internet": gossips and not _announces(setup),
     }
     return next((reason for reason, holds in reasons.items() if holds), None)
 
 
-def _floods(setup: Setup) -> bool:
-    """True if blocks flood links whose delays are known."""
-    floods = setup.messaging.dissemination is Flood
-    return floods and links_behind(setup.world.whole_plan).mesh(0).jitter_ns is None
-
-
-def _gossips(setup: Setup) -> bool:
-    """True if blocks are announced to all peers, each of whom asks once, over an Internet where nobody is cut off."""
-    rules, config = setup.messaging, setup.config
+def _announces(setup: Setup) -> bool:
+    """Return True if gossip announces blocks to all peers, in small messages, on an Internet that connects all."""
+    rules, internet = setup.messaging, setup.config.conditions.internet
     gossip = rules.spreading
-    if rules.dissemination is not Gossip or not isinstance(gossip, GossipRules) or config.conditions.internet is None:
+    if not isinstance(gossip, GossipRules) or internet is None:
         return False
     peers = setup.committee.n - 1 if gossip.peers_file else min(setup.committee.n - 1, gossip.peers + 1)
     requests = [gossip.request_bytes, gossip.announcement_bytes]
     if rules.compact is not None:
         requests += [each.request_bytes for each in rules.compact.receivers if each is not None]
-    return (
-        gossip.lazy >= peers
-        and not (gossip.push or gossip.retry_ns or gossip.heartbeat_ns or gossip.rounds > 1)
-        and max(requests) < config.conditions.internet.small_below_bytes
-        and not rules.counts_traffic
-        and setup.world.whole_plan.constant
-    )
+    return gossip.lazy >= peers and max(requests) < internet.small_below_bytes and not rules.counts_traffic
 
 
 def mine(machine: Machine, tell: Tell) -> None:
@@ -100,7 +97,7 @@ def mine(machine: Machine, tell: Tell) -> None:
     else:
         known, letters, end_ns = _ask_network(machine, timers, end_ns, tell)
     if len(letters) * min(machine.setup.committee.n, MOST_LANES) > MOST_HELD:
-        raise NeedsEventsError("the recorder forgets messages")
+        raise NeedsEventsError(TOO_MANY_MESSAGES)
     if letters:
         done_ns = work(machine, known, letters, end_ns)
         parameters = protocol_parameters(machine.setup.scenario, LongestChain)

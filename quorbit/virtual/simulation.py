@@ -7,7 +7,7 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from multiprocessing import parent_process
@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
+from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.measure.carried import Carried, Copies, LinkUse, carried_by_contacts, carried_by_routes
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.network.delivery.in_flight import Link
@@ -23,10 +24,10 @@ from quorbit.network.spreading.gossip import Gossip
 from quorbit.node.watchdog import PATIENCE_S, watched
 from quorbit.result.artefacts import Result
 from quorbit.result.fold import EngineReport, fold
-from quorbit.virtual.assemble import Machine, assemble
+from quorbit.virtual.assemble import Machine, assemble, why_votes_need_events
 from quorbit.virtual.known import NeedsEventsError
 from quorbit.virtual.lone_replica import check_pace
-from quorbit.virtual.miners import mine, needs_events
+from quorbit.virtual.miners import mine, why_mining_needs_events
 from quorbit.world.fault_effects import fault_effects
 
 if TYPE_CHECKING:
@@ -85,18 +86,23 @@ def simulate(
     world = build_world(scenario) if sky is None else world_for(scenario, sky)
     machine = assemble(world, protocol, observers)
     wall_s, cpu_s = time.perf_counter(), time.process_time()
-    if not observers and enough is None and needs_events(machine.setup) is None:
+    ruled_out = why_votes_need_events(machine.setup, observers)
+    if machine.setup.protocol is LongestChain:
+        watching = observers or enough is not None
+        ruled_out = "the caller observes single events" if watching else why_mining_needs_events(machine.setup)
         try:
-            return _mine_lazily(machine, progress, wall_s, cpu_s)
-        except NeedsEventsError:
-            stopped, machine = machine.clock.stopped, assemble(world, protocol, observers)
+            if ruled_out is None:
+                return _mine_lazily(machine, progress, wall_s, cpu_s)
+        except NeedsEventsError as error:
+            ruled_out, stopped, machine = str(error), machine.clock.stopped, assemble(world, protocol, observers)
             if stopped:
                 machine.clock.stop()
     with _interrupt_stops(machine), no_collection():
         with watched(machine.hosts, patience_s, last_resort):
             partial = _run(machine, machine.setup.config.duration_ns, progress, enough, wall_s)
         # Still uninterrupted: a second Ctrl-C must not lose what the first one saved.
-        account = _account(machine, partial, time.perf_counter() - wall_s, time.process_time() - cpu_s)
+        engine = "batched_votes" if machine.ballots is not None and machine.ballots.used else "events"
+        account = _account(machine, partial, wall_s, cpu_s, {"name": engine, "ruled_out": ruled_out})
         return fold(machine.setup, machine.watch, machine.mempool, account)
 
 
@@ -117,11 +123,14 @@ def _mine_lazily(machine: Machine, progress: Callable[[Progress], None] | None, 
         if progress is not None:
             progress(_progress(machine, end_ns, wall_s, over=True))
         partial = machine.clock.now_ns < end_ns
-        account = _account(machine, partial, time.perf_counter() - wall_s, time.process_time() - cpu_s)
+        account = _account(machine, partial, wall_s, cpu_s, {"name": "batched_mining"})
         return fold(machine.setup, machine.watch, machine.mempool, account)
 
 
-def _account(machine: Machine, partial: bool, wall_s: float, cpu_s: float) -> EngineReport:
+def _account(
+    machine: Machine, partial: bool, began_wall_s: float, began_cpu_s: float, engine: Mapping[str, str | None]
+) -> EngineReport:
+    wall_s, cpu_s = time.perf_counter() - began_wall_s, time.process_time() - began_cpu_s
     setup, clock, hosts = machine.setup, machine.clock, machine.hosts
     if machine.ballots is not None:
         machine.ballots.settle()
@@ -140,6 +149,7 @@ def _account(machine: Machine, partial: bool, wall_s: float, cpu_s: float) -> En
         receiver_down=sum(host.receiver_down for host in hosts),
         carried=carried_by(machine, reached_ns),
         effects=fault_effects(setup.world, affected, [host.crashes_ns for host in hosts]),
+        more=engine,
     )
 
 

@@ -5,19 +5,39 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from math import inf
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING, Final, Literal
 
 from quorbit.network.routes.mesh import LinkClass
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.network.spreading.compact import CompactRules
-from quorbit.network.spreading.dissemination import Dissemination, Peers, Unicast
+from quorbit.network.spreading.dissemination import Dissemination, Peers
 from quorbit.scenario.broadcast_keys import WHOLE
 from quorbit.scenario.quantities import seconds
+from quorbit.world.features import Feature, Features
 from quorbit.world.peers import peers_of
 
 if TYPE_CHECKING:
     from quorbit.scenario import Network, Scenario
     from quorbit.world.build import World
+
+ARRIVALS_KNOWN: Final = frozenset(
+    {
+        *(Feature.ROUTED_DELAYS, Feature.RANDOM_DELAYS, Feature.INTERNET, Feature.ACCESS_JITTER),
+        *(Feature.STORE_AND_FORWARD, Feature.STORAGE_LIMIT, Feature.MESSAGE_LOSS),
+        *(Feature.CLIENTS, Feature.SIGNATURE_TIME, Feature.PAYLOAD_TIME, Feature.RECENT_VOTERS),
+        *(Feature.CRASHES, Feature.NETWORK_FAULTS, Feature.DUPLICATES, Feature.BYZANTINE, Feature.TWINS_SCHEDULE),
+    }
+)
+"""Features with which a sender can compute when each copy arrives. With any other, arrivals are recorded one by one."""
+NO_TRAFFIC_TO_COUNT: Final = frozenset(
+    {
+        *(Feature.RANDOM_DELAYS, Feature.INTERNET),
+        *(Feature.GOSSIP, Feature.GOSSIP_PUSH, Feature.GOSSIP_TIMERS, Feature.SHREDS, Feature.COMPACT_BLOCKS),
+        *(Feature.CLIENTS, Feature.SIGNATURE_TIME, Feature.PAYLOAD_TIME, Feature.RECENT_VOTERS),
+        *(Feature.BYZANTINE, Feature.TWINS_SCHEDULE),
+    }
+)
+"""Features that have no links and drop no messages, so that a run need not count its traffic route by route."""
 
 
 @dataclass(frozen=True)
@@ -65,14 +85,11 @@ class MessagingRules:
     """False if there is nothing to count below the messages: no links, losses, or pairs without a route."""
     idle_below_bytes: float
     """Size in bytes below which a message that nobody heeds keeps no other waiting."""
-
-    @property
-    def arrivals_known(self) -> bool:
-        """True if it is known when a message leaves at what time each copy arrives."""
-        return self.fabric is None and self.dissemination is Unicast and self.compact is None
+    arrivals_known: bool
+    """True if the arrival time of each copy of a message is known when it is sent."""
 
 
-def messaging_rules_of(world: World) -> MessagingRules:
+def messaging_rules_of(world: World, features: Features) -> MessagingRules:
     """The rules by which messages travel in a world."""
     network = world.scenario.network
     way = DISSEMINATIONS[network.dissemination]
@@ -85,7 +102,8 @@ def messaging_rules_of(world: World) -> MessagingRules:
         compact=_compact_blocks(network, [block.receiver for block in world.blocks])
         if network.compact.enabled
         else None,
-        counts_traffic=not _leaves_no_trace(world),
+        counts_traffic=bool(features.outside(NO_TRAFFIC_TO_COUNT)) or _lacks_routes(world),
+        arrivals_known=not features.outside(ARRIVALS_KNOWN),
         # In an `internet` larger messages keep others waiting, so there they have to be carried.
         idle_below_bytes=network.small_below_bytes if network.model == "internet" else inf,
     )
@@ -113,7 +131,5 @@ def _compact_blocks(network: Network, receivers: list[str | None]) -> CompactBlo
     return CompactBlocks(table.reference_bytes, tuple(rules[receiver] for receiver in receivers))
 
 
-def _leaves_no_trace(world: World) -> bool:
-    network, plan = world.scenario.network, world.whole_plan
-    faultless = not network.loss and all(fault.behaviour is not None for fault in world.scenario.fault)
-    return network.laboratory and faultless and bool(plan.at(0).delay_ns.min(initial=0) >= 0)
+def _lacks_routes(world: World) -> bool:
+    return bool(world.whole_plan.at(0).delay_ns.min(initial=0) < 0)

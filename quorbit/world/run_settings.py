@@ -26,6 +26,7 @@ from quorbit.scenario.places import ORBIT, place_of
 from quorbit.scenario.quantities import milliseconds, seconds
 from quorbit.scenario.tables import read_regions
 from quorbit.world.fault_effects import crashes_of, windows_down
+from quorbit.world.features import Features, features_of
 from quorbit.world.members import places_of
 from quorbit.world.messaging_rules import MessagingRules, messaging_rules_of
 from quorbit.world.stakes import committee_with, in_stakes
@@ -56,6 +57,11 @@ class Setup:
         return self.protocol.facts_with(protocol_parameters(self.scenario, self.protocol))
 
     @cached_property
+    def features(self) -> Features:
+        """The optional parts of the model that this run uses."""
+        return features_of(self.scenario)
+
+    @cached_property
     def config(self) -> RunConfig:
         """The configuration of all hosts."""
         return run_config_of(self.world, self.protocol)
@@ -63,7 +69,7 @@ class Setup:
     @cached_property
     def messaging(self) -> MessagingRules:
         """How messages travel, beside `config.conditions`."""
-        return messaging_rules_of(self.world)
+        return messaging_rules_of(self.world, self.features)
 
     @cached_property
     def submissions(self) -> SubmissionRules | None:

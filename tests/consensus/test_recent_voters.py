@@ -186,4 +186,4 @@ def test_draws_of_delays_do_not_bind_leaders_who_are_drawn_too() -> None:
     tables = {"duration_s": 1, "committee": [{"on": "laboratory", "count": 4}], **ZERO_LOAD}
     scenario = make_scenario({**tables, "network": network, "consensus": consensus})
     assert scenario_bound(scenario).finality_ms is None
-    assert simulate(scenario).bound.check.startswith("not applicable: recent voters led")
+    assert simulate(scenario).bound.check.endswith("not model leaders drawn from recent voters (consensus.leaders)")

@@ -678,11 +678,11 @@ def reason(protocol: str, delay_ns: IntArray, **tables: Any) -> str:
 REASONS: dict[str, tuple[Callable[[], str], str]] = {
     "random delays under load": (
         lambda: random_delays("pbft", compute={"signatures": "modelled", "sign_us": 50, "verify_us": 130}),
-        "computing takes time",
+        "the Monte-Carlo bound does not model CPU time for signatures (compute.sign_us)",
     ),
     "random delays and losses": (
         lambda: random_delays("pbft", fault=[{"kind": "loss", "target": "replica/3", "window_s": [0.0], "rate": 0.5}]),
-        "there were faults or losses",
+        "the Monte-Carlo bound does not model network faults (fault[0].kind)",
     ),
     "random delays and a slow pace": (
         lambda: random_delays("hotstuff", consensus={"parameters": {"block_interval_ms": 300}}),

@@ -266,7 +266,10 @@ def test_memory_holds_what_is_under_way_and_no_more(dissemination: str) -> None:
 @pytest.mark.parametrize(
     ("network", "check"),
     [
-        ({"model": "normal", "delay_mean_ms": 20, "delay_std_ms": 2}, "not applicable: members pass broadcasts on"),
+        (
+            {"model": "normal", "delay_mean_ms": 20, "delay_std_ms": 2},
+            "not applicable: the Monte-Carlo bound does not model",
+        ),
         ({"model": "fixed", "delay_ms": 20}, "ok: all"),
     ],
 )

@@ -45,7 +45,7 @@ class Runs:
         world = build_world(scenario)
         lazy = simulate(scenario, sky=world)
         with self._monkeypatch.context() as patch:
-            patch.setattr(simulation, "needs_events", lambda setup: "they are asked for")
+            patch.setattr(simulation, "why_mining_needs_events", lambda setup: "they are asked for")
             return lazy, simulate(scenario, sky=world)
 
 

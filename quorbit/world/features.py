@@ -1,0 +1,249 @@
+"""The optional parts of the model that a run uses, and the scenario keys that turn them on.
+
+The event engine supports every feature. Each fast path, real nodes and `emulate` list the features that they support.
+A run with any other feature uses the event engine, or is refused with the name of the key.
+
+Every scenario key is classified here, in `SWITCHES`, `DETAILS` or `ALL_ENGINES`; a test fails for a key that is not.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Set
+from dataclasses import dataclass
+from enum import Enum
+from functools import cache
+from math import inf
+from typing import Final, get_args
+
+from pydantic.fields import FieldInfo
+
+from quorbit.scenario import Scenario
+from quorbit.scenario.base import Table
+from quorbit.scenario.lines import KeyPath
+from quorbit.scenario.mistakes import ABSENT, Mistake, key_text
+
+
+class Feature(Enum):
+    """An optional part of the model. The value is its name in messages."""
+
+    ROUTED_DELAYS = "routed delays"
+    QUEUED_LINKS = "links with queues"
+    RANDOM_DELAYS = "random delays"
+    INTERNET = "Internet regions"
+    ACCESS_JITTER = "jitter on ground links"
+    STORE_AND_FORWARD = "store and forward"
+    STORAGE_LIMIT = "limited relay storage"
+    MESSAGE_LOSS = "message loss"
+
+    MULTICAST = "multicast"
+    FLOODING = "flooding"
+    GOSSIP = "gossip"
+    GOSSIP_PUSH = "gossip that pushes messages"
+    GOSSIP_TIMERS = "gossip with retries, heartbeats or rounds"
+    SHREDS = "shreds"
+    COMPACT_BLOCKS = "compact blocks"
+
+    CLIENTS = "clients"
+    SIGNATURE_TIME = "CPU time for signatures"
+    PAYLOAD_TIME = "CPU time for transactions"
+    RECENT_VOTERS = "leaders drawn from recent voters"
+
+    CRASHES = "crashes"
+    NETWORK_FAULTS = "network faults"
+    DUPLICATES = "duplicated messages"
+    BYZANTINE = "Byzantine replicas"
+    TWINS_SCHEDULE = "Twins schedules"
+
+    UNCLASSIFIED = "a key that quorbit.world.features does not classify"
+
+
+@dataclass(frozen=True)
+class Switch:
+    """A key that turns on one feature when its value is neither `off` nor None."""
+
+    feature: Feature
+    off: object = 0
+    within: Feature | None = None
+    """The key has an effect only if this feature is on. The key for that must come earlier in `SWITCHES`."""
+
+
+Choices = Mapping[str, Feature | None]
+"""The feature that each value of a key turns on; None if all engines support that value."""
+
+_FAULTS_OF_NETWORK = ("outage", "partition", "one_way_partition", "loss", "outgoing_loss", "incoming_loss", "slow")
+_SIGNATURE_COSTS = ("sign_us", "verify_us", "batch_base_us", "batch_us", "aggregate_base_us", "aggregate_us")
+
+SWITCHES: Final[Mapping[str, Switch | Choices]] = {
+    "client": Switch(Feature.CLIENTS, off=()),
+    "network.model": {
+        "latency": Feature.ROUTED_DELAYS,
+        "links": Feature.QUEUED_LINKS,
+        "normal": Feature.RANDOM_DELAYS,
+        "uniform": Feature.RANDOM_DELAYS,
+        "internet": Feature.INTERNET,
+        **dict.fromkeys(("fixed", "pairs", "matrix")),
+    },
+    "network.dissemination": {
+        "unicast": None,
+        "multicast": Feature.MULTICAST,
+        "flood": Feature.FLOODING,
+        "gossip": Feature.GOSSIP,
+        "shreds": Feature.SHREDS,
+    },
+    "network.gossip.push": Switch(Feature.GOSSIP_PUSH, within=Feature.GOSSIP),
+    "network.gossip.retry_ms": Switch(Feature.GOSSIP_TIMERS, within=Feature.GOSSIP),
+    "network.gossip.heartbeat_ms": Switch(Feature.GOSSIP_TIMERS, within=Feature.GOSSIP),
+    "network.gossip.rounds": Switch(Feature.GOSSIP_TIMERS, off=1, within=Feature.GOSSIP),
+    "network.compact.enabled": Switch(Feature.COMPACT_BLOCKS),
+    "network.access_jitter_ms": Switch(Feature.ACCESS_JITTER),
+    "ground_station.access_jitter_ms": Switch(Feature.ACCESS_JITTER),
+    "network.store_and_forward": Switch(Feature.STORE_AND_FORWARD),
+    "network.storage_mb": Switch(Feature.STORAGE_LIMIT, off=inf, within=Feature.STORE_AND_FORWARD),
+    "network.loss": Switch(Feature.MESSAGE_LOSS),
+    **{f"compute.{key}": Switch(Feature.SIGNATURE_TIME) for key in _SIGNATURE_COSTS},
+    "compute.hash_us_per_mb": Switch(Feature.PAYLOAD_TIME),
+    "compute.execute_us": Switch(Feature.PAYLOAD_TIME),
+    "consensus.leaders": {"in_turn": None, "recent_voters": Feature.RECENT_VOTERS},
+    "fault.kind": {
+        "crash": Feature.CRASHES,
+        "duplicate": Feature.DUPLICATES,
+        "byzantine": Feature.BYZANTINE,
+        **dict.fromkeys(_FAULTS_OF_NETWORK, Feature.NETWORK_FAULTS),
+    },
+    "fault.partitions": Switch(Feature.TWINS_SCHEDULE, within=Feature.BYZANTINE),
+}
+"""Keys that turn features on."""
+
+
+def _keys(table: str, names: str) -> frozenset[str]:
+    return frozenset(f"{table}.{name}".removeprefix(".") for name in names.split())
+
+
+DETAILS: Final = (
+    _keys("client", "at to transactions_per_s trace")
+    | _keys("workload", "mempool_max_bytes share share_interval_ms")
+    | _keys("committee", "region receiver")
+    | _keys("network", "delay_mean_ms delay_std_ms validation_us message_lifetime_s")
+    | _keys("network", "mtu_bytes isl_buffer_mb gsl_buffer_mb vanished_links")
+    | _keys("network", "regions_file uplink small_below_bytes small_message_ms")
+    | _keys("network.gossip", "peers peers_file lazy announcement_bytes request_bytes round_ms")
+    | _keys("network.shreds", "data parity fanout header_bytes whole_below_bytes")
+    | _keys("network.compact", "reference_bytes misses missing request_bytes")
+    | _keys("network.compact.receiver", "name misses missing")
+    | _keys("fault", "target count window_s during after_s crashes_per_day reboot_s rate delay_ms protons_per_cm2_s")
+    | _keys("fault", "behaviour victims habits leaders votes_reach")
+)
+"""Keys that only have an effect within a feature. An engine that supports the feature must implement them all."""
+
+ALL_ENGINES: Final = (
+    _keys("", "title question expectation seed start duration_s times_from ground_stations")
+    | _keys("consensus", "protocol protocol_folder delta_ms timeout_ms first_leader quorum parameters")
+    | _keys("committee", "on select count offset weight")
+    | _keys("shell", "name pattern file operator planes satellites_per_plane phasing altitude_km inclination_deg")
+    | _keys("shell", "epoch first_raan_deg node_local_time plane_spacing_deg seam isl isl_per_satellite isl_rate_gbps")
+    | _keys("shell", "polar_cutoff_deg links_to ground_links")
+    | _keys("shell", "cross_plane_shift in_plane_stride cross_plane_strides altitude_strides")
+    | _keys("ground_station", "name id operator weight latitude_deg longitude_deg altitude_m elevation_mask_deg")
+    | _keys("ground_station", "access_delay_ms gsl_rate_mbps.up gsl_rate_mbps.down")
+    | _keys("network", "delay_ms delay_low_ms delay_high_ms file round_trips processing_us_per_hop")
+    | _keys("network", "update_interval_s reconfiguration_interval_s reconfiguration_offset_s")
+    | _keys("network", "isl_rate_gbps isl_busy isl_burst_mb isl_priority")
+    | _keys("network", "isl_max_range_km isl_grazing_altitude_km isl_terminals isl_acquisition_s")
+    | _keys("network", "gsl_policy gsl_best gsl_terminals gsl_max_range_km gsl_rate_mbps.up gsl_rate_mbps.down")
+    | _keys("network", "access_preset access_delay_ms ground_relay hybrid terrestrial terrestrial_rate_gbps")
+    | _keys("workload", "transactions_per_s transaction_bytes block_max_bytes")
+    | _keys("compute", "signatures preset verification")
+    | _keys("expect", "progress progress_after_s safety reversals_at_most")
+    | _keys("mqtt", "broker time_scale lateness_budget_ms")
+    | _keys("program", "command at name environment ready install")
+    | _keys("program.event", "name pattern key time_s up_to")
+)
+"""Keys that take effect in code that all engines share: before a run, after it, or in the protocol itself."""
+
+
+@dataclass(frozen=True)
+class FeatureUse:
+    """A key of a scenario that turns a feature on, with its value."""
+
+    feature: Feature
+    key: KeyPath
+    value: object
+    within: Feature | None = None
+
+    @property
+    def name(self) -> str:
+        """The key without list indices, as in `SWITCHES`."""
+        return ".".join(part for part in self.key if isinstance(part, str))
+
+    def refusal(self, text: str) -> Mistake:
+        """Make the mistake with which an engine refuses this use."""
+        return Mistake(self.key, text, ABSENT if isinstance(self.value, tuple) else self.value)
+
+    def __str__(self) -> str:
+        return f"{self.feature.value} ({key_text(self.key)})"
+
+
+@dataclass(frozen=True)
+class Features:
+    """The features of one run."""
+
+    uses: tuple[FeatureUse, ...]
+    """The first key that turns each feature on."""
+
+    def __contains__(self, feature: Feature) -> bool:
+        return any(use.feature is feature for use in self.uses)
+
+    def outside(self, supported: Set[Feature]) -> list[FeatureUse]:
+        """Return the uses of features that are not among `supported`, one for each key to change."""
+        unsupported = {use.feature: use for use in self.uses if use.feature not in supported}
+        return [use for use in unsupported.values() if use.within not in unsupported]
+
+
+def features_of(scenario: Scenario) -> Features:
+    """Find the features that a scenario uses. A key or choice that is not classified counts as `UNCLASSIFIED`."""
+    found: dict[Feature, FeatureUse] = {}
+    for key, rule in (*SWITCHES.items(), *_unclassified()):
+        for path, value in _values_at(scenario, key.split(".")):
+            if not isinstance(rule, Switch):
+                feature = rule.get(str(value), Feature.UNCLASSIFIED)
+            elif value is None or value == rule.off or (rule.within is not None and rule.within not in found):
+                feature = None
+            else:
+                feature = rule.feature
+            if feature is not None and feature not in found:
+                found[feature] = FeatureUse(feature, path, value, rule.within if isinstance(rule, Switch) else None)
+    return Features(tuple(found.values()))
+
+
+def scenario_keys(table: type[Table] = Scenario) -> dict[str, FieldInfo]:
+    """Return every key that a scenario can have, by its dotted name without list indices."""
+    keys = {}
+    for name, field in table.model_fields.items():
+        inner = [scenario_keys(each) for each in _tables_in(field.annotation)]
+        keys |= {f"{name}.{key}": each for found in inner for key, each in found.items()} or {name: field}
+    return keys
+
+
+def _tables_in(annotation: object) -> Iterator[type[Table]]:
+    if isinstance(annotation, type) and issubclass(annotation, Table):
+        yield annotation
+    for argument in get_args(annotation):
+        yield from _tables_in(argument)
+
+
+@cache
+def _unclassified() -> list[tuple[str, Switch]]:
+    classified = SWITCHES.keys() | DETAILS | ALL_ENGINES
+    unknown = {key: field for key, field in scenario_keys().items() if key not in classified}
+    return [(key, Switch(Feature.UNCLASSIFIED, off=field.default)) for key, field in unknown.items()]
+
+
+def _values_at(value: object, names: list[str], path: KeyPath = ()) -> Iterator[tuple[KeyPath, object]]:
+    """Yield the values under a dotted key with their paths: one for each table in a list of tables."""
+    if not names:
+        yield path, value
+    elif isinstance(value, tuple | list):
+        for index, item in enumerate(value):
+            yield from _values_at(item, names, (*path, index))
+    else:
+        yield from _values_at(getattr(value, names[0], None), names[1:], (*path, names[0]))

@@ -1,0 +1,127 @@
+"""Whatever key of the schema a scenario sets, a fast engine gives the result of the event engine or does not run.
+
+The keys come from the schema, so a new key is tried without a change here. If a test fails for it, either implement it
+in the fast engine, or make it a feature in `quorbit/world/features.py`.
+"""
+
+from __future__ import annotations
+
+import math
+import random
+from pathlib import Path
+
+import pytest
+
+from quorbit.fuzz.combine import _resolved, _schema, _value
+from quorbit.scenario import ScenarioError, make_scenario
+from quorbit.virtual import assemble, guessed, miners, simulation
+from quorbit.virtual.simulation import simulate
+from quorbit.world.build import build_world
+
+REGIONS = Path(__file__).parents[2] / "scenarios" / "data" / "internet_2019.csv"
+SHELL = {"name": "s", "pattern": "walker_star", "planes": 6, "satellites_per_plane": 11, "phasing": 2}
+ORBIT = {
+    "shell": [SHELL | {"altitude_km": 780, "inclination_deg": 86.4}],
+    "ground_station": [{"name": "kiruna", "latitude_deg": 67.9, "longitude_deg": 20.2, "elevation_mask_deg": 5}],
+    "committee": [{"on": "s", "count": 6}, {"on": "ground", "select": "all"}],
+}
+MINING = {
+    "duration_s": 6,
+    "consensus": {"protocol": "longest_chain", "parameters": {"block_interval_s": 0.4, "confirmations": 2}},
+    "compute": {"signatures": "modelled"},
+}
+GOSSIP = {
+    "duration_s": 200,
+    "consensus": {"protocol": "longest_chain", "delta_ms": 60_000, "parameters": {"block_interval_s": 10}},
+    "committee": [{"on": "laboratory", "count": 4, "region": region} for region in ("EUROPE", "JAPAN")],
+    "network": {
+        "model": "internet",
+        "regions_file": str(REGIONS),
+        "dissemination": "gossip",
+        "gossip": {"peers": 3, "push": 0, "lazy": 8, "retry_ms": 0},
+        "compact": {"enabled": True, "misses": 0.2},
+    },
+}
+VOTES = {
+    "duration_s": 0.8,
+    "consensus": {"protocol": "pbft", "parameters": {"block_interval_ms": 200}},
+    "compute": {"signatures": "modelled"},
+}
+BASES = {
+    "unicast": ("batched_mining", MINING | ORBIT),
+    "flood": ("batched_mining", MINING | ORBIT | {"network": {"model": "links", "dissemination": "flood"}}),
+    "gossip": ("batched_mining", MINING | GOSSIP),
+    "votes": ("batched_votes", VOTES | ORBIT),
+}
+
+
+def schema_keys(schema, prefix=""):
+    """Each key as `--set` names it, with its schema; for a list of tables, those of the first table."""
+    for name, entry in _resolved(schema)["properties"].items():
+        items = entry.get("items", {})
+        for table in (entry, *items.get("oneOf", [items])):
+            if "properties" in _resolved(table):
+                yield from schema_keys(table, f"{prefix}{name}." if table is entry else f"{prefix}{name}.0.")
+        yield f"{prefix}{name}", _resolved(entry)
+
+
+KEYS = {key: schema for key, schema in schema_keys(_schema()) if _value(random.Random(0), key, schema) is not None}
+
+
+def values_of(key, rng):
+    """Every choice of a key, or one random finite number."""
+    schema = KEYS[key]
+    if schema.get("type") == "boolean":
+        return [False, True]
+    drawn = (_value(rng, key, schema) for _ in range(100))
+    return schema.get("enum") or [next(value for value in drawn if value != math.inf)]
+
+
+@pytest.fixture(autouse=True)
+def fast_engines_for_small_runs(monkeypatch):
+    monkeypatch.setattr(miners, "FEW", 0)
+    monkeypatch.setattr(guessed, "ROUND", 0)
+    monkeypatch.setattr(assemble, "COUNTED_FROM", 2)
+
+
+def valid(tables, changes):
+    try:
+        return build_world(make_scenario(tables, set=changes))
+    except ScenarioError:
+        return None
+
+
+def compare_with_events(world, changes):
+    """Run with the engine that Quorbit chooses, and return its name; a fast one must agree with events."""
+    fast = simulate(world.scenario, sky=world).to_dict()
+    name = fast.pop("engine")["name"]
+    if name != "events":
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(simulation, "why_mining_needs_events", lambda setup: "the test asks for events")
+            patch.setattr(assemble, "COUNTED_FROM", 10_000)
+            events = simulate(world.scenario, sky=world).to_dict()
+        assert events.pop("engine")["name"] == "events"
+        assert fast == events, changes
+    return name
+
+
+def compare_each_key(base, keys):
+    """Set one key at a time, and return the engines that ran."""
+    tables, rng = BASES[base][1], random.Random(base)
+    changes = [{key: value} for key in keys for value in values_of(key, rng)]
+    return [compare_with_events(world, each) for each in changes if (world := valid(tables, each))]
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("base", BASES)
+def test_each_key_of_the_schema(base):
+    engines = compare_each_key(base, [key for key in KEYS if key != "duration_s"])
+    assert engines.count(BASES[base][0]) >= 25
+    assert "events" in engines
+
+
+@pytest.mark.parametrize("base", BASES)
+def test_a_supported_and_an_unsupported_key(base):
+    assert compare_each_key(base, ["compute.verify_us"]) == [BASES[base][0]]
+    if base != "votes":
+        assert compare_each_key(base, ["compute.execute_us"]) == ["events"]

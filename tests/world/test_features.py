@@ -1,0 +1,104 @@
+"""Every scenario key is classified, and an engine never ignores a feature that it does not list."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import pytest
+
+from quorbit.emulate.requirements import check_for_emulation, unused_keys
+from quorbit.launch.supported_on_nodes import check_for_nodes
+from quorbit.scenario import ScenarioError, make_scenario
+from quorbit.scenario.reference import scenario_schema
+from quorbit.virtual import assemble
+from quorbit.virtual.simulation import simulate
+from quorbit.world import features
+from quorbit.world.features import ALL_ENGINES, DETAILS, SWITCHES, Feature, Switch, features_of, scenario_keys
+
+LABORATORY = {
+    "duration_s": 0.5,
+    "consensus": {"protocol": "pbft"},
+    "committee": [{"on": "laboratory", "count": 4}],
+    "network": {"model": "fixed", "delay_ms": 50},
+    "compute": {"signatures": "modelled", "sign_us": 0, "verify_us": 0},
+}
+MINING = {"consensus.protocol": "longest_chain", "duration_s": 20}
+PROGRAM = {"program": [{"command": ["true"]}]}
+
+
+def laboratory(changes):
+    return make_scenario(LABORATORY, set=changes)
+
+
+def test_every_scenario_key_is_classified_once():
+    classified = Counter([*SWITCHES, *DETAILS, *ALL_ENGINES])
+    keys = scenario_keys().keys()
+    assert not keys - classified.keys(), "classify these keys in quorbit/world/features.py"
+    assert classified.keys() - keys == {"client"}, "apart from this table, these are no scenario keys"
+    assert max(classified.values()) == 1
+
+
+@pytest.mark.parametrize("key", [key for key, rule in SWITCHES.items() if not isinstance(rule, Switch)])
+def test_every_choice_is_classified(key):
+    schema = scenario_schema()
+    table, name = key.split(".")
+    assert set(schema["$defs"][table.title()]["properties"][name]["enum"]) == set(SWITCHES[key])
+
+
+def test_every_feature_has_a_key():
+    rules = SWITCHES.values()
+    switched = {each for rule in rules for each in ([rule.feature] if isinstance(rule, Switch) else rule.values())}
+    assert switched - {None} == set(Feature) - {Feature.UNCLASSIFIED}
+
+
+def test_a_feature_names_the_key_that_turns_it_on():
+    assert features_of(laboratory({})).uses == ()
+    faults = [{"kind": "crash", "target": "replica/0"}, {"kind": "loss", "target": "all", "rate": 0.1}]
+    found = features_of(laboratory({"network.loss": 0.1, "fault": faults}))
+    assert [str(use) for use in found.outside({Feature.CRASHES})] == [
+        "message loss (network.loss)",
+        "network faults (fault[1].kind)",
+    ]
+
+
+@pytest.fixture
+def unclassified_key(monkeypatch):
+    """A key that was added to the scenario and not classified."""
+    monkeypatch.setattr(features, "ALL_ENGINES", ALL_ENGINES - {"workload.transaction_bytes"})
+    features._unclassified.cache_clear()
+    yield {"workload.transaction_bytes": 100}
+    features._unclassified.cache_clear()
+
+
+def test_an_unclassified_key_selects_the_event_engine(unclassified_key, monkeypatch):
+    monkeypatch.setattr(assemble, "COUNTED_FROM", 4)
+    for changes, fast in ((MINING, "batched_mining"), ({}, "batched_votes")):
+        assert simulate(laboratory(changes)).engine.name == fast
+        engine = simulate(laboratory(changes | unclassified_key)).engine
+        assert engine.name == "events"
+        assert engine.ruled_out.endswith("(workload.transaction_bytes)")
+
+
+@pytest.mark.parametrize("check", [check_for_nodes, check_for_emulation])
+def test_real_processes_refuse_an_unclassified_key(check, unclassified_key):
+    check(laboratory(PROGRAM))
+    with pytest.raises(ScenarioError, match=r"workload\.transaction_bytes = 100: .* remove this key"):
+        check(laboratory(PROGRAM | unclassified_key))
+
+
+def test_the_result_names_the_parameter_that_ruled_out_batched_mining():
+    engine = simulate(laboratory(MINING | {"consensus.parameters.tie_break": "uniform"})).to_dict()["engine"]
+    assert engine["name"] == "events"
+    assert engine["ruled_out"] == "batched mining does not support consensus.parameters.tie_break"
+
+
+def test_a_small_committee_has_no_faster_engine_to_rule_out():
+    engine = simulate(laboratory({})).engine
+    assert (engine.name, engine.ruled_out) == ("events", None)
+
+
+def test_emulate_reports_keys_that_programs_do_not_use():
+    assert not list(unused_keys(laboratory(PROGRAM | {"compute.sign_us": 50})))
+    gossip = laboratory(PROGRAM | {"network.dissemination": "gossip"})
+    check_for_emulation(gossip)
+    assert [warning.split(":")[0] for warning in unused_keys(gossip)] == ["network.dissemination is not used"]
