@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 import os
-import runpy
 import shlex
 import shutil
 import subprocess
@@ -17,7 +16,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from outcomes import outcomes
-from played_commands import check, parts_of
+from played_commands import check, check_program, parts_of
 from public_surface import listing, promises, surface
 
 RELEASES = Path(__file__).parent
@@ -53,15 +52,13 @@ def read(file):
 
 def play_all(folder):
     """Play commands and programs, each part in a copy of the folder."""
-    before, found_in = Path.cwd(), list(sys.path)
-    sys.path.append(str(folder / "installed"))
+    before = Path.cwd()
     for file in folder.glob("commands*.txt"):
         for steps in parts_of(file.read_text(encoding="utf-8")).values():
             in_copy(folder, lambda steps=steps: [check(*step) for step in steps])
     for program in sorted((folder / "programs").glob("*.py")):
-        in_copy(folder, lambda program=program: runpy.run_path(str(program), run_name="__main__"))
+        in_copy(folder, lambda program=program: check_program(f"programs/{program.name}"))
     os.chdir(before)
-    sys.path[:] = found_in
 
 
 def in_copy(folder, do):

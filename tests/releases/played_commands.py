@@ -1,4 +1,4 @@
-"""Command lines of a release, played one after the other as somebody would type them.
+"""Command lines of a release, played one after the other, each in a process of its own.
 
 A file of them has parts, which `# …` begins, each played in a folder of its own. Below a command stand its exit code,
 words that it must print (`out`) or say beside that (`err`), and files that it must leave (`file`).
@@ -6,14 +6,11 @@ words that it must print (`out`) or say beside that (`err`), and files that it m
 
 from __future__ import annotations
 
+import os
 import shlex
-import webbrowser
-from contextlib import redirect_stderr, redirect_stdout
-from io import StringIO
+import subprocess
+import sys
 from pathlib import Path
-from unittest.mock import patch
-
-from quorbit.cli import main
 
 
 def parts_of(text):
@@ -31,12 +28,27 @@ def parts_of(text):
     return parts
 
 
+def run_python(*arguments):
+    """Run a new Python process in the current folder, with the packages of `installed/` and without a browser.
+
+    One process for all steps would hide what a step only finds because an earlier one has imported it.
+    """
+    paths = filter(None, (str(Path("installed").resolve()), os.environ.get("PYTHONPATH")))
+    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(paths), "BROWSER": "true", "PYTHONUTF8": "1"}
+    done = subprocess.run([sys.executable, *arguments], capture_output=True, encoding="utf-8", env=environment)
+    return done.returncode, done.stdout, done.stderr
+
+
 def play(command):
-    """The exit code of a command, and what it prints and says."""
-    out, err = StringIO(), StringIO()
-    with redirect_stdout(out), redirect_stderr(err), patch.object(webbrowser, "open", return_value=True):
-        code = main(shlex.split(command)[1:])
-    return code, out.getvalue(), err.getvalue()
+    """Return the exit code, stdout and stderr of a command. Like the installed command, it does not search the current
+    folder for modules."""
+    return run_python("-P", "-m", "quorbit", *shlex.split(command)[1:])
+
+
+def check_program(*arguments):
+    """Run Python with these arguments; it must end without an error."""
+    code, out, err = run_python(*arguments)
+    assert code == 0, out + err
 
 
 def check(command, expected):

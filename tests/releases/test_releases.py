@@ -3,10 +3,7 @@
 from __future__ import annotations
 
 import json
-import runpy
 import shutil
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -15,31 +12,29 @@ from scipy.stats import mannwhitneyu
 
 from quorbit import Result
 from tests.releases.outcomes import SEEDS, outcome
-from tests.releases.played_commands import check, parts_of, play
+from tests.releases.played_commands import check, check_program, parts_of, play
 
 RELEASES = Path(__file__).parent
 
 
-def cases(pattern):
-    """A parameter for each file or folder of any release."""
+def cases(pattern, quick=""):
+    """A parameter for each file or folder of any release. `make test` runs those with `quick` in their name."""
     found = sorted(RELEASES.glob(f"*/{pattern}"))
-    return [pytest.param(path, id="-".join(path.relative_to(RELEASES).with_suffix("").parts)) for path in found]
+    names = {path: "-".join(path.relative_to(RELEASES).with_suffix("").parts) for path in found}
+    return [
+        pytest.param(path, id=name, marks=() if quick in name else pytest.mark.validate) for path, name in names.items()
+    ]
 
 
 @pytest.fixture
 def as_user(tmp_path, monkeypatch):
-    """Go into a copy of a release's folder, where what it installs can be imported; forget its modules afterwards."""
-    before = set(sys.modules)
+    """Go into a copy of a release's folder."""
 
     def enter(release):
         shutil.copytree(release, tmp_path, dirs_exist_ok=True)
         monkeypatch.chdir(tmp_path)
-        monkeypatch.syspath_prepend(tmp_path / "installed")
 
-    yield enter
-    for name in set(sys.modules) - before:
-        if str(tmp_path) in str(getattr(sys.modules[name], "__file__", "")):
-            del sys.modules[name]
+    return enter
 
 
 # -- scenarios --------------------------------------------------------------------------------------------------------
@@ -50,7 +45,7 @@ def before(scenario):
     return json.loads((scenario.parents[1] / "outcomes.json").read_text(encoding="utf-8"))[scenario.stem]
 
 
-@pytest.mark.parametrize("scenario", cases("scenarios/*.toml"))
+@pytest.mark.parametrize("scenario", cases("scenarios/*.toml", quick="_pbft"))
 def test_a_scenario_comes_to_what_it_came_to(scenario):
     """One run: what was drawn may lie as far beyond the earlier values as these are apart, and 2 % or 2 further."""
     now = outcome(scenario, SEEDS[0])
@@ -88,6 +83,7 @@ def parts():
             yield pytest.param(file.parent, steps, id=f"{file.parent.name}-{title.replace(' ', '_')}")
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(("release", "steps"), [*parts()])
 def test_commands_do_what_they_did(release, steps, as_user):
     as_user(release)
@@ -95,17 +91,17 @@ def test_commands_do_what_they_did(release, steps, as_user):
         check(command, expected)
 
 
-@pytest.mark.parametrize("program", cases("programs/*.py"))
+@pytest.mark.parametrize("program", cases("programs/*.py", quick="keywords_and_reading"))
 def test_a_program_runs(program, as_user):
     as_user(program.parents[1])
-    runpy.run_path(f"programs/{program.name}", run_name="__main__")
+    check_program(f"programs/{program.name}")
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("starter", cases("started"))
 def test_what_init_wrote_passes_its_own_test(starter, as_user):
     as_user(starter.parent)
-    done = subprocess.run([sys.executable, "-m", "pytest", "-q", "started"], capture_output=True, text=True)
-    assert done.returncode == 0, done.stdout + done.stderr
+    check_program("-m", "pytest", "-q", "started")
 
 
 # -- what is stored ---------------------------------------------------------------------------------------------------
@@ -121,7 +117,11 @@ def test_a_stored_run_opens_whole(run, as_user):
         assert_holds(now[key], stored[key], key)
     for file in run.parent.glob("*.parquet"):
         table = parquet.read_table(file)
-        assert getattr(result, file.stem).select(table.column_names).to_pylist() == table.to_pylist(), file.stem
+        rows = table.to_pylist()
+        if file.stem == "messages":  # corrected: 0.1.0 and 0.2.0 gave an arrival to messages that were under way
+            end_ns = round(stored["engine"]["virtual_s"] * 1e9)
+            rows = [row | {"due_ns": None} if (row["due_ns"] or 0) > end_ns else row for row in rows]
+        assert getattr(result, file.stem).select(table.column_names).to_pylist() == rows, file.stem
 
 
 def assert_holds(now, stored, way):
@@ -138,6 +138,25 @@ def assert_holds(now, stored, way):
         assert now == stored, way
 
 
+REPEAT = """
+import sys
+from quorbit import Result, simulate
+
+Result.read(sys.argv[1]).write("copy")
+stored = Result.read("copy")
+again = simulate(stored.scenario)
+assert again.ok and again.consensus.committed_blocks == stored.consensus.committed_blocks > 0
+"""
+
+
+@pytest.mark.parametrize("protocol", cases("stored/*/protocol"))
+def test_a_stored_run_is_repeated_with_the_protocol_that_it_keeps(protocol, as_user):
+    as_user(protocol.parents[2])
+    shutil.rmtree("started")
+    check_program("-c", REPEAT, f"stored/{protocol.parent.name}")
+
+
+@pytest.mark.validate
 @pytest.mark.parametrize("run", cases("stored/*/result.json"))
 def test_commands_take_a_stored_run(run, as_user):
     as_user(run.parents[2])
@@ -150,6 +169,7 @@ def test_commands_take_a_stored_run(run, as_user):
     assert out if code == 0 else (code == 2 and "protocol" in err), err
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("study", cases("stored/*/study.json"))
 def test_commands_take_a_stored_study(study, as_user):
     as_user(study.parents[2])
@@ -161,6 +181,7 @@ def test_commands_take_a_stored_study(study, as_user):
     check(f"quorbit sweep study.toml --workers 1 --out {folder}", [("exit", "0"), ("out", "finality, ms")])
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("emulation", cases("stored/*/emulation.json"))
 def test_commands_take_a_stored_emulation(emulation, as_user):
     as_user(emulation.parents[2])
