@@ -1,22 +1,25 @@
-"""Every performance figure, one row each, with its limit: `python -m benchmarks`; exit code 1 if one is missed."""
+"""Every performance figure, one row each, with its goal and its limit: `python -m benchmarks`.
+
+The exit code is 1 if a figure is worse than its limit.
+"""
 
 from __future__ import annotations
 
 import sys
 
 from benchmarks import engine, geometry, globe, links, nodes, schedules, sky, sweeps
-from benchmarks.limits import LIMITS
+from benchmarks.limits import HEADER, LIMITS
 
 
 def main() -> int:
     """Measure and print."""
     missed = 0
+    print(HEADER)
     for part in (geometry, sky, engine, links, schedules, sweeps, nodes, globe):
         for key, measured in part.measure().items():
             limit = LIMITS[key]
-            ok = limit.met_by(measured)
-            missed += not ok
-            print(limit.row(measured) + ("" if ok else "   MISSED"), flush=True)
+            missed += not limit.reaches(measured, limit.limit)
+            print(limit.row(measured), flush=True)
     return 1 if missed else 0
 
 

@@ -1,65 +1,70 @@
-"""What is measured, in which unit, and the limit: `most` for costs, `least` for rates."""
+"""Each performance figure with its unit, its goal and its regression limit."""
 
 from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+HEADER: Final = f"{'':<72}{'measured':>9}{'goal':>9}{'limit':>9}"
+
 
 class Limit(NamedTuple):
-    """One row of the table."""
+    """One row of the table. Rates, in 1/s, must be at least their goal and limit; all other figures at most."""
 
     work: str
     unit: str
-    most: float | None = None
-    least: float | None = None
+    goal: float
+    """What users need. It does not follow the measurements, and missing it fails nothing."""
+    limit: float
+    """What was reached, with a margin for a busy machine: about half for times and a fifth for memory, at most."""
 
-    def met_by(self, measured: float) -> bool:
-        """Whether a measurement keeps the limit."""
-        return (self.most is None or measured <= self.most) and (self.least is None or measured >= self.least)
+    def reaches(self, measured: float, bound: float) -> bool:
+        """Return True if a measurement is at least as good as a goal or limit."""
+        return measured >= bound if self.unit == "1/s" else measured <= bound
 
     def row(self, measured: float) -> str:
-        """The measurement as the table shows it."""
-        bound = f"at most {self.most:,g}" if self.most is not None else f"at least {self.least:,.0f}"
+        """Format a measurement as a row of the table."""
+        mark = "" if self.reaches(measured, self.goal) else "goal missed"
+        mark = mark if self.reaches(measured, self.limit) else "REGRESSION"
         digits = 3 if measured < 100 else 0
-        return f"{self.work:<70}{measured:>10,.{digits}f} {self.unit:<4} {bound:<17}".rstrip()
+        return f"{self.work:<72}{measured:>9,.{digits}f}{self.goal:>9,g}{self.limit:>9,g} {self.unit:<4}{mark}".rstrip()
 
 
 LIMITS: Final = {
-    "snapshot": Limit("1,584 satellites, 100 stations: one snapshot, 4,950 delays: CPU", "s", most=0.05),
-    "series": Limit("the same, 100 s at 1 s steps: CPU", "s", most=5),
-    "conditions": Limit("who of 1,584 satellites is dark, and who in strong radiation: CPU", "ms", most=1),
-    "million-conditions": Limit("the same for 1,000,000: CPU", "s", most=0.5),
-    "million-first": Limit("999,900 satellites with their lasers, positions by SGP4, first step: CPU", "s", most=10),
-    "million-step": Limit("the same, each later step: CPU", "s", most=1.5),
-    "million-block": Limit("the same, when one block has arrived at each of them: CPU", "s", most=1),
-    "million-memory": Limit("the same: peak memory", "MiB", most=2560),
-    "million-growth": Limit("CPU for each of 999,900 satellites, as a multiple of that at 99,950", "x", most=2),
-    "pbft-128": Limit("PBFT, n = 128, checks and metrics on: deliveries per CPU-second", "1/s", least=250_000),
-    "pbft-1000": Limit("PBFT, n = 1,000, costs of signatures modelled, one decision: CPU", "s", most=2),
-    "pbft-1000-memory": Limit("the same: peak memory", "MiB", most=512),
-    "pbft-10000": Limit("PBFT, n = 10,000, the same, the whole command: CPU", "s", most=100),
-    "pbft-10000-memory": Limit("the same: peak memory", "MiB", most=5_120),
-    "hotstuff-10000": Limit("HotStuff, n = 10,000, one view: CPU", "s", most=1),
-    "hotstuff-10000-memory": Limit("the same: peak memory", "MiB", most=1_229),
-    "drawn-256": Limit("PBFT, n = 256, every delay drawn, three decisions: CPU", "s", most=4),
-    "demo": Limit("the demo, 60 virtual seconds, real signatures: CPU", "s", most=15),
-    "outages": Limit("the same with 100 outages: CPU beyond that of the demo", "s", most=9),
-    "flood": Limit("one empty flood to 1,584 satellites: CPU", "s", most=0.05),
-    "crossings": Limit("links with queues: crossings per CPU-second", "1/s", least=150_000),
-    "mining-start": Limit("1,584 satellites that are all members, until they could start: CPU", "s", most=1),
-    "mining": Limit("1,584 mining satellites, 1 MB blocks, 600 virtual seconds: CPU", "s", most=12),
-    "mining-memory": Limit("the same: peak memory", "MiB", most=600),
-    "gossip-300": Limit("300 peers on the Internet, 1,000 blocks by gossip: CPU", "s", most=4),
-    "gossip-300-memory": Limit("300 peers on the Internet, 1,000 blocks by gossip: peak memory", "MiB", most=300),
-    "gossip-10000-memory": Limit("10,000 peers on the Internet: peak memory", "MiB", most=1000),
-    "twins": Limit("Twins schedules of 8 views, n = 4, seven protocols: per CPU-second", "1/s", least=1_000),
-    "study-run": Limit("a short run of a study: CPU beyond simulating it", "ms", most=30),
-    "nodes-mosquitto": Limit("20 HotStuff processes over Mosquitto: p99 lateness", "ms", most=5),
-    "nodes-nats": Limit("20 HotStuff processes over nats-server: p99 lateness", "ms", most=5),
-    "globe-size": Limit("the demo's globe: size of its page", "kB", most=450),
-    "globe-opening": Limit("the same in a browser without a graphics card, until it is drawn: CPU", "s", most=4),
-    "globe-frame": Limit("the same, playing: CPU a frame", "ms", most=70),
-    "globe-frame-10000": Limit("10,000 satellites with their lasers, playing: CPU a frame", "ms", most=160),
-    "smoke": Limit("quorbit run smoke, nearly all of it loading: CPU", "s", most=1.5),
-    "first-line": Limit("quorbit protocols: wall time to the first line", "s", most=0.4),
+    "snapshot": Limit("1,584 satellites, 100 stations: one snapshot, 4,950 delays: CPU", "s", 0.05, 0.05),
+    "series": Limit("the same, 100 s at 1 s steps: CPU", "s", 5, 5),
+    "conditions": Limit("who of 1,584 satellites is dark, and who in strong radiation: CPU", "ms", 1, 0.7),
+    "million-conditions": Limit("the same for 1,000,000: CPU", "s", 0.5, 0.4),
+    "million-first": Limit("999,900 satellites with their lasers, positions by SGP4, first step: CPU", "s", 10, 10),
+    "million-step": Limit("the same, each later step: CPU", "s", 1.5, 1.3),
+    "million-block": Limit("the same, when one block has arrived at each of them: CPU", "s", 1, 0.7),
+    "million-memory": Limit("the same: peak memory", "MiB", 2_560, 1_900),
+    "million-growth": Limit("CPU for each of 999,900 satellites, as a multiple of that at 99,950", "x", 2, 2),
+    "pbft-128": Limit("PBFT, n = 128, checks and metrics on: deliveries per CPU-second", "1/s", 250_000, 250_000),
+    "pbft-1000": Limit("PBFT, n = 1,000, costs of signatures modelled, one decision: CPU", "s", 0.9, 1.2),
+    "pbft-1000-memory": Limit("the same: peak memory", "MiB", 512, 220),
+    "pbft-10000": Limit("PBFT, n = 10,000, the same, the whole command: CPU", "s", 50, 70),
+    "pbft-10000-memory": Limit("the same: peak memory", "MiB", 5_120, 4_600),
+    "hotstuff-10000": Limit("HotStuff, n = 10,000, one view: CPU", "s", 1, 1),
+    "hotstuff-10000-memory": Limit("the same: peak memory", "MiB", 1_229, 1_229),
+    "drawn-256": Limit("PBFT, n = 256, every delay drawn, three decisions: CPU", "s", 4, 4),
+    "demo": Limit("the demo, 60 virtual seconds, real signatures: CPU", "s", 15, 11),
+    "outages": Limit("the same with 100 outages: CPU beyond that of the demo", "s", 1, 9),
+    "flood": Limit("one empty flood to 1,584 satellites: CPU", "s", 0.05, 0.05),
+    "crossings": Limit("links with queues: crossings per CPU-second", "1/s", 150_000, 160_000),
+    "mining-start": Limit("1,584 satellites that are all members, until they could start: CPU", "s", 1, 0.5),
+    "mining": Limit("1,584 mining satellites, 1 MB blocks, 600 virtual seconds: CPU", "s", 8.9, 7.5),
+    "mining-memory": Limit("the same: peak memory", "MiB", 600, 550),
+    "gossip-300": Limit("300 peers on the Internet, 1,000 blocks by gossip: CPU", "s", 3.5, 4),
+    "gossip-300-memory": Limit("300 peers on the Internet, 1,000 blocks by gossip: peak memory", "MiB", 300, 300),
+    "gossip-10000-memory": Limit("10,000 peers on the Internet: peak memory", "MiB", 1_000, 1_000),
+    "twins": Limit("Twins schedules of 8 views, n = 4, seven protocols: per CPU-second", "1/s", 1_000, 1_000),
+    "study-run": Limit("a short run of a study: CPU beyond simulating it", "ms", 30, 23),
+    "nodes-mosquitto": Limit("20 HotStuff processes over Mosquitto: p99 lateness", "ms", 5, 5),
+    "nodes-nats": Limit("20 HotStuff processes over nats-server: p99 lateness", "ms", 5, 5),
+    "globe-size": Limit("the demo's globe: size of its page", "kB", 450, 450),
+    "globe-opening": Limit("the same in a browser without a graphics card, until it is drawn: CPU", "s", 4, 3),
+    "globe-frame": Limit("the same, playing: CPU a frame", "ms", 70, 70),
+    "globe-frame-10000": Limit("10,000 satellites with their lasers, playing: CPU a frame", "ms", 160, 130),
+    "smoke": Limit("quorbit run smoke, nearly all of it loading: CPU", "s", 1, 1.5),
+    "first-line": Limit("quorbit protocols: wall time to the first line", "s", 0.4, 0.3),
 }

@@ -89,14 +89,13 @@ def test_benchmarks_find_what_they_measure(name: str) -> None:
 
 
 def test_there_is_a_figure_for_each_benchmark() -> None:
-    """Whose figures change with the machine, so only their rows and limits are compared; a row that misses its limit
-    says so."""
+    """The figures depend on the machine, so only the rows, goals, limits and marks are compared."""
     page = (ROOT / "docs/speed.md").read_text(encoding="utf-8")
-    block = page.split("<!-- benchmarks:")[1].split("<!-- /benchmarks -->")[0].splitlines()[2:-1]
+    block = page.split("<!-- benchmarks:")[1].split("<!-- /benchmarks -->")[0].splitlines()[3:-1]
     assert len(block) == len(LIMITS)
     for limit, line in zip(LIMITS.values(), block, strict=True):
         measured = float(line.removeprefix(limit.work).split()[0].replace(",", ""))
-        assert line == limit.row(measured) + ("" if limit.met_by(measured) else "   MISSED")
+        assert line == limit.row(measured)
 
 
 @pytest.mark.parametrize(("file", "text"), [("metrics.md", metrics_markdown), ("scenario.md", scenario_markdown)])
