@@ -5,11 +5,14 @@ from __future__ import annotations
 import gc
 import os
 import signal
+from collections.abc import Generator
+from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
 
 from tests import shipped_runs
+from tests.shared import element_sets
 
 pytest_plugins = ["tests.cpu_report"]
 
@@ -22,9 +25,16 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
-def pytest_collection_finish() -> None:
-    """Exempt the modules and collected tests from garbage collection, which would scan them again and again."""
-    gc.freeze()
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Exempt modules and collected tests from garbage collection, which took a fifth of the time to load them."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.set_threshold(50_000)  # as the command line does, so after the first test that calls it in any case
+        gc.enable()
 
 
 @pytest.fixture(scope="session", autouse=True)
@@ -32,3 +42,15 @@ def _shipped_runs(tmp_path_factory: pytest.TempPathFactory) -> None:
     """One folder for all processes that xdist has started."""
     own = tmp_path_factory.getbasetemp()
     shipped_runs.folder = own.parent if "PYTEST_XDIST_WORKER" in os.environ else own
+
+
+@pytest.fixture(params=["Iridium excerpt", "Iridium"])
+def iridium_file(request: pytest.FixtureRequest) -> Path:
+    """Real element sets: the excerpt in the repository, then the full file where the reference data is present."""
+    return element_sets(request.param)
+
+
+@pytest.fixture(params=["Starlink excerpt", "Starlink"])
+def starlink_file(request: pytest.FixtureRequest) -> Path:
+    """The same for Starlink. Two satellites of each file cannot be propagated."""
+    return element_sets(request.param)

@@ -16,7 +16,7 @@ from quorbit.network.space.frames import Epoch
 from quorbit.network.space.walker import WalkerShell, kozai_mean_motion_rad_min, walker_models
 from tests.network.element_files import element_file as omm_file
 from tests.network.element_files import orbits
-from tests.shared import shared
+from tests.shared import element_sets
 
 START = datetime(2026, 11, 22, tzinfo=UTC)
 
@@ -58,15 +58,15 @@ def test_the_semi_major_axis_is_as_asked(altitude_km, inclination_deg):
     assert model.no_kozai == pytest.approx(kozai_mean_motion_rad_min(altitude_km, inclination_deg), rel=1e-15)
 
 
-def test_elements_and_walkers_together_move_as_they_do_apart():
-    elements = ElementShell("iridium", shared("data/tle/Iridium.tle"))
+def test_elements_and_walkers_together_move_as_they_do_apart(iridium_file):
+    elements = ElementShell("iridium", iridium_file)
     start = datetime(2022, 9, 15, tzinfo=UTC)
     together = Constellation([walker(), elements, walker("s2")], start)
     apart = [Constellation([shell], start) for shell in (walker(), elements, walker("s2"))]
     assert list(together.endpoints) == [name for single in apart for name in single.endpoints]
     alone_km = np.concatenate([single.positions_itrs_km(77.7) for single in apart])
     assert np.array_equal(together.positions_itrs_km(77.7), alone_km)
-    assert set(together.plane_of[6:37]) == {NO_PLANE}
+    assert set(together.plane_of[6:-6]) == {NO_PLANE}
     assert together.endpoints[6] == "sat/iridium/24793"
 
 
@@ -76,10 +76,12 @@ def test_elements_and_walkers_together_move_as_they_do_apart():
         ("Starlink", 3021, ["2 of 3023 satellites left out: 2 with a mean altitude"]),
         ("Iridium", 31, []),
         ("OneWeb", 426, []),
+        ("Starlink excerpt", 6, ["2 of 8 satellites left out: 2 with a mean altitude"]),
+        ("Iridium excerpt", 10, []),
     ],
 )
 def test_real_files_fly_at_their_median_epoch(name, flying, warnings):
-    constellation = Constellation([ElementShell("s", shared(f"data/tle/{name}.tle"))])
+    constellation = Constellation([ElementShell("s", element_sets(name))])
     assert len(constellation) == flying
     assert constellation.start.date() == datetime(2022, 9, 14).date()
     assert len(constellation.warnings) == len(warnings)
@@ -189,8 +191,8 @@ def test_nothing_left(tmp_path):
         Constellation([ElementShell("s", file)], START)
 
 
-def test_a_satellite_that_decays_on_the_way_is_nowhere():
-    constellation = Constellation([ElementShell("s", shared("data/tle/Starlink.tle"))])
+def test_a_satellite_that_decays_on_the_way_is_nowhere(starlink_file):
+    constellation = Constellation([ElementShell("s", starlink_file)])
     later_km = constellation.positions_itrs_km(100 * 86_400.0)
     assert 0 < np.isnan(later_km).any(axis=1).sum() < len(constellation)
 

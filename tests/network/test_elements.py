@@ -12,7 +12,7 @@ from sgp4.exporter import export_omm
 from quorbit.network.space.constellation import Constellation, ElementShell
 from quorbit.network.space.element_set import epoch_of
 from quorbit.network.space.elements import FORMS, median_epoch, read_elements
-from tests.shared import shared
+from tests.shared import element_sets
 
 ISS = (
     "1 25544U 98067A   08264.51782528 -.00002182  00000-0 -11606-4 0  2927",
@@ -47,9 +47,11 @@ def test_two_and_three_lines(tmp_path):
     assert epoch_of(bare[1]).replace(microsecond=0) == datetime(2000, 6, 27, 18, 50, 19, tzinfo=UTC)
 
 
-@pytest.mark.parametrize(("name", "count"), [("Starlink", 3023), ("Iridium", 31), ("OneWeb", 426)])
+@pytest.mark.parametrize(
+    ("name", "count"), [("Starlink", 3023), ("Iridium", 31), ("OneWeb", 426), ("Iridium excerpt", 10)]
+)
 def test_real_files(name, count):
-    file = shared(f"data/tle/{name}.tle")
+    file = element_sets(name)
     assert len(read_elements(file).models) == count
     assert median_epoch([file]).date() == datetime(2022, 9, 14).date()
 
@@ -157,8 +159,7 @@ def test_omm_json_is_a_list_of_objects(tmp_path, text):
     assert mistakes_of(file) == ["FILE: must be a list of objects, one for each satellite"]
 
 
-def omm_records():
-    file = shared("data/tle/Iridium.tle")
+def omm_records(file):
     return [export_omm(model, f"IRIDIUM {model.satnum}") for model in read_elements(file).models[:4]]
 
 
@@ -194,11 +195,11 @@ def as_xml(records, folder):
 
 
 @pytest.mark.parametrize("write", [as_json, as_csv, as_xml])
-def test_omm_flies_as_its_tle(tmp_path, write):
-    file = write(omm_records(), tmp_path)
+def test_omm_flies_as_its_tle(tmp_path, write, iridium_file):
+    file = write(omm_records(iridium_file), tmp_path)
     start = datetime(2022, 9, 15, tzinfo=UTC)
     from_omm = Constellation([ElementShell("s", file)], start)
-    from_tle = Constellation([ElementShell("s", shared("data/tle/Iridium.tle"))], start)
+    from_tle = Constellation([ElementShell("s", iridium_file)], start)
     assert tuple(from_omm.endpoints) == from_tle.endpoints[:4]
     apart_km = from_omm.positions_itrs_km(60) - from_tle.positions_itrs_km(60)[:4]
     assert np.abs(apart_km).max() < 1e-4

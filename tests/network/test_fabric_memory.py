@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import gc
 import tracemalloc
-from collections.abc import Iterator
 
 import pytest
 
@@ -18,12 +17,10 @@ SLOW_THEN_FAST = ((10_000, 8.0), (10_000, 1.0), (10_000, 4.0))
 
 
 @pytest.fixture(autouse=True)
-def nothing_of_other_tests() -> Iterator[None]:
+def nothing_of_other_tests() -> None:
     """What other tests have left is not searched, many times over, for messages in flight."""
     gc.collect()
     gc.freeze()
-    yield
-    gc.unfreeze()
 
 
 def alive() -> int:

@@ -23,7 +23,6 @@ from quorbit.network.space.gsl import GslPolicy
 from quorbit.network.space.isl import IslLimits, IslPolicy, closest_approach_km, lengths_km
 from quorbit.network.space.links import LinkRates, LinkRules, Topology
 from quorbit.network.space.walker import WalkerShell, walker_models
-from tests.shared import shared
 
 START = datetime(2026, 11, 22, tzinfo=UTC)
 SHELL = WalkerShell("s1", "walker_delta", 72, 22, phasing=39, altitude_km=550, inclination_deg=53)
@@ -186,11 +185,10 @@ def test_planes_precess(constellation):
 
 
 # Stardust puts every satellite at about 412 km.
-def test_every_element_set_flies_on_its_own_orbit():
-    file = shared("data/tle/Iridium.tle")
-    constellation = Constellation([ElementShell("iridium", file)])
+def test_every_element_set_flies_on_its_own_orbit(iridium_file):
+    constellation = Constellation([ElementShell("iridium", iridium_file)])
     radius_km = np.linalg.norm(constellation.positions_teme_km(0), axis=1)
-    for radius, model in zip(radius_km, read_elements(file).models, strict=True):
+    for radius, model in zip(radius_km, read_elements(iridium_file).models, strict=True):
         axis_km = (398600.8 / (model.no_kozai / 60) ** 2) ** (1 / 3)
         assert abs(radius - axis_km) < axis_km * model.ecco + 15
 

@@ -14,7 +14,6 @@ from quorbit.network.space.gsl import GslPolicy
 from quorbit.network.space.isl import IslLimits, IslPolicy, lengths_km
 from quorbit.network.space.links import LinkRules, Topology
 from quorbit.network.space.walker import WalkerShell
-from tests.shared import shared
 
 START = datetime(2026, 11, 22, tzinfo=UTC)
 NO_LIMITS = IslLimits(grazing_altitude_km=-6378)
@@ -123,8 +122,8 @@ def nearest_by_hand(position_km, count, limits):
 
 
 @pytest.mark.parametrize("limits", [IslLimits(), IslLimits(1500), IslLimits(grazing_altitude_km=700)])
-def test_nearest_is_either_ends_choice(limits):
-    constellation = Constellation([ElementShell("iridium", shared("data/tle/Iridium.tle"))])
+def test_nearest_is_either_ends_choice(limits, iridium_file):
+    constellation = Constellation([ElementShell("iridium", iridium_file)])
     policy = IslPolicy("nearest", isl_per_satellite=3)
     links = Topology(constellation, rules=LinkRules({"iridium": policy}, limits)).links_at(30)
     assert {tuple(pair) for pair in links.isl.tolist()} == nearest_by_hand(
@@ -188,10 +187,10 @@ def test_an_empty_file_of_pairs_is_no_shell_without_links(tmp_path):
         Topology(constellation, rules=LinkRules({"s1": IslPolicy("pairs", pairs_file=file)}))
 
 
-def test_pairs_of_satellites_that_were_left_out(tmp_path):
+def test_pairs_of_satellites_that_were_left_out(tmp_path, starlink_file):
     file = tmp_path / "pairs.csv"
     file.write_text("0,1\n1,2\n")
-    constellation = Constellation([ElementShell("s", shared("data/tle/Starlink.tle"))])
+    constellation = Constellation([ElementShell("s", starlink_file)])
     gone = sorted(int(name) for name in constellation.left_out[0] if name.isdigit())
     file.write_text(f"{gone[0]},{gone[0] + 1}\n0,1\n")
     rules = LinkRules({"s": IslPolicy("pairs", pairs_file=file)}, NO_LIMITS)
@@ -200,8 +199,8 @@ def test_pairs_of_satellites_that_were_left_out(tmp_path):
     assert not len(topology.permanent)  # element sets have no planes to stay within
 
 
-def test_policies_that_cannot_be():
-    iridium = Constellation([ElementShell("iridium", shared("data/tle/Iridium.tle"))])
+def test_policies_that_cannot_be(iridium_file):
+    iridium = Constellation([ElementShell("iridium", iridium_file)])
     walker = Constellation([shell(2, 3)], START)
     for constellation, rules, what in (
         (iridium, {"iridium": IslPolicy("plus_grid")}, "plus_grid needs the planes of a Walker shell"),

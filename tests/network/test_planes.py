@@ -22,7 +22,7 @@ from quorbit.network.space.links import LinkRules, Topology
 from quorbit.network.space.planes import MeanElements, recognise_planes
 from quorbit.network.space.walker import WalkerShell
 from tests.network.element_files import element_file, orbits
-from tests.shared import shared
+from tests.shared import element_sets
 
 START = datetime(2026, 11, 22, tzinfo=UTC)
 GRID_NS = 15 * SECOND_NS
@@ -248,7 +248,7 @@ ON_PAPER = {
 
 
 def check_real_lasers(name: str, hours: int, times_s) -> None:
-    shell = ElementShell("x", shared(f"data/tle/{name}.tle"))
+    shell = ElementShell("x", element_sets(name))
     start = Constellation([shell]).start + timedelta(hours=hours)
     real = course(flown(shell, start), times_s)
     seam = "open" if name == "OneWeb" else "closed"

@@ -8,9 +8,11 @@ import csv
 from collections import defaultdict
 from datetime import UTC, datetime
 from functools import cache
+from math import pi, radians
 
 import numpy as np
 import pytest
+from sgp4.api import WGS72, Satrec
 
 from quorbit.network.arrays import UNREACHABLE
 from quorbit.network.routes.orbit_plan import OrbitPlan
@@ -20,6 +22,7 @@ from quorbit.network.space.ground import GroundStation
 from quorbit.network.space.gsl import GslPolicy
 from quorbit.network.space.isl import IslPolicy
 from quorbit.network.space.links import LinkRules, Topology
+from tests.network.element_files import element_file
 from tests.shared import shared
 
 FOLDER = "truth/hypatia-starlink-550"
@@ -166,3 +169,52 @@ def test_positions_of_sgp4_itself():
     for row in rows("sgp4_teme_positions_t100.csv"):
         theirs_km = [float(row[axis]) for axis in ("x_km", "y_km", "z_km")]
         assert np.abs(ours_km[int(row["sat"])] - theirs_km).max() < 1e-5  # a centimetre: printed digits
+
+
+# A sample that needs no reference data. The values are what Hypatia's satgenpy (github.com/snkas/hypatia, commit
+# 0ac531c) computes for its shell "Starlink-550", 100 s after the epoch.
+CITIES = [
+    GroundStation("tokyo", 35.6895, 139.69171),
+    GroundStation("delhi", 28.66667, 77.21667),
+    GroundStation("shanghai", 31.22222, 121.45806),
+    GroundStation("sao_paulo", -23.5475, -46.63611),
+]
+ISL_KM = {(0, 1): 1961.122546, (0, 22): 1423.406552, (0, 1562): 780.199558, (791, 813): 783.120197}
+FROM_TOKYO_KM = {
+    360: 1059.307, 404: 607.228, 425: 620.816, 469: 982.416, 883: 825.843, 904: 548.598, 926: 896.213, 948: 903.581,
+    970: 985.925,
+}  # fmt: skip
+RTT_MS = {
+    (0, 1): 75.686557, (0, 2): 14.052202, (0, 3): 139.39472, (1, 2): 49.58642, (1, 3): 170.288979, (2, 3): 137.542094,
+}  # fmt: skip
+
+
+def shell_from_definition(folder):
+    """Build Hypatia's +Grid of 72 planes with 22 satellites, in which odd planes are shifted by half a slot."""
+    start, models, pairs = datetime(2000, 1, 1, tzinfo=UTC), [], []
+    for plane, slot in np.ndindex(72, 22):
+        anomaly, node = radians(round((slot + plane % 2 / 2) * 360 / 22, 4)), radians(plane * 5)
+        models.append(Satrec())
+        models[-1].sgp4init(WGS72, "i", 1, 0, 0, 0, 0, 1e-7, 0, radians(53), anomaly, 15.19 * pi / 720, node)
+        here = plane * 22 + slot
+        pairs += [f"{here},{plane * 22 + (slot + 1) % 22}", f"{here},{(here + 22) % 1584}"]
+    (folder / "isls.csv").write_text("\n".join(pairs))
+    rules = LinkRules(
+        isl={"hypatia": IslPolicy(kind="pairs", pairs_file=folder / "isls.csv")},
+        gsl=GslPolicy(max_range_km=MOST_GSL_KM),
+    )
+    return Topology(Constellation([ElementShell("hypatia", element_file(folder, start, models))], start), CITIES, rules)
+
+
+def test_a_sample_of_links_and_round_trips(tmp_path):
+    shell = shell_from_definition(tmp_path)
+    links = shell.links_at(100)
+    isl_km = dict(zip(map(tuple, links.isl.tolist()), links.isl_km, strict=True))
+    assert {pair: isl_km[pair] for pair in ISL_KM} == pytest.approx(ISL_KM, abs=FIFTEEN_METRES_KM)
+    gsl_km = {satellite: km for (city, satellite), km in zip(links.gsl.tolist(), links.gsl_km, strict=True) if not city}
+    assert gsl_km == pytest.approx(FROM_TOKYO_KM, abs=TWO_HUNDRED_METRES_KM)
+    endpoints = [f"gs/{city.name}" for city in CITIES]
+    plan = OrbitPlan(endpoints, shell, update_interval_ns=SECOND_NS, reconfiguration_interval_ns=SECOND_NS)
+    delay_ns = plan.at(100 * SECOND_NS).delay_ns
+    rtt_ms = {pair: (delay_ns + delay_ns.T)[pair] / 1e6 for pair in RTT_MS}
+    assert rtt_ms == pytest.approx(RTT_MS, abs=THREE_MICROSECONDS_NS / 1e6)

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import base64
-import gc
 import os
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -27,16 +25,13 @@ RUN = "00112233445566778899aabb"
 
 
 @pytest.fixture(autouse=True)
-def alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+def alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A folder of its own, in which nothing may appear, and no credentials in the environment."""
     monkeypatch.setattr(sys, "path", list(sys.path))
     for name in (USER, PASSWORD, CA_FILE):
         monkeypatch.delenv(name, raising=False)
     (tmp_path / "here").mkdir()
     monkeypatch.chdir(tmp_path / "here")
-    yield
-    # A node that came that far has set aside all that was loaded.
-    gc.unfreeze()
 
 
 @pytest.fixture

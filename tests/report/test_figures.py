@@ -24,7 +24,6 @@ from quorbit.report.figures.gallery import FIGURES, figure_svg, figures_of
 from quorbit.report.figures.laser_map import laser_map
 from quorbit.report.figures.message_log import message_log
 from quorbit.report.figures.message_picker import message_picker
-from tests.shared import shared
 from tests.shipped_runs import demo
 
 ROOT = Path(__file__).parents[2]
@@ -278,12 +277,14 @@ def test_the_busiest_tenth_of_the_lasers_stands_out(runs: dict[str, Result]) -> 
     assert len(line.get_xdata()) // 3 >= chart.busy.sum()
 
 
-def test_satellites_of_element_sets_stand_where_their_orbits_are() -> None:
-    file = shared("data/tle/Iridium.tle")
-    result = simulate(load_scenario("starlink_elements", [f"shell.0.file={file}", "duration_s=1"]))
+def test_satellites_of_element_sets_stand_where_their_orbits_are(iridium_file) -> None:
+    changes = [f"shell.0.file={iridium_file}", "duration_s=1"]
+    if "excerpt" in iridium_file.name:  # so few satellites form no planes
+        changes += ["committee.count=10", "shell.0.isl=nearest", "consensus.protocol=pbft"]
+    result = simulate(load_scenario("starlink_elements", changes))
     chart = laser_map(result)
     assert chart is not None
-    lines = file.read_text().splitlines()
+    lines = iridium_file.read_text().splitlines()
     node_deg = {f"sat/flying/{int(line[2:7])}": float(line[17:25]) for line in lines if line.startswith("2 ")}
     for endpoint, (across, _) in chart.sky.place.items():
         # Epochs are days before the start, in which the planes have turned a little.

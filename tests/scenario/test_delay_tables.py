@@ -55,15 +55,30 @@ def test_round_trips_may_lack_a_row_or_a_column(tmp_path: Path) -> None:
     assert plan.at(0).delay_ns.tolist() == [[0, 2_000_000], [3_000_000, 0]]
 
 
-def test_published_tables_of_clouds_load_as_they_are() -> None:
-    aws = read_delays(shared("data/latency/aws-33-regions-rtt-ms.csv"))
-    assert len(aws.labels) == 33
+AWS_EXCERPT = """from,to,rtt_p50_ms,rtt_p90_ms
+af-south-1,af-south-1,4.456,11.911
+af-south-1,ap-east-1,347.552,376.122
+ap-east-1,af-south-1,353.126,377.751
+"""
+"""Round-trip times between AWS regions, from cloudping.co."""
+AZURE_EXCERPT = """Source,Australia Central,Australia East,Brazil South
+Australia Central,,8,302
+Australia East,8,,299
+Brazil South,302,298,
+"""
+"""From Microsoft's "Azure network round-trip latency statistics"."""
+
+
+@pytest.mark.parametrize("excerpt", [True, False])
+def test_published_tables_of_clouds_load_as_they_are(tmp_path: Path, excerpt: bool) -> None:
+    aws = read_delays(write(tmp_path, AWS_EXCERPT) if excerpt else shared("data/latency/aws-33-regions-rtt-ms.csv"))
+    assert len(aws.labels) == (2 if excerpt else 33)
     here, there = aws.labels.index("af-south-1"), aws.labels.index("ap-east-1")
     # Half of a median of 347.552 ms and of a 90th percentile of 376.122.
     least_ns, jitter_ns = aws.delay_ns[here, there], aws.jitter_ns[here, there]
     assert least_ns + jitter_ns * log(2) == pytest.approx(173_776_000, abs=2)
     assert least_ns + jitter_ns * log(10) == pytest.approx(188_061_000, abs=2)
-    azure = read_rtts(shared("data/latency/azure-latency-rtt-ms.csv"))
+    azure = read_rtts(write(tmp_path, AZURE_EXCERPT) if excerpt else shared("data/latency/azure-latency-rtt-ms.csv"))
     australia, brazil = azure.labels.index("Australia Central"), azure.labels.index("Brazil South")
     assert azure.delay_ns[australia, brazil] == 151_000_000
 

@@ -25,7 +25,7 @@ from quorbit.world.link_graph import link_graph
 from quorbit.world.survey import survey
 from quorbit.world.targets import Target
 from tests.network.element_files import element_file, orbits
-from tests.shared import shared
+from tests.shared import element_sets
 
 SHELL = {"name": "s1", "planes": 12, "satellites_per_plane": 10, "altitude_km": 1200, "inclination_deg": 60}
 QUITO = {"name": "quito", "latitude_deg": -0.18, "longitude_deg": -78.47, "elevation_mask_deg": 10}
@@ -272,8 +272,8 @@ def test_faults_that_strike_nothing():
     )
 
 
-def elements(**keys):
-    return [{"name": "x", "pattern": "elements", "file": str(shared("data/tle/Starlink.tle"))} | keys]
+def elements(file=None, **keys):
+    return [{"name": "x", "pattern": "elements", "file": str(file or element_sets("Starlink"))} | keys]
 
 
 def test_what_only_the_geometry_finds_is_told_at_once(tmp_path):
@@ -287,10 +287,10 @@ def test_what_only_the_geometry_finds_is_told_at_once(tmp_path):
     )
 
 
-def test_a_member_that_cannot_be_flown():
-    constellation = in_orbit(build_world(scenario({"on": "x", "count": 5}, shell=elements())))
+def test_a_member_that_cannot_be_flown(starlink_file):
+    constellation = in_orbit(build_world(scenario({"on": "x", "count": 4}, shell=elements(starlink_file))))
     lost = next(name for name in sorted(constellation.left_out[0]) if name.startswith("sat/"))
-    told = problems({"on": "x", "select": [lost, constellation.endpoints[0]]}, shell=elements())
+    told = problems({"on": "x", "select": [lost, constellation.endpoints[0]]}, shell=elements(starlink_file))
     assert told == (
         f'scenario: committee[0].select[0] = "{lost}": was left out: its element set cannot be flown at the start',
     )
