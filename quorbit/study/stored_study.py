@@ -52,6 +52,7 @@ class _Variant(msgspec.Struct, rename={"start": "from", "end": "to"}):
     mean: float | None
     start: float | None
     end: float | None
+    predicted: float | None = None
 
 
 class _Compared(msgspec.Struct):
