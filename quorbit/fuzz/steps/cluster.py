@@ -228,6 +228,7 @@ class Progress(Trace):
         super().__init__(checks)
         self.height = 0
         """The greatest height that any replica has committed."""
+        self.heights = [0] * n
         self.view_changes = False
         self.old: set[BlockId] = set()
         """The blocks that were proposed before the fair phase."""
@@ -248,6 +249,6 @@ class Progress(Trace):
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         if self._is_dag:
             block = self._last[replica] = after(self._last[replica], block)
-        self.height = max(self.height, block.height)
+        self.height, self.heights[replica] = max(self.height, block.height), block.height
         self.new_commits[replica] += block.id not in self.old
         super().committed(now_ns, replica, block)

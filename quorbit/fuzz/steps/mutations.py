@@ -60,15 +60,16 @@ def fields_of(message: Message) -> list[tuple[Path, object, Any]]:
         return [*walk(message)]
 
 
-def draw_change(rng: random.Random, message: Message, cycle: int) -> tuple[str, str]:
-    """Draw a field of a message, more often an outer one, and a change that fits its type.
+def draw_changes(rng: random.Random, message: Message, cycle: int) -> list[tuple[str, str]]:
+    """Draw a change for every field of a message, in a random order in which outer fields tend to come first.
 
     `cycle` is the number of views after which the same replica leads again.
     """
-    fields = fields_of(message)
-    if not fields:
-        return "", ""
-    ((path, _, value),) = rng.choices(fields, [1 / len(path) for path, _, _ in fields])
+    fields = sorted(fields_of(message), key=lambda each: rng.expovariate(1 / len(each[0])))
+    return [_draw_change(rng, path, value, cycle) for path, _, value in fields]
+
+
+def _draw_change(rng: random.Random, path: Path, value: object, cycle: int) -> tuple[str, str]:
     field, other = ".".join(path), f"other {rng.choice([0, 0, 1, 2, 4])}"
     if type(value) is bool:
         return field, "flip"

@@ -39,9 +39,9 @@ STALLED: Final = 40
 timeouts may have doubled meanwhile."""
 MOST_EVENTS: Final = 100_000
 """Events after which a fair phase is given up without a verdict."""
-KNOWN: Final = 48
-"""Number of messages that the Byzantine replica keeps to forge others from."""
-REPEATED: Final = 3
+KNOWN: Final = 6
+"""Number of messages of each sender and kind that the Byzantine replica keeps to forge others from."""
+REPEATED: Final = 30
 """Number of forged messages that it repeats."""
 
 Link = tuple[int, int, str]
@@ -57,8 +57,8 @@ class Run(Cluster):
         """Messages that have not arrived, oldest first."""
         self.fresh: list[tuple[Link, Envelope]] = []
         """Those of them that the scheduler has not seen yet."""
-        self.known: deque[Envelope] = deque(maxlen=KNOWN)
-        """The latest messages from and to the Byzantine replica."""
+        self.known: dict[tuple[int, str], deque[Message]] = {}
+        """The latest messages from and to the Byzantine replica, by sender and kind, oldest first."""
         self.stopped: set[int] = set()
         self.events = 0
         self.features: set[str] = set()
@@ -70,7 +70,6 @@ class Run(Cluster):
         """True while observers are told of a forged message."""
         self._rules: dict[tuple[int, str], Step] = {}
         self._forged: deque[tuple[int, Envelope]] = deque(maxlen=REPEATED)
-        self._repeated_ns = -1
 
     def play(self, steps: Iterable[Step], stalled: float = STALLED) -> Trial:
         """Carry out the steps and the fair phase, up to the first failure."""
@@ -126,13 +125,14 @@ class Run(Cluster):
 
     def _collect(self) -> None:
         """Put the messages that were just sent in transit."""
-        byzantine, known = self.script.byzantine, self.known
         for to, envelope in self.outbox:
             link = envelope.sender, to, envelope.message.kind
             self.in_transit.setdefault(link, []).append(envelope)
             self.fresh.append((link, envelope))
-            if byzantine in (to, envelope.sender) and not (known and known[-1].message == envelope.message):
-                known.append(envelope)
+            if self.script.byzantine in link[:2]:
+                known = self.known.setdefault(link[0::2], deque(maxlen=KNOWN))
+                if not known or known[-1] != envelope.message:
+                    known.append(envelope.message)
         self.outbox.clear()
 
     def _announce(self, me: int, event: Envelope | str) -> None:
@@ -145,6 +145,10 @@ class Run(Cluster):
         if me < len(self.hosts):
             self.features.add(RESTARTS)
         self.start(me)
+
+    def first_timer(self) -> tuple[int, int] | None:
+        """Return the due time and the replica of the earliest timer; None if none is set."""
+        return min([(timer[0], node.me) for node in self.nodes for timer in node.timers.values()], default=None)
 
     def _fire(self, me: int) -> None:
         """Fire a replica's earliest timer. The time jumps there: other replicas' timers and all messages are late."""
@@ -168,7 +172,7 @@ class Run(Cluster):
 
     def forge(self, step: Step) -> Envelope | None:
         """Make the message of a `forge` step; None if there is no such message, or it would not verify."""
-        found = [each.message for each in self.known if (each.sender, each.message.kind) == (step.sender, step.kind)]
+        found = self.known.get((step.sender, step.kind))
         if not found or step.replica == self.script.byzantine:
             return None
         return self._sign_changed(found[max(0, len(found) - 1 - step.age)], step)
@@ -177,7 +181,9 @@ class Run(Cluster):
         """Change a message and sign it with the Byzantine replica's key, the only one that is used here."""
         assert self.script.byzantine is not None, "only a Byzantine replica knows messages, or has rules"
         me = ReplicaId(self.script.byzantine)
-        changed = mutate(message, step.field, step.change, [each.message for each in self.known])
+        # Other values come from earlier messages of the same sender and kind, or else from the latest of any.
+        known = [*(each[-1] for each in self.known.values()), *self.known.get((step.sender, step.kind), ())]
+        changed = mutate(message, step.field, step.change, known)
         # The protocol's code may refuse the message anywhere here. A real node would drop it then.
         with suppress(Exception):
             if changed is not None:
@@ -239,18 +245,20 @@ class Run(Cluster):
             else:
                 queue.append((self.now_ns + DELAY_NS, to, envelope))
         self.outbox.clear()
-        timers = [(due_ns, node.me) for node in self.nodes for due_ns, _, _ in node.timers.values()]
-        if not queue and not timers:
+        timer = self.first_timer()
+        if timer is not None and not (queue and queue[0][0] <= timer[0]):
+            self._fire(timer[1])
+            self._repeat_forged(timer[1])
+            return True
+        if not queue:
             return False
-        timer_ns, owner = min(timers) if timers else (queue[0][0], -1)
-        if not queue or timer_ns < queue[0][0]:
-            self._fire(owner)
-        else:
-            self.now_ns = queue[0][0]
-            while queue and queue[0][0] == self.now_ns:
-                self._deliver(*queue.popleft()[1:])
-        for to, envelope in self._forged if self.script.repeats and self.now_ns != self._repeated_ns else ():
-            if to not in self.stopped:
-                self._send_forged(to, envelope)
-        self._repeated_ns = self.now_ns
+        self.now_ns = queue[0][0]
+        while queue and queue[0][0] == self.now_ns:
+            self._deliver(*queue.popleft()[1:])
         return True
+
+    def _repeat_forged(self, me: int) -> None:
+        """Send a replica its forged messages again. This follows each of its timers, with which it may forget them."""
+        for to, envelope in self._forged if self.script.repeats else ():
+            if to == me:
+                self._send_forged(to, envelope)

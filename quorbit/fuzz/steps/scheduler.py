@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import random
-from collections import Counter
-from collections.abc import Callable, Hashable, Iterator
+from collections import Counter, defaultdict
+from collections.abc import Callable, Generator, Hashable, Iterator
 from dataclasses import dataclass, field
+from itertools import islice
 from typing import Final
 
 from msgspec.structs import replace
@@ -13,7 +14,7 @@ from msgspec.structs import replace
 from quorbit.consensus.replica import Chained, Lottery
 from quorbit.fuzz.draw import draw_parameters
 from quorbit.fuzz.steps.cluster import ADVERSARIES, DELTA_NS
-from quorbit.fuzz.steps.mutations import draw_change
+from quorbit.fuzz.steps.mutations import draw_changes
 from quorbit.fuzz.steps.run import Link, Run
 from quorbit.fuzz.steps.script import Script, Step
 from quorbit.fuzz.trial import Trial
@@ -24,15 +25,18 @@ from quorbit.virtual.simulation import no_collection
 
 PLANES: Final = ((2, 8), (2, 8), (2, 8), (3, 12), (4, 13), (4, 16))
 """Sizes of planes and committees, for protocols that agree plane by plane: four planes, so that one may be lost."""
-CLASSES: Final[tuple[Callable[[Link], Hashable], ...]] = (
-    lambda link: frozenset(link[:2]),
-    lambda link: link[0::2],
-    lambda link: link[1:],
-    lambda link: link,
-    lambda link: link[2],
+CLASSES: Final[tuple[Callable[[Link, int], Hashable], ...]] = (
+    lambda link, _: frozenset(link[:2]),
+    lambda link, _: link[0::2],
+    lambda link, _: link[1:],
+    lambda link, _: link,
+    lambda link, favoured: (link[2], link[1] == favoured),
+    lambda link, favoured: (link[2], link[1] == favoured),
 )
 """Classes of messages that are held back together: by pair of replicas, by sender and kind, by receiver and kind, by
-all three, and by kind."""
+all three, and by kind with an exception for one receiver."""
+MOST_FORGERIES: Final = 60
+"""About the number of messages that a run forges at most: they cost more than other steps."""
 
 
 @dataclass
@@ -93,36 +97,39 @@ def draw_script(rng: random.Random, protocol: str) -> Script:
     behaviours = rng.choice([[], [], [], ["twins"], rng.sample(ADVERSARIES, 1), rng.sample(ADVERSARIES, 2)])
     # The first leaders have the most to say in a short run.
     byzantine = rng.choice([0, 1, rng.randrange(n), rng.randrange(n)])
-    return replace(script, byzantine=byzantine, behaviours=tuple(behaviours), repeats=rng.random() < 0.4)
+    return replace(script, byzantine=byzantine, behaviours=tuple(behaviours), repeats=rng.random() < 0.5)
 
 
 class Scheduler:
-    """Chooses the steps of a run one by one, from what is in transit at that moment."""
+    """Chooses the steps of a run one by one, from what is in transit at that moment.
+
+    A run has several periods. In each, some replicas are cut off and some classes of messages are held back.
+    """
 
     def __init__(self, run: Run, rng: random.Random) -> None:
         self.steps: list[Step] = []
         self._run, self._rng = run, rng
-        self._length = round(rng.choice([8, 20, 40, 40, 80, 160]) * min(run.n, 8) ** 2 / 4)
+        self._round = min(run.n, 8) ** 2
+        """The unit of periods: about as many steps as one round of messages from all to all."""
+        self._periods = rng.choice([1, 2, 3, 4, 6, 8])
+        self._liar = None if run.script.byzantine is None else Liar(run, rng)
         # Probabilities for each step.
-        self._early = rng.choice([0, 0.01, 0.05, 0.2])
-        self._restarts = rng.choice([0, 0, 0.005, 0.02, 0.1])
+        self._early = rng.choice([0, 0.01, 0.03, 0.1])
+        self._lies = rng.choice([0, 0.01, 0.03, 0.1]) if self._liar else 0
         self._duplicates = rng.choice([0, 0, 0.1])
-        self._regroups = rng.choice([2, 4, 8, 16]) / self._length
-        self._forges = 0 if run.script.byzantine is None else rng.choice([0, 0.01, 0.03, 0.1, 0.1])
-        self._strikes = rng.choice([0, 0.2, 0.6])
-        """Probability that the first replica to commit a block is cut off at once."""
-        self._held_share = rng.choice([0, 0.15, 0.3, 0.5])
         self._reorders = rng.choice([0, 0.1, 1])
+        self._restarts = rng.choice([0, 0, 0.005, 0.03])
+        self._strikes = rng.choice([0, 0.3, 0.8])
+        """Probability that the first replica to commit a block is cut off at once, while the others go on."""
+        self._triggers = rng.choice([0, 0, 0.15, 0.4])
+        """Share of the kinds of message after which their sender or receiver often restarts."""
+        self._is_trigger: dict[tuple[str, bool], bool] = {}
         self._loses = rng.random() < 0.3
+        """True if what is held back is lost, and false if it comes in a later period."""
         self._victim = rng.choice([None, rng.randrange(run.n)])
         """The only replica that restarts, and the one that is cut off most; None for any."""
-        self._classify = rng.choice(CLASSES)
-        self._is_held: dict[Hashable, bool] = {}
-        self._apart: set[int] = set()
-        """Replicas that are cut off from the others."""
         self._free: list[tuple[Link, Envelope]] = []
         self._held: list[tuple[Link, Envelope]] = []
-        self._lies: list[Step] = []
 
     def __iter__(self) -> Iterator[Step]:
         for step in self._choose():
@@ -130,97 +137,128 @@ class Scheduler:
             yield step
 
     def _choose(self) -> Iterator[Step]:
-        run, rng, height = self._run, self._rng, 0
-        self._regroup()
-        while len(self.steps) < self._length:
-            self._sort(run.fresh)
-            run.fresh.clear()
-            if rng.random() < self._forges:
-                yield from self._lie()
-            step = self._timer() if not self._free or rng.random() < self._early else self._message()
-            yield step
-            me = step.replica
-            if run.progress.height > height and rng.random() < self._strikes:
-                self._regroup({me})
-            elif rng.random() < self._regroups:
-                self._regroup()
-            height = run.progress.height
-            # A replica that has just spoken has most to forget.
-            weight = (3 if run.fresh else 1) * (1 if self._victim is None else 2)
-            if self._victim in (None, me) and rng.random() < weight * self._restarts:
-                yield Step(rng.choice(["restart", "restart", "crash"]), me)
-        yield from self._stop_one()
+        run, rng = self._run, self._rng
+        for _ in range(self._periods):
+            one = rng.randrange(run.n)
+            victim = one if self._victim is None else self._victim
+            apart = rng.choice([set(), set(), {one}, {victim}, {victim}, set(rng.sample(range(run.n), run.n // 2))])
+            share, rounds = rng.choice([0, 0, 0.15, 0.3, 0.5]), rng.choice([0.5, 1, 2, 4, 4, 16 / self._periods])
+            struck = yield from self._period(apart, share, rounds, self._strikes)
+            if struck is not None:
+                # What the others have seen, but not the decision, stays that way.
+                self._free.clear()
+                yield from self._restart_several(0.3)
+                yield from self._period({struck}, rng.choice([0, 0, 0.15]), rng.choice([3, 6]), 0)
+            yield from self._restart_several(0.1)
+        if self._liar is not None:
+            yield from self._liar.lie_last(self._victim)
+            yield from self._restart_several(0.3)
+        # Without one replica, all others are needed for a quorum.
+        if rng.random() < 0.5 and not isinstance(run.facts.shape, Lottery):
+            yield Step("stop", rng.randrange(run.n) if run.script.byzantine is None else run.script.byzantine)
 
-    def _stop_one(self) -> Iterator[Step]:
-        """In some runs, stop as faulty a replica as may be, so that all others are needed for a quorum."""
-        byzantine = self._run.script.byzantine
-        if self._rng.random() < 0.5 and not isinstance(self._run.facts.shape, Lottery):
-            yield Step("stop", self._rng.randrange(self._run.n) if byzantine is None else byzantine)
+    def _period(
+        self, apart: set[int], share: float, rounds: float, strikes: float
+    ) -> Generator[Step, None, int | None]:
+        """Cut `apart` off from the others and hold `share` of the classes of messages back, for about `rounds` rounds.
 
-    def _regroup(self, apart: set[int] | None = None) -> None:
-        """Draw anew which messages are held back and which replicas are cut off."""
-        rng, n = self._rng, self._run.n
-        one = rng.randrange(n)
-        victim = one if self._victim is None else self._victim
-        self._apart = apart or rng.choice([set(), set(), {one}, {victim}, set(rng.sample(range(n), n // 2))])
-        self._is_held.clear()
-        waiting = self._free if self._loses else self._held[-8 * n :] + self._free
+        With probability `strikes` it ends when a replica is the first to commit a block, and returns that replica.
+        """
+        run, rng = self._run, self._rng
+        classify, favoured = rng.choice(CLASSES), rng.randrange(run.n)
+        is_held: defaultdict[Hashable, bool] = defaultdict(lambda: rng.random() < share)
+        run.fresh[:0] = self._free if self._loses else self._held[-8 * run.n :] + self._free
         self._free, self._held = [], []
-        self._sort(waiting)
+        for _ in range(round(rounds * self._round)):
+            for each in run.fresh:
+                link = each[0]
+                held = (link[0] in apart) != (link[1] in apart) or is_held[classify(link, favoured)]
+                (self._held if held else self._free).append(each)
+            run.fresh.clear()
+            height, step = run.progress.height, self._next_step()
+            yield step
+            if run.progress.height > height and rng.random() < strikes:
+                return step.replica
+            if self._victim in (None, step.replica) and rng.random() < self._restart_probability(step):
+                yield Step(rng.choice(["restart", "restart", "restart", "crash"]), step.replica)
+            if self._liar is not None and rng.random() < self._lies:
+                yield from self._liar.lie(self._victim)
+        return None
 
-    def _sort(self, messages: list[tuple[Link, Envelope]]) -> None:
-        """Divide messages into those that may be delivered now and those that are held back."""
-        for each in messages:
-            link = each[0]
-            group = self._classify(link)
-            if group not in self._is_held:
-                self._is_held[group] = self._rng.random() < self._held_share
-            cut = (link[0] in self._apart) != (link[1] in self._apart)
-            (self._held if cut or self._is_held[group] else self._free).append(each)
+    def _restart_probability(self, step: Step) -> float:
+        """Return how likely a replica restarts after a step: much more if it received or sent a trigger."""
+        if self._triggers and self._run.fresh:
+            for event in (step.kind, False), (self._run.fresh[-1][0][2], True):
+                if event not in self._is_trigger:
+                    self._is_trigger[event] = self._rng.random() < self._triggers
+                if self._is_trigger[event]:
+                    return 0.4
+        return self._restarts
 
-    def _message(self) -> Step:
-        rng = self._rng
-        index = rng.randrange(len(self._free)) if rng.random() < self._reorders else 0
-        link, envelope = self._free.pop(index)
-        waiting = self._run.in_transit[link]
-        age = next(age for age, each in enumerate(reversed(waiting)) if each is envelope)
+    def _restart_several(self, probability: float) -> Iterator[Step]:
+        """With this probability, restart most replicas at once."""
+        if self._rng.random() < probability:
+            yield from (Step("restart", me) for me in range(self._run.n) if self._rng.random() < 0.8)
+
+    def _next_step(self) -> Step:
+        """Choose a timer that is due, a message that is not held back, or a timer that is not due yet."""
+        run, rng = self._run, self._rng
+        due_ns, owner = run.first_timer() or (0, 0)
+        if due_ns <= run.now_ns and rng.random() < 0.5:
+            return Step("fire", owner)
+        if not self._free or rng.random() < self._early:
+            return Step("fire", owner if rng.random() < 0.7 else rng.randrange(run.n))
+        link, envelope = self._free.pop(rng.randrange(len(self._free)) if rng.random() < self._reorders else 0)
+        age = next(age for age, each in enumerate(reversed(run.in_transit[link])) if each is envelope)
         if rng.random() < self._duplicates:
             self._held.append((link, envelope))
             return Step("duplicate", link[1], link[2], link[0], age)
         return Step("deliver", link[1], link[2], link[0], age)
 
-    def _timer(self) -> Step:
-        """Fire the timer that is due first, or the first one of any replica."""
-        nodes = self._run.nodes
-        timers = [(due_ns, node.me) for node in nodes for due_ns, _, _ in node.timers.values()]
-        if timers and self._rng.random() < 0.6:
-            return Step("fire", min(timers)[1])
-        return Step("fire", self._rng.randrange(len(nodes)))
 
-    def _lie(self) -> Iterator[Step]:
-        """Make the Byzantine replica tell a new lie or an earlier one again, once or from now on, to some or to all."""
-        run, rng = self._run, self._rng
-        others = [me for me in range(run.n) if me != run.script.byzantine]
-        lie = rng.choice(self._lies) if self._lies and rng.random() < 0.4 else self._draw_lie(others[0])
-        if lie is None:
+class Liar:
+    """Chooses what the Byzantine replica forges."""
+
+    def __init__(self, run: Run, rng: random.Random) -> None:
+        self._run, self._rng = run, rng
+        self._others = [me for me in range(run.n) if me != run.script.byzantine]
+        self._told: list[Step] = []
+        self._left = MOST_FORGERIES
+
+    def lie(self, victim: int | None) -> Iterator[Step]:
+        """Tell an earlier lie again or new ones, once or from now on, to one replica or to many."""
+        rng, others = self._rng, self._others
+        if self._left <= 0:
             return
-        self._lies.append(lie)
-        verb = "corrupt" if lie.sender == run.script.byzantine and lie.change and rng.random() < 0.3 else "forge"
-        victim = self._victim if self._victim in others else rng.choice(others)
-        for to in rng.choice([others, rng.sample(others, len(others) // 2 + 1), [rng.choice(others)], [victim]]):
-            yield lie._replace(verb=verb, replica=to)
+        lies = [rng.choice(self._told)] if self._told and rng.random() < 0.2 else self._draw_lies()
+        self._told += lies
+        one = [victim if victim in others else rng.choice(others)]
+        receivers = rng.choice([others, rng.sample(others, len(others) // 2 + 1), one, one])
+        lasting = len(lies) == 1 and lies[0].sender not in others and lies[0].change and rng.random() < 0.5
+        self._left -= len(lies) * min(3, len(receivers))
+        for lie in lies:
+            yield from (lie._replace(verb="corrupt" if lasting else "forge", replica=to) for to in receivers)
 
-    def _draw_lie(self, to: int) -> Step | None:
-        """Draw a change that verifies: rare kinds of message as often as common ones, and mostly the replica's own."""
+    def lie_last(self, victim: int | None) -> Iterator[Step]:
+        """Tell the lies that the fair phase begins with, often to the replica that is furthest behind."""
+        heights = self._run.progress.heights
+        behind = min(self._rng.sample(self._others, len(self._others)), key=heights.__getitem__)
+        for _ in range(self._rng.choice([0, 1, 2, 3])):
+            self._left = MOST_FORGERIES
+            yield from self.lie(behind if heights[behind] < max(heights) else victim)
+
+    def _draw_lies(self) -> list[Step]:
+        """Draw one or many changes of a message. Rare kinds are drawn as often as common ones, and mostly the replica's
+        own messages; those of others may also be signed as they are. Changes that break a signature are left out."""
         run, rng = self._run, self._rng
-        for _ in range(4):
-            own = rng.random() < 0.75
-            newest = {each.message.kind: each for each in run.known if (each.sender == run.script.byzantine) == own}
-            if newest:
-                kind, envelope = rng.choice([*newest.items()])
-                change = draw_change(rng, envelope.message, run.n * run.facts.views_per_turn)
-                as_it_is = not own and rng.random() < 0.4
-                lie = Step("forge", to, kind, envelope.sender, rng.choice([0, 0, 0, 1]), *(() if as_it_is else change))
-                if run.forge(lie) is not None:
-                    return lie
-        return None
+        own = rng.random() < 0.75
+        sources = [source for source in run.known if (source[0] not in self._others) == own] or [*run.known]
+        if not sources:
+            return []
+        sender, kind = rng.choice(sources)
+        age = rng.choice([0, 0, 0, 1]) % len(run.known[sender, kind])
+        changes = draw_changes(rng, run.known[sender, kind][-1 - age], run.n * run.facts.views_per_turn)
+        if sender in self._others and rng.random() < 0.5:
+            changes.insert(0, ("", ""))
+        lies = (Step("forge", self._others[0], kind, sender, age, *change) for change in changes[:12])
+        return [*islice(filter(run.forge, lies), rng.choice([1, 6, 6]))]

@@ -72,7 +72,7 @@ class Script(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     in_transit: Literal["lost", "delivered"] = "lost"
     """What becomes of the messages that are in transit after the last step."""
     repeats: bool = False
-    """True if the Byzantine replica goes on sending its last forged messages in the fair phase, even if it stopped."""
+    """True if the Byzantine replica repeats its last forged messages in the fair phase, even after it has stopped."""
     commits: Annotated[int, msgspec.Meta(ge=1)] = 3
     """Number of new blocks that every honest replica must commit in the fair phase; in a DAG, for each replica."""
     steps: tuple[Step, ...] = ()
