@@ -16,6 +16,7 @@ import typer
 from quorbit.commands.options import ArtefactsFolder, AsJson, ScenarioFile, Seed, Sets, settings_of
 from quorbit.commands.progress import NodesTable, ProgressLine
 from quorbit.commands.run_folder import link_latest, run_folder
+from quorbit.commands.step_scripts import is_script, run_script
 from quorbit.commands.terminal import (
     FAILED,
     check_writable,
@@ -82,6 +83,8 @@ def run(
         _check_broker(broker)
     if bus != "mqtt":
         _refuse_mqtt(broker=broker, time_scale=time_scale, by_hand=by_hand, password_file=password_file)
+    if is_script(scenario):
+        return run_script(scenario, out, as_json, seed=seed, set=sets, bus=bus == "mqtt", live=live)
     from quorbit.scenario import load_scenario
 
     mqtt = {"mqtt.broker": broker, "mqtt.time_scale": time_scale}

@@ -1,9 +1,13 @@
 """The scripts that `quorbit fuzz` writes, as `quorbit run` and `quorbit trace` play them."""
 
+import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import typer
+
+from quorbit.commands.terminal import DONE, FAILED, print_json, print_table, warn
+from quorbit.written_text import command_line
 
 if TYPE_CHECKING:
     from quorbit.fuzz.trial import Trial
@@ -15,6 +19,21 @@ SUFFIX: Final = ".steps.toml"
 def is_script(file: Path) -> bool:
     """Return whether a file is named as a script of steps is."""
     return file.name.endswith(SUFFIX)
+
+
+def run_script(file: Path, out: Path | None, as_json: bool, **unused: object) -> int:
+    """Play a script, print its verdict, and return the exit code."""
+    from rich.text import Text
+
+    excerpt, trial = play_script(file, **unused)
+    warn([] if out is None else [f"nothing is written to {out}: a script of steps has no artefacts"])
+    if as_json:
+        print_json({"ok": not trial.failed, "checks": trial.failed, "sentences": trial.sentences})
+    else:
+        print_table(Text.assemble(("FAILED ", "red") if trial.failed else "", excerpt.about))
+    if trial.failed:
+        print(f"what led to it: {command_line('quorbit', 'trace', file)}", file=sys.stderr)
+    return FAILED if trial.failed else DONE
 
 
 def play_script(file: Path, **unused: object) -> "tuple[Excerpt, Trial]":

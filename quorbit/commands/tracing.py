@@ -9,6 +9,7 @@ import typer
 from quorbit.commands.options import AsJson, runs_beginning
 from quorbit.commands.progress import ProgressLine
 from quorbit.commands.run_folder import LATEST_RUN, load_run_protocol, read_run
+from quorbit.commands.step_scripts import is_script, play_script
 from quorbit.commands.terminal import DONE, print_json, print_table, sentences_for_mistakes, warn
 from quorbit.time_units import seconds_in
 
@@ -34,7 +35,9 @@ def trace(
     run: Annotated[
         Path,
         typer.Argument(
-            metavar="RUN", help="A run's folder, or a scenario to run first.", autocompletion=runs_beginning
+            metavar="RUN",
+            help="A run's folder, a scenario to run first, or a script of steps from quorbit fuzz.",
+            autocompletion=runs_beginning,
         ),
     ] = LATEST_RUN,
     block: Annotated[
@@ -63,11 +66,14 @@ def trace(
     if between and (len(between) != 2 or between[0] > between[1]):
         raise typer.BadParameter("needs two times, the earlier one first", param_hint="--between")
     window_s = (between[0], between[1]) if between else None
-    with ProgressLine("reading the run") as line:
-        result = _result(run, line)
-    load_run_protocol(result)
-    with ProgressLine("reading the run") as line:
-        found = _excerpt(result, block, frozenset(replica or ()), window_s, around is not None, line)
+    if is_script(run):
+        found, _ = play_script(run, block=block, replica=replica, between=between)
+    else:
+        with ProgressLine("reading the run") as line:
+            result = _result(run, line)
+        load_run_protocol(result)
+        with ProgressLine("reading the run") as line:
+            found = _excerpt(result, block, frozenset(replica or ()), window_s, around is not None, line)
     warn([found.doubt] if found.doubt else [])
     if as_json:
         events = [{"at_s": each.at_s, "replicas": each.replicas, "text": each.text} for each in found.lines]

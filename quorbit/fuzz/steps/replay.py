@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from quorbit.consensus.effects import Committed, Entered, Reason, Rejected
 from quorbit.consensus.messages import Block
 from quorbit.consensus.types import ReplicaId, View
-from quorbit.fuzz.steps.run import STALLED, Run
+from quorbit.fuzz.steps.run import RECOVERIES, STALLED, Run
 from quorbit.fuzz.steps.script import Script
 from quorbit.fuzz.trial import Trial
 from quorbit.network.arrays import IntArray
@@ -80,7 +80,9 @@ def describe(script: Script) -> tuple[Excerpt, Trial]:
     trial = run.play(script.steps)
     lines = narrator.lines(whole=bool(trial.failed) and not run.stall)
     byzantine = "" if script.byzantine is None else f", of which replica {script.byzantine} is Byzantine"
-    verdict = "; ".join(trial.sentences) or "nothing fails"
+    verdict = "; ".join(trial.sentences) or "no check fails, and " + (
+        "all honest replicas commit again" if RECOVERIES in trial.features else "progress could not be judged"
+    )
     return Excerpt(f"{script.protocol}, {script.replicas} replicas{byzantine}: {verdict}", lines), trial
 
 
