@@ -8,6 +8,7 @@ from typing import Protocol
 
 from quorbit.consensus.messages import Evidence, Message
 from quorbit.consensus.types import ReplicaId
+from quorbit.network.cache import Cache
 from quorbit.node.signing import SigningKey, is_signed
 from quorbit.node.wire import Envelope, signed_bytes
 
@@ -70,7 +71,7 @@ class Notary:
     def __init__(self, scheme: SignatureScheme, domain: bytes) -> None:
         self._scheme = scheme
         self._domain = domain
-        self._valid: dict[tuple[ReplicaId, bytes], bytes] = {}
+        self._valid: Cache[tuple[ReplicaId, bytes], bytes] = Cache(limit=_REMEMBERED)
         self.verifications = 0
         """Number of distinct signatures verified."""
 
@@ -99,7 +100,5 @@ class Notary:
         self.verifications += 1
         if not self._scheme.verify(replica, covered, signature):
             return False
-        if len(self._valid) >= _REMEMBERED:
-            del self._valid[next(iter(self._valid))]
-        self._valid[place] = covered
+        self._valid.put(place, covered)
         return True

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from quorbit.network.arrays import NOWHERE, IntArray
+from quorbit.network.cache import Cache
 from quorbit.network.delivery.in_flight import Branches, Link
 from quorbit.network.routes.mesh import LinkClass, MeshPlan
 
@@ -27,7 +28,7 @@ class Wiring:
         self._present: list[Link] = []
         """The present links, in the order of the mesh's edges."""
         self._towards: dict[int, Ways] = {}
-        self._trees: dict[tuple[int, bytes], tuple[Branches, list[int]]] = {}
+        self._trees: Cache[tuple[int, bytes], tuple[Branches, list[int]]] = Cache(limit=TREES_KEPT)
         self._out_of_reach: dict[int, list[int]] = {}
         self.node_names = plan.node_names
         self.senders: list[int] = plan.senders.tolist()
@@ -71,9 +72,7 @@ class Wiring:
         key = node, targets.tobytes()
         found = self._trees.get(key)
         if found is None:
-            if len(self._trees) >= TREES_KEPT:
-                del self._trees[next(iter(self._trees))]
-            found = self._trees[key] = self._grow(node, targets.tolist())
+            found = self._trees.put(key, self._grow(node, targets.tolist()))
         return found
 
     def out_of_reach(self, node: int) -> list[int]:

@@ -8,7 +8,6 @@ up by choosing it again, so that any time can be asked alone.
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections import OrderedDict
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -16,8 +15,9 @@ from typing import NamedTuple
 import numpy as np
 
 from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
+from quorbit.network.cache import Cache
 from quorbit.network.plan import Outage
-from quorbit.network.routes.laser_memory import KEPT, LaserMemory, Lasers, remember
+from quorbit.network.routes.laser_memory import KEPT, LaserMemory, Lasers
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.isl import NO_PAIRS, among, unique_pairs
 from quorbit.network.space.links import Links, Topology
@@ -98,9 +98,9 @@ class Handover:
         self._lasers = LaserMemory(chain=topology.keeps_lasers)
         self._alike: tuple[Handover, int] | None = None
         self._kept = KEPT
-        self._links: OrderedDict[int, Links] = OrderedDict()
+        self._links: Cache[int, Links] = Cache(limit=KEPT)
         self._turns: dict[int, Turn] = {}
-        self._carries_ns: OrderedDict[int, IntArray] = OrderedDict()
+        self._carries_ns: Cache[int, IntArray] = Cache(limit=KEPT)
 
     def links(self, chosen_ns: int) -> Links:
         """The links of a choice, those under acquisition among them; links that an outage strikes as well."""
@@ -108,7 +108,7 @@ class Handover:
         if links is None:
             lasers = self.lasers(chosen_ns)
             links = self._topology.links_at(chosen_ns / SECOND_NS, self._down(chosen_ns), lasers.pairs)
-            remember(self._links, chosen_ns, links)
+            self._links.put(chosen_ns, links)
             if chosen_ns and (before := self._links.get(self.choices.last_ns(chosen_ns - 1))) is not None:
                 self._note(chosen_ns, before, links)
         return links
@@ -134,7 +134,7 @@ class Handover:
         """Times at which the ISLs of a choice begin to carry, int64[k]; 0 for those that do so from the choice on."""
         carries_ns = self._carries_ns.get(chosen_ns)
         if carries_ns is None:
-            carries_ns = remember(self._carries_ns, chosen_ns, self._acquired(chosen_ns))
+            carries_ns = self._carries_ns.put(chosen_ns, self._acquired(chosen_ns))
         return carries_ns
 
     def changes_ns(self, until_ns: int) -> set[int]:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 import numpy as np
 
 from quorbit.network.arrays import IntArray
+from quorbit.network.cache import Cache
 from quorbit.network.space.constants import SECOND_NS
 
 KEPT: Final = 4
@@ -19,17 +19,6 @@ BLOCK_NS: Final = 900 * SECOND_NS
 
 ROOM_BYTES: Final = 64_000_000
 """Memory for all other choices, and for the delays of a plan. A day of OneWeb's choices takes 4 MB."""
-
-
-_Kept = TypeVar("_Kept")
-
-
-def remember(memory: OrderedDict[int, _Kept], key: int, value: _Kept, kept: int = KEPT) -> _Kept:
-    """Remember a value, and forget the oldest one where there are more than `kept`."""
-    memory[key] = value
-    if len(memory) > kept:
-        memory.popitem(last=False)
-    return value
 
 
 @dataclass(frozen=True, eq=False)
@@ -62,7 +51,7 @@ class LaserMemory:
     """
 
     def __init__(self, *, chain: bool) -> None:
-        self._latest: OrderedDict[int, Lasers] = OrderedDict()
+        self._latest: Cache[int, Lasers] = Cache(limit=KEPT)
         self._for_good: dict[int, Lasers] = {}
         self._chain = chain
         self._blocks: set[int] = set()
@@ -82,4 +71,5 @@ class LaserMemory:
             self._room_bytes -= news_bytes
             self._blocks.add(at_ns // BLOCK_NS)
             self._for_good[at_ns] = self._last = lasers
-        return remember(self._latest, at_ns, lasers, latest)
+        self._latest.limit = latest
+        return self._latest.put(at_ns, lasers)

@@ -13,17 +13,18 @@ Rules of this file:
   as many as there is room for: bounds and the effects of outages ask for them once more.
 """
 
-from collections import Counter, OrderedDict
+from collections import Counter
 from collections.abc import Sequence
 from functools import cached_property, partial
 
 import numpy as np
 
 from quorbit.network.arrays import UNREACHABLE, IntArray
+from quorbit.network.cache import Cache
 from quorbit.network.plan import Outage, Snapshot
 from quorbit.network.routes.contacts import ContactFinder, ContactPlan
 from quorbit.network.routes.handover import Choices, Handover, grid_ns
-from quorbit.network.routes.laser_memory import KEPT, ROOM_BYTES, remember
+from quorbit.network.routes.laser_memory import KEPT, ROOM_BYTES
 from quorbit.network.routes.mesh import LinkClass, Mesh
 from quorbit.network.routes.orbit_interval import FreshMesh, OrbitInterval, OrbitRoutes
 from quorbit.network.routes.routing import Graph
@@ -83,10 +84,10 @@ class OrbitPlan:
         self.handover = Handover(topology, choices, outages, isl_acquisition_ns)
         self._now = (0, 0, 0)
         """The step that was asked for last: `begin_ns`, `instant_ns`, and when it ends."""
-        self._intervals: OrderedDict[int, OrbitInterval] = OrderedDict()
-        self._routes: OrderedDict[int, OrbitRoutes] = OrderedDict()
-        self._snapshots: OrderedDict[int, Snapshot] = OrderedDict()
-        self._meshes: OrderedDict[int, Mesh] = OrderedDict()
+        self._intervals: Cache[int, OrbitInterval] = Cache(limit=KEPT)
+        self._routes: Cache[int, OrbitRoutes] = Cache(limit=KEPT)
+        self._snapshots: Cache[int, Snapshot] = Cache(limit=KEPT)
+        self._meshes: Cache[int, Mesh] = Cache(limit=KEPT)
         self._contacts: dict[int, ContactPlan] = {}
         begins = Counter(time for outage in outages for time in outage.boundaries_ns)
         self._alone_ns = {outage.begin_ns for outage in outages if outage.begin_ns > 0 and begins[outage.begin_ns] == 1}
@@ -106,8 +107,9 @@ class OrbitPlan:
         snapshot = self._snapshots.get(instant_ns)
         if snapshot is None:
             found = self._snapshot(begin_ns, instant_ns)
-            kept = max(KEPT, ROOM_BYTES // (found.delay_ns.nbytes + found.hops.nbytes + found.ns_per_byte.nbytes))
-            snapshot = remember(self._snapshots, instant_ns, found, kept)
+            size_bytes = found.delay_ns.nbytes + found.hops.nbytes + found.ns_per_byte.nbytes
+            self._snapshots.limit = max(KEPT, ROOM_BYTES // size_bytes)
+            snapshot = self._snapshots.put(instant_ns, found)
             if instant_ns in self._alone_ns and self.handover.span_ns(instant_ns - 1)[0] in self._routes:
                 self.struck(instant_ns)  # now that the routes before it are known, which take long to find again
         return snapshot
@@ -137,7 +139,7 @@ class OrbitPlan:
         if mesh is None:
             interval = self._interval(begin_ns)
             mesh = FreshMesh(interval, partial(self._delays_ns, interval, begin_ns, instant_ns))
-            remember(self._meshes, instant_ns, mesh)
+            self._meshes.put(instant_ns, mesh)
         return mesh
 
     def contacts(self, until_ns: int) -> ContactPlan:
@@ -195,7 +197,7 @@ class OrbitPlan:
         """The interval that began then, remembered or chosen anew."""
         interval = self._intervals.get(begin_ns)
         if interval is None:
-            interval = remember(self._intervals, begin_ns, self._choose(begin_ns))
+            interval = self._intervals.put(begin_ns, self._choose(begin_ns))
         return interval
 
     def _delays_ns(self, interval: OrbitInterval, begin_ns: int, instant_ns: int) -> IntArray:
@@ -211,7 +213,7 @@ class OrbitPlan:
         routes = self._routes.get(begin_ns)
         if routes is None:
             routes = OrbitRoutes(self.endpoints, self.node_names, partial(self._interval, begin_ns))
-            remember(self._routes, begin_ns, routes)
+            self._routes.put(begin_ns, routes)
         delay_ns = interval.trees.delays_ns(self._delays_ns(interval, begin_ns, instant_ns), UNREACHABLE)
         return Snapshot(
             delay_ns=np.where(interval.together, interval.within, delay_ns),

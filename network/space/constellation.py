@@ -9,12 +9,13 @@ from functools import cached_property
 from itertools import chain, groupby, islice
 from math import degrees
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import numpy as np
 from sgp4.api import Satrec, SatrecArray
 
 from quorbit.network.arrays import FloatArray, IntArray
+from quorbit.network.cache import Cache
 from quorbit.network.space.constants import EARTH_TURNS_RAD_S
 from quorbit.network.space.element_fleet import fleet_at
 from quorbit.network.space.elements import median_epoch
@@ -65,8 +66,8 @@ class Flying:
         self.epoch = epoch
         self._portions = models
         self._count = count
-        self._itrs_km: dict[tuple[float, float], FloatArray] = {}
-        self._teme_km: dict[float, FloatArray] = {}
+        self._itrs_km: Cache[tuple[float, float], FloatArray] = Cache(limit=2)
+        self._teme_km: Cache[float, FloatArray] = Cache(limit=TIMES_KEPT)
 
     def __len__(self) -> int:
         return self._count
@@ -81,7 +82,7 @@ class Flying:
         position_km = self._teme_km.get(at_s)
         if position_km is None:
             position_km = self._moved_km(at_s)
-            _remember(self._teme_km, at_s, position_km, TIMES_KEPT)
+            self._teme_km.put(at_s, position_km).setflags(write=False)
         return position_km
 
     def _moved_km(self, at_s: float) -> FloatArray:
@@ -106,7 +107,7 @@ class Flying:
         position_km = self._itrs_km.get(times_s)
         if position_km is None:
             position_km = itrs_from_teme(self.positions_teme_km(at_s), self.epoch.sidereal_angle_rad(times_s[1]))
-            _remember(self._itrs_km, times_s, position_km, 2)
+            self._itrs_km.put(times_s, position_km).setflags(write=False)
         return position_km
 
     def courses_itrs(self, at_s: Sequence[float] | FloatArray) -> Iterator[tuple[slice, FloatArray, FloatArray]]:
@@ -128,17 +129,6 @@ class Flying:
     def tracks_itrs_km(self, times_s: FloatArray) -> FloatArray:
         """Earth-fixed places at many times, float64[n, times, 3]; NaN where SGP4 refuses."""
         return np.concatenate([np.empty((0, len(times_s), 3)), *(place for _, place, _ in self.courses_itrs(times_s))])
-
-
-_Time = TypeVar("_Time", float, tuple[float, float])
-
-
-def _remember(memory: dict[_Time, FloatArray], time_s: _Time, position_km: FloatArray, most: int) -> None:
-    """Remember the positions of a time, which nobody may change, and forget the oldest of more than `most`."""
-    position_km.setflags(write=False)
-    memory[time_s] = position_km
-    if len(memory) > most:
-        del memory[next(iter(memory))]
 
 
 class Constellation(Flying):

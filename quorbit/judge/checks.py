@@ -18,6 +18,7 @@ from quorbit.judge.entitled import Entitled
 from quorbit.measure.carried import Copies
 from quorbit.measure.report_part import ReportPart, Unit
 from quorbit.network.arrays import IntArray
+from quorbit.network.cache import Cache
 from quorbit.node.keys import Notary
 from quorbit.node.mempool import Pool
 from quorbit.node.trace import Observer
@@ -119,7 +120,7 @@ class Agreement(Check):
         super().__init__()
         self._faulty = faulty
         self._at_height: Heights = {0: (GENESIS.id, ReplicaId(0))}
-        self._in_group: dict[tuple[tuple[ReplicaId, ...], bytes], Heights] = {}
+        self._in_group: Cache[tuple[tuple[ReplicaId, ...], bytes], Heights] = Cache(limit=_REMEMBERED)
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         self._compare(self._at_height, now_ns, replica, block)
@@ -129,10 +130,8 @@ class Agreement(Check):
     ) -> None:
         if 3 * len(self._faulty.intersection(members)) >= len(members):
             return
-        at_height = self._in_group.setdefault((members, group), {0: (GENESIS.id, ReplicaId(0))})
+        at_height = self._in_group.get_or_put((members, group), {0: (GENESIS.id, ReplicaId(0))})
         self._compare(at_height, now_ns, replica, block, f"in a group of {len(members)}, ")
-        if len(self._in_group) > _REMEMBERED:
-            del self._in_group[next(iter(self._in_group))]
 
     def _compare(self, at_height: Heights, now_ns: int, replica: ReplicaId, block: Block, where: str = "") -> None:
         self.seen += 1
@@ -324,7 +323,7 @@ class NoDoubleVote(Check):
         self._name_of = name_of
         self._honest = honest
         self._by_height = "height" in facts.one_vote_per
-        self._votes: dict[tuple[ReplicaId, str, View, int], BlockId] = {}
+        self._votes: Cache[tuple[ReplicaId, str, View, int], BlockId] = Cache(limit=_REMEMBERED)
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
         sender = envelope.sender
@@ -332,12 +331,10 @@ class NoDoubleVote(Check):
             return
         for phase, view, height, block in votes_in(envelope.message):
             self.seen += 1
-            first = self._votes.setdefault((sender, phase, view, height if self._by_height else 0), block)
+            first = self._votes.get_or_put((sender, phase, view, height if self._by_height else 0), block)
             if first != block:
                 sentence = f"replica {sender} voted twice in {self._name_of(view)} ({phase})"
                 self.violate(sentence, now_ns, [sender], filter(None, (first, block)))
-            if len(self._votes) > _REMEMBERED:
-                del self._votes[next(iter(self._votes))]
 
 
 class CertificateSoundness(Check):
@@ -366,17 +363,15 @@ class CertificateSoundness(Check):
         self._committee = committee
         self._size = facts.certificate_size(committee)
         self._notary = notary
-        self._checked: dict[Certificate, None] = {}
-        self._voters: dict[tuple[str, View, int], dict[BlockId, int]] = {}
+        self._checked: Cache[Certificate, None] = Cache(limit=_REMEMBERED >> 6)
+        self._voters: Cache[tuple[str, View, int], dict[BlockId, int]] = Cache(limit=_REMEMBERED)
         """One bit for each replica that a certificate names, by phase, view, height and block."""
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
         for certificate in envelope.message.certificates():
             if not certificate.signers or certificate in self._checked:
                 continue
-            self._checked[certificate] = None
-            if len(self._checked) > _REMEMBERED >> 6:
-                del self._checked[next(iter(self._checked))]
+            self._checked.put(certificate, None)
             self.seen += 1
             signers, members = set(certificate.signers), set(range(self._committee.n))
             place = f"a certificate of {self._name_of(certificate.view)} sent by replica {envelope.sender}"
@@ -404,13 +399,11 @@ class CertificateSoundness(Check):
     def _compare(self, now_ns: int, sender: ReplicaId, certificate: QuorumCertificate, place: str) -> None:
         height = certificate.height if self._by_height else 0
         slot = (certificate.phase, certificate.view, height)
-        voters = self._voters.setdefault(slot, {})
+        voters = self._voters.get_or_put(slot, {})
         for signer in certificate.signers:
             voters[certificate.block] = voters.get(certificate.block, 0) | 1 << signer
         if len(voters) > 1 and max(map(self._votes_in, voters.values())) >= self._committee.quorum:
             self.violate(f"{place} contradicts another one of the same place", now_ns, [sender], voters)
-        if len(self._voters) > _REMEMBERED:
-            del self._voters[next(iter(self._voters))]
 
 
 def progress_verdict(

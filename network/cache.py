@@ -1,0 +1,28 @@
+"""A dictionary of limited size."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from typing import TypeVar
+
+Key = TypeVar("Key")
+Value = TypeVar("Value")
+
+
+class Cache(OrderedDict[Key, Value]):
+    """Holds at most `limit` entries, if they are added with `put`, and evicts them in the order of insertion."""
+
+    def __init__(self, *, limit: int = 1) -> None:
+        super().__init__()
+        self.limit = limit
+
+    def put(self, key: Key, value: Value) -> Value:
+        """Store a value, evict the oldest entry if there are too many, and return the value."""
+        self[key] = value
+        if len(self) > self.limit:
+            self.popitem(last=False)
+        return value
+
+    def get_or_put(self, key: Key, value: Value) -> Value:
+        """Return the value of a key, after storing `value` if the key has none."""
+        return self[key] if key in self else self.put(key, value)
