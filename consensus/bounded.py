@@ -21,3 +21,9 @@ class BoundedDict(dict[Key, Value]):
         self[key] = value
         if len(self) > self.limit:
             del self[next(iter(self))]
+
+    def keep(self, key: Key, value: Value) -> Value:
+        """Return a key's value, after putting this one if it has none: `setdefault` within the limit."""
+        if key not in self:
+            self.put(key, value)
+        return self[key]

@@ -22,6 +22,7 @@ from functools import lru_cache
 from itertools import accumulate, chain
 from random import Random
 
+from quorbit.consensus.bounded import BoundedDict
 from quorbit.consensus.messages import Block
 from quorbit.consensus.types import BlockId, Committee, ReplicaId
 
@@ -36,7 +37,7 @@ _REMEMBERED = 64
 @lru_cache(maxsize=4)
 def among_recent_voters(committee: Committee, first: int = 0) -> Elect:
     """The rule of one run; `first` numbers of the draw are left out at the beginning."""
-    known: dict[tuple[BlockId, tuple[ReplicaId, ...]], ReplicaId] = {}
+    known: BoundedDict[tuple[BlockId, tuple[ReplicaId, ...]], ReplicaId] = BoundedDict(_REMEMBERED)
 
     def elect(block: Block, voters: tuple[ReplicaId, ...], ancestors: Iterable[Block]) -> ReplicaId:
         leader = known.get((block.id, voters))
@@ -46,9 +47,7 @@ def among_recent_voters(committee: Committee, first: int = 0) -> Elect:
             candidates = [voter for voter in voters if voter not in led] or voters
             ends = [*accumulate(committee.votes((each,)) for each in candidates)]
             at = Random(block.view + 1 + first).random() * ends[-1]
-            leader = known[block.id, voters] = candidates[bisect_right(ends, at)]
-            if len(known) > _REMEMBERED:
-                del known[next(iter(known))]
+            leader = known.keep((block.id, voters), candidates[bisect_right(ends, at)])
         return leader
 
     return elect

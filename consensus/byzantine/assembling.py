@@ -14,7 +14,8 @@ import msgspec
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
-from quorbit.consensus.byzantine.heard import Heard, fields, remembered, structs_within
+from quorbit.consensus.bounded import BoundedDict
+from quorbit.consensus.byzantine.heard import REMEMBERED, Heard, fields, structs_within
 from quorbit.consensus.byzantine.wrapper import Byzantine, Part, rewritten
 from quorbit.consensus.effects import Broadcast, Effect, Send
 from quorbit.consensus.messages import Ancestors, Block, Certificate, Fetch, Message
@@ -94,7 +95,7 @@ class Assembler(Byzantine):
         self.habits = [*map(Habit.read, part.adversary.habits)] or drawn
         self._messages = {kind.__name__: kind for kind in protocol.messages}
         self._heard = Heard(protocol.messages, committee, protocol.facts.certificate_size(committee))
-        self._signed: dict[Message, bool] = {}
+        self._signed: BoundedDict[Message, bool] = BoundedDict(REMEMBERED)
         """The statements that it has signed for itself alone; True until they come back."""
         self._manners: dict[str, frozenset[int]] = {}
         """By kind of message, who hears what the replica inside says, and if that one hears such messages itself."""
@@ -136,7 +137,7 @@ class Assembler(Byzantine):
                 message, **{name: self.me for name, hint in fields(type(message)).items() if hint is ReplicaId}
             )
             if own.statement() not in self._signed:
-                remembered(self._signed, own.statement(), True)
+                self._signed.put(own.statement(), True)
                 yield Send(self.me, own)
 
     # What it has a habit of saying

@@ -9,16 +9,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from random import Random
-from typing import Any, NamedTuple, TypeVar, get_args, get_type_hints
+from typing import Any, NamedTuple, get_args, get_type_hints
 
 from msgspec import Struct
 from msgspec.structs import replace
 
+from quorbit.consensus.bounded import BoundedDict
 from quorbit.consensus.messages import GENESIS, Block, Certificate, Message
-from quorbit.consensus.types import Committee, ReplicaId, View
+from quorbit.consensus.types import BlockId, Committee, ReplicaId, View
 
-K = TypeVar("K")
-V = TypeVar("V")
 REMEMBERED = 256
 """Number of claims, statements, blocks, and places of each kind of message that are remembered."""
 LOOKED_INTO = 8
@@ -61,13 +60,6 @@ def structs_within(*types: Any) -> tuple[type[Struct], ...]:
     return tuple(found)
 
 
-def remembered(memory: dict[K, V], key: K, value: V, most: int = REMEMBERED) -> V:
-    """The value under a key, which is this one if there was none; the oldest is forgotten."""
-    if key not in memory and len(memory) >= most:
-        del memory[next(iter(memory))]
-    return memory.setdefault(key, value)
-
-
 class Heard:
     """Signatures by what they prove together, and the latest of everything else by its type."""
 
@@ -77,14 +69,19 @@ class Heard:
         self._gathered = {kind: _made_of(kind) for kind in messages if hasattr(kind, "certified")}
         """Messages whose type says itself what a quorum of them makes, and the type of that."""
         self._quoted = {part for kind in messages for part in structs_within(*fields(kind).values())}
-        self._signatures: dict[bytes, None] = {}
-        self._claims: dict[Message, list[tuple[Certificate, tuple[Any, ...]]]] = {}
+        self._signatures: BoundedDict[bytes, None] = BoundedDict(16 * REMEMBERED)
+        self._claims: BoundedDict[Message, list[tuple[Certificate, tuple[Any, ...]]]] = BoundedDict(REMEMBERED)
         """What a signature under each statement helps to prove, and the signer's part of that but the signature."""
-        self.shares: dict[Certificate, Shares] = {}
+        self.shares: BoundedDict[Certificate, Shares] = BoundedDict(REMEMBERED)
         """By certificate without signers, the parts of it that were heard."""
-        self.certificates: dict[type[Struct], dict[Certificate, None]] = {kind: {} for kind in self._kinds}
-        self.said: dict[type[Struct], dict[View, dict[ReplicaId, Message]]] = {kind: {} for kind in messages}
-        self.blocks = {GENESIS.id: GENESIS}
+        self.certificates: dict[type[Struct], BoundedDict[Certificate, None]] = {
+            kind: BoundedDict(REMEMBERED) for kind in self._kinds
+        }
+        self.said: dict[type[Struct], BoundedDict[View, dict[ReplicaId, Message]]] = {
+            kind: BoundedDict(REMEMBERED) for kind in messages
+        }
+        self.blocks: BoundedDict[BlockId, Block] = BoundedDict(REMEMBERED)
+        self.blocks.put(GENESIS.id, GENESIS)
         self.values: dict[str, Any] = {}
         """The latest value of each field that is no struct, by its name."""
         self.phases: dict[str, set[str]] = {}
@@ -97,12 +94,12 @@ class Heard:
         self._look_into(message, "")
         block = message.proposes()
         self.view = getattr(message, "view", self.view if block is None else block.view)
-        same = remembered(self.said[type(message)], self.view, {})
+        same = self.said[type(message)].keep(self.view, {})
         news = type(message) in self._gathered and self._completes(same, sender)
         same.setdefault(sender, message)
         for signer, statement, signature in (sender, message.statement(), message.signature), *message.evidence():
             if signature not in self._signatures:
-                remembered(self._signatures, signature, None, 16 * REMEMBERED)
+                self._signatures.put(signature, None)
                 news |= self._share(signer, statement, signature)
         return news
 
@@ -153,7 +150,7 @@ class Heard:
         """Put a signature to the others that prove the same; True if there are enough now."""
         complete = False
         for claim, own in self._proves(statement):
-            shares = remembered(self.shares, claim, {})
+            shares = self.shares.keep(claim, {})
             complete |= self._completes(shares, signer)
             shares.setdefault(signer, (signature, *own))
         return complete
@@ -161,16 +158,16 @@ class Heard:
     def _proves(self, statement: Message) -> list[tuple[Certificate, tuple[Any, ...]]]:
         if statement not in self._claims:
             found = [_claim(kind, statement) for kind in self._kinds]
-            remembered(self._claims, statement, [each for each in found if each is not None])
+            self._claims.put(statement, [each for each in found if each is not None])
         return self._claims[statement]
 
     def _look_into(self, value: Any, name: str) -> None:
         """Remember what a field of this name has in it."""
         if isinstance(value, Certificate):
             self.phases.setdefault(name, set()).add(getattr(value, "phase", ""))
-            remembered(self.certificates.setdefault(type(value), {}), value, None)
+            self.certificates.setdefault(type(value), BoundedDict(REMEMBERED)).put(value, None)
         elif isinstance(value, Block):
-            remembered(self.blocks, value.id, value)
+            self.blocks.keep(value.id, value)
         elif isinstance(value, Struct):
             for field in fields(type(value)):
                 self._look_into(getattr(value, field), field)

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from hashlib import blake2b
-from typing import TypeVar
 
 import msgspec
 
+from quorbit.consensus.bounded import BoundedDict
 from quorbit.consensus.byzantine.wrapper import Byzantine, Part, proposed_block, rewritten
 from quorbit.consensus.effects import Broadcast, Committed, Effect, Send
 from quorbit.consensus.messages import GENESIS, AnyPayload, Block, Message, QuorumCertificate, Vote
@@ -16,8 +16,6 @@ from quorbit.consensus.notarizing import Chain, Nullification
 from quorbit.consensus.protocols.monadbft import Reproposal, TipCertificate
 from quorbit.consensus.types import BlockId, Height, ReplicaId, View
 
-K = TypeVar("K")
-V = TypeVar("V")
 REMEMBERED = 64
 FORGED = bytes(64)
 INFLATION = 1000
@@ -58,9 +56,11 @@ class DoubleVote(Byzantine):
 
     def __init__(self, part: Part) -> None:
         super().__init__(part)
-        self._blocks: dict[View, list[BlockId]] = {}
+        self._blocks: BoundedDict[View, list[BlockId]] = BoundedDict(REMEMBERED)
         """The blocks proposed in each of the latest views."""
-        self._votes: dict[tuple[str, View, Height], tuple[Send | Broadcast, set[BlockId]]] = {}
+        self._votes: BoundedDict[tuple[str, View, Height], tuple[Send | Broadcast, set[BlockId]]] = BoundedDict(
+            REMEMBERED
+        )
         """For each of the latest places, the first vote as it was sent, and all blocks voted for."""
 
     def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
@@ -78,7 +78,7 @@ class DoubleVote(Byzantine):
         if not isinstance(vote, Vote) or _place(vote) in self._votes:
             return
         voted = {vote.block}
-        remember(self._votes, _place(vote), (words, voted))
+        self._votes.put(_place(vote), (words, voted))
         rivals = [block for block in self._blocks.get(vote.view, ()) if block != vote.block]
         for block in rivals or [BlockId(blake2b(vote.block, digest_size=32).digest())]:
             yield from self._also(words, voted, block)
@@ -91,7 +91,7 @@ class DoubleVote(Byzantine):
         block = message.proposes()
         if block is not None:
             if block.view not in self._blocks:
-                remember(self._blocks, block.view, [])
+                self._blocks.put(block.view, [])
             if block.id not in self._blocks[block.view]:
                 self._blocks[block.view].append(block.id)
 
@@ -107,8 +107,8 @@ class Fork(Byzantine):
 
     def __init__(self, part: Part) -> None:
         super().__init__(part)
-        self._blocks: dict[BlockId, Block] = {}
-        self._certificates: dict[BlockId, QuorumCertificate] = {}
+        self._blocks: BoundedDict[BlockId, Block] = BoundedDict(REMEMBERED)
+        self._certificates: BoundedDict[BlockId, QuorumCertificate] = BoundedDict(REMEMBERED)
         self._dummy: Nullification | None = None
 
     def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
@@ -160,10 +160,10 @@ class Fork(Byzantine):
     def _learn(self, message: Message) -> None:
         block = message.proposes()
         if block is not None:
-            remember(self._blocks, block.id, block)
+            self._blocks.put(block.id, block)
         for certificate in message.certificates():
             if isinstance(certificate, QuorumCertificate):
-                remember(self._certificates, certificate.block, certificate)
+                self._certificates.put(certificate.block, certificate)
             elif isinstance(certificate, Nullification):
                 self._dummy = certificate
 
@@ -284,10 +284,3 @@ def _ahead(adversary: Byzantine, words: Send | Broadcast, ahead: Iterable[int]) 
 
 def _with_payload(block: Block, payload: AnyPayload) -> Block:
     return Block(block.parent, block.height, block.view, block.proposer, payload)
-
-
-def remember(kept: dict[K, V], key: K, value: V) -> None:
-    """Keep the latest value under each of the latest keys."""
-    kept[key] = value
-    if len(kept) > REMEMBERED:
-        del kept[next(iter(kept))]

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from quorbit.consensus.byzantine.lying import Fork, ForkBelowLocks, remember
+from quorbit.consensus.bounded import BoundedDict
+from quorbit.consensus.byzantine.lying import REMEMBERED, Fork, ForkBelowLocks
 from quorbit.consensus.byzantine.wrapper import Part, rewritten
 from quorbit.consensus.effects import Broadcast, Effect, Send
 from quorbit.consensus.messages import Block, Message, Proposal, TimeoutCertificate
@@ -38,7 +39,7 @@ class OldTimeout(Fork):
 
     def __init__(self, part: Part) -> None:
         super().__init__(part)
-        self._timeouts: dict[View, TimeoutCertificate] = {}
+        self._timeouts: BoundedDict[View, TimeoutCertificate] = BoundedDict(REMEMBERED)
 
     def say(self, words: Send | Broadcast) -> Iterable[Effect]:
         message = words.message
@@ -66,4 +67,4 @@ class OldTimeout(Fork):
         super()._learn(message)
         for certificate in message.certificates():
             if isinstance(certificate, TimeoutCertificate):
-                remember(self._timeouts, certificate.view, certificate)
+                self._timeouts.put(certificate.view, certificate)
