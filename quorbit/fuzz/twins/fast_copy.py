@@ -17,6 +17,8 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from quorbit.consensus.bounded import BoundedDict
+
 Memo = dict[int, Any]
 """Copies made so far, by the identity of the original. Only objects are looked up: no two of them share a container."""
 
@@ -57,6 +59,12 @@ def _dict(value: dict[Key, Value], memo: Memo) -> dict[Key, Value]:
     if _all_shared(map(type, value.values())):
         return value.copy()
     return {key: each if type(each) in _SHARED else copied(each, memo) for key, each in value.items()}
+
+
+def _bounded(value: BoundedDict[Key, Value], memo: Memo) -> BoundedDict[Key, Value]:
+    copy: BoundedDict[Key, Value] = BoundedDict(value.limit)
+    copy.update(_dict(value, memo))
+    return copy
 
 
 def _list(value: list[Value], memo: Memo) -> list[Value]:
@@ -106,6 +114,7 @@ def _attributes(kind: type) -> tuple[tuple[str, ...], bool]:
 
 _COPIERS: dict[type, Callable[..., Any]] = {
     dict: _dict,
+    BoundedDict: _bounded,
     list: _list,
     deque: _deque,
     tuple: _tuple,
