@@ -293,7 +293,7 @@ def _number(dice: random.Random, key: str, schema: JsonSchema) -> float:
 
 def _mend(dice: random.Random, tables: Tables) -> World:
     """Take out what the checks of scenarios refuse, and add what they miss; returns the world that is left."""
-    for _ in range(ATTEMPTS):
+    for attempt in range(ATTEMPTS):
         try:
             return build_world(make_scenario(tables))
         except ScenarioError as error:
@@ -304,11 +304,13 @@ def _mend(dice: random.Random, tables: Tables) -> World:
             wholes = ("fault", "client")
             for path in reversed(dict.fromkeys(path[:2] if path[0] in wholes else path for path in error.keys)):
                 with suppress(KeyError):  # its table has been taken out as a whole
-                    _mend_key(dice, tables, path)
+                    _mend_key(dice, tables, path, late=attempt % 8 > 5)
     raise wrong
 
 
-def _mend_key(dice: random.Random, tables: Tables, path: KeyPath) -> None:
+def _mend_key(dice: random.Random, tables: Tables, path: KeyPath, *, late: bool) -> None:
+    """Remove a key that is refused, or draw one that is left out. In `late` attempts that one gets its default: the
+    refused value may come from a preset, which only an explicit value overrides."""
     if (path[0], path[-1]) == ("committee", "on"):
         # The committee stays whole, as its size says how many may be faulty: what it lacks are links to the ground.
         for shell in tables["shell"]:
@@ -321,7 +323,8 @@ def _mend_key(dice: random.Random, tables: Tables, path: KeyPath) -> None:
     if isinstance(key, int) or key in table:
         del table[key]
     else:
-        table[key] = _value(dice, str(key), _resolved(_schema()["properties"][path[0]])["properties"][key])
+        schema = _resolved(_schema()["properties"][path[0]])["properties"][key]
+        table[key] = schema["default"] if late and schema.get("default") is not None else _value(dice, str(key), schema)
 
 
 def _broadcast_ms(world: World) -> float:
