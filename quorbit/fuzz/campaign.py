@@ -14,7 +14,7 @@ from heapq import merge
 from itertools import count
 from typing import NamedTuple
 
-from quorbit.fuzz.draw import Tables, draw, is_bearable
+from quorbit.fuzz.draw import Tables, draw_for_campaign, is_bearable
 from quorbit.fuzz.search import Search, play_search
 from quorbit.fuzz.shrink import shrink
 from quorbit.fuzz.steps.scheduler import StepResults, play_steps
@@ -35,6 +35,8 @@ TURN = {"steps": 60, "drawn": SCENARIOS, "aimed": 4, "twins": 2, "search": 1}
 STEPS_STRETCH = 10
 """Number of step schedules that one process plays at a time."""
 STEPS_PER_SCENARIO = STEPS_STRETCH * TURN["steps"] // SCENARIOS
+SHRINKING_DELIVERIES = 200_000
+"""Deliveries that shrinking a scenario may take in all: a limit that does not depend on the machine."""
 SEARCH_STRETCH = 100
 """Number of runs of the search that one process plays at a time, each of which may learn from those before."""
 
@@ -202,7 +204,7 @@ def _searched(campaign: Campaign, runs: int | None) -> Iterator[Task]:
 
 def shrunk(campaign: Campaign, number: int) -> tuple[Tables, Trial]:
     """A smaller scenario that fails as scenario `number` did, and what came of it."""
-    tables = draw(campaign.protocol, campaign.seed, number)
+    tables = draw_for_campaign(campaign.protocol, campaign.seed, number)
     facts = load_protocol(campaign.protocol).facts
     return _shrunk(tables, set(campaign.failures[number].failed), lambda candidate: is_bearable(candidate, facts))
 
@@ -225,19 +227,23 @@ def shrunk_schedule(protocol: str, outcome: Outcome) -> tuple[Tables, Trial]:
 
 def _shrunk(tables: Tables, wanted: set[str], may_be: Callable[[Tables], bool]) -> tuple[Tables, Trial]:
     """The smallest of the scenarios that `may_be` and still fail one of the checks that are wanted."""
+    deliveries = 0
 
     def fails(candidate: Tables) -> bool:
+        nonlocal deliveries
         try:
-            return may_be(candidate) and bool(wanted & set(attempt(candidate).failed))
+            trial = attempt(candidate) if deliveries < SHRINKING_DELIVERIES and may_be(candidate) else Trial((), ())
         except ScenarioError:
             return False
+        deliveries += trial.deliveries
+        return bool(wanted & set(trial.failed))
 
     smallest = shrink(tables, fails) if wanted else tables
     return smallest, attempt(smallest)
 
 
 def _attempt_drawn(protocol: str, seed: int, number: int) -> Trial:
-    return attempt(draw(protocol, seed, number))
+    return attempt(draw_for_campaign(protocol, seed, number))
 
 
 def _prepare(path: list[str]) -> None:

@@ -45,6 +45,12 @@ STAKED = 0.15
 ELECTED = 0.25
 """The share of scenarios in which recent voters lead, if the protocol can do that."""
 STATIONS = {"quito": (-0.2, -78.5), "nairobi": (-1.3, 36.8), "tokyo": (35.7, 139.7), "lisbon": (38.7, -9.1)}
+SURE_LINKS = {"isl_max_range_km": 8000, "isl_grazing_altitude_km": 0}
+"""Keys of the network with which the shells drawn here are connected."""
+SLEEPERS = 25
+"""One scenario in so many has a long sleep. These take many times as long as others."""
+SLEEP = (150, 400)
+"""The shortest and the longest sleep, in multiples of Δ."""
 ORBITS_MS = 150.0
 """One-way delay in ms that no route of the shells drawn here exceeds. Δ allows for as many as a broadcast may take."""
 
@@ -104,6 +110,43 @@ def draw(protocol: str, seed: int, number: int, in_orbit: float = 0.25) -> Table
         "fault": faults,
         "expect": expect,
     }
+
+
+def draw_sleeper(protocol: str, seed: int, number: int) -> Tables:
+    """Draw a scenario in which one satellite sleeps for long, while thin links carry a steady load.
+
+    Blocks are so small that a copy for every replica crosses one link in Δ/2: only catching up can overload it.
+    """
+    facts, rng = load_protocol(protocol).facts, python_random(seed, f"fuzz/{protocol}/{number}/sleeper")
+    n = max(facts.resilience + 1, facts.shape.chain + 2 if isinstance(facts.shape, Chained) else 0)
+    place, delta_ms = _orbit(rng, n)
+    place = {"committee": [{"on": "s1", "select": "spread", "count": n}], "shell": place["shell"]}
+    rate_mbps = rng.choice([5, 10, 20])
+    bytes_per_s, delta_s = rate_mbps * 1e6 / 8, delta_ms / 1e3
+    sleep_s = round(delta_s * rng.uniform(*SLEEP), 1)
+    return {
+        "title": f"fuzz {protocol}, seed {seed}, scenario {number}",
+        "seed": rng.randrange(2**31),
+        "duration_s": round(1 + 3 * sleep_s + RECOVERY * delta_s * (facts.timeout_deltas or 4), 1),
+        "consensus": {"protocol": protocol, "delta_ms": delta_ms},
+        **place,
+        "network": {**SURE_LINKS, "model": "links", "isl_rate_gbps": rate_mbps / 1e3},
+        "workload": {
+            "transaction_bytes": 1000,
+            "transactions_per_s": round(bytes_per_s * rng.uniform(0.05, 0.12) / 1000),
+            "block_max_bytes": round(bytes_per_s * delta_s / 2 / (n - 1)),
+        },
+        "compute": {"signatures": "modelled", "sign_us": 0, "verify_us": 0},
+        "fault": [{"kind": "crash", "target": [f"replica/{rng.randrange(n)}"], "window_s": [1.0, 1 + sleep_s]}],
+        # Late enough that the run goes on while the replica catches up, and afterwards.
+        "expect": {"progress_after_s": round(1 + 1.5 * sleep_s, 1)},
+    }
+
+
+def draw_for_campaign(protocol: str, seed: int, number: int) -> Tables:
+    """Draw scenario `number` of a campaign against a protocol: mostly with `draw`, at regular intervals a sleeper."""
+    is_sleeper = number % SLEEPERS == 4 and not isinstance(load_protocol(protocol).facts.shape, Lottery)
+    return (draw_sleeper if is_sleeper else draw)(protocol, seed, number)
 
 
 def size(tables: Tables) -> int:
@@ -211,7 +254,7 @@ def _orbit(dice: random.Random, n: int) -> tuple[Tables, float]:
     tables: Tables = {
         "committee": [{"on": "s1", "select": "spread", "count": n - len(cities)}],
         "shell": [shell],
-        "network": {"isl_max_range_km": 8000, "isl_grazing_altitude_km": 0},
+        "network": dict(SURE_LINKS),
     }
     if cities:
         tables["committee"].append({"on": "ground"})
@@ -358,6 +401,10 @@ def draw_parameters(dice: random.Random, protocol: type[Replica], delta_ms: floa
             value = type(field.default)(dice.choice([1, 2, 4, field.default]))
         if dice.random() < 0.5 and value is not None and field.name not in PROMISES:
             chosen[field.name] = value
+    try:
+        msgspec.convert(chosen, protocol.Parameters)
+    except msgspec.ValidationError:  # a user's protocol may allow less than ours
+        return {}
     return chosen
 
 
