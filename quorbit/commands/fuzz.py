@@ -138,7 +138,8 @@ def _fuzz_protocol(
         print(f"{protocol} FAILED: {'; '.join(found['sentences'])}", file=sys.stderr)
         if found["checks"]:
             print(f"repeat with: {command_line('quorbit', 'run', found['scenario'])}", file=sys.stderr)
-            if not found["checks"][0].startswith("error"):  # that says itself where it comes from
+            # A scenario that ends with an error has no trace.
+            if campaign.first_kind == "steps" or not found["checks"][0].startswith("error"):
                 print(f"what led to it: {command_line('quorbit', 'trace', found['scenario'])}", file=sys.stderr)
         else:
             what = "scenario" if campaign.first_kind == "drawn" or campaign.failures else "schedule"

@@ -73,7 +73,10 @@ def _script_failure(campaign: Campaign, out: Path) -> Failure:
     number = min(campaign.steps.failures)
     script, first = campaign.steps.failures[number]
     print(f"step schedule {number} fails; making it smaller …", file=sys.stderr)
-    script, trial = shrink_script(script, first.failed[0])
+    # Each replay of a handler that does not return would wait for the watchdog.
+    script, trial = (
+        (script, first) if "has not returned" in first.sentences[0] else shrink_script(script, first.failed[0])
+    )
     sentences = trial.sentences or first.sentences
     file = out / f"fuzz-{campaign.protocol.rpartition(':')[2]}-{campaign.seed}-{number}{SUFFIX}"
     file.parent.mkdir(parents=True, exist_ok=True)

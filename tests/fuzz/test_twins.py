@@ -301,7 +301,7 @@ def test_what_is_found_is_small_and_repeats_with_one_command(
     if check.startswith("error"):  # elsewhere a busy machine could take longer
         monkeypatch.setenv("QUORBIT_PATIENCE_S", "0.4")
     name = f"{MUTANTS}:{mutant}"
-    assert main(["fuzz", name, "--runs", "1", "--twins", "520", "--json"]) == 1
+    assert main(["fuzz", name, "--runs", "1", "--steps", "0", "--twins", "520", "--json"]) == 1
     out, err = capsys.readouterr()
     report = json.loads(out)
     assert check in report["failure"]["checks"]
@@ -356,7 +356,7 @@ def test_a_protocol_from_elsewhere_may_keep_anything_and_draw_by_chance() -> Non
 
 
 def test_a_protocol_that_ends_its_process_is_one_sentence(capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["fuzz", f"{MUTANTS}:LeavingJolteon", "--runs", "1"]) == 2
+    assert main(["fuzz", f"{MUTANTS}:LeavingJolteon", "--runs", "1", "--steps", "0"]) == 2
     out, err = capsys.readouterr()
     assert not out
     assert err.splitlines()[-1].startswith(f"{MUTANTS}:LeavingJolteon: a process of the campaign has ended")

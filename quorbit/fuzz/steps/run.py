@@ -32,8 +32,9 @@ FEATURES = VIEW_CHANGES, COMMITS, RESTARTS, FORGERIES, RECOVERIES = (
     "recoveries",
 )
 """What a run can show. All but the last refer to its steps; a recovery is a fair phase that reached its goal."""
-DELAY_NS: Final = DELTA_NS * 7 // 10
-"""Delay of honest messages in the fair phase. Those of the Byzantine replica take no time."""
+DELAY_NS: Final = DELTA_NS * 713 // 1000
+"""Delay of honest messages in the fair phase, chosen so that they seldom arrive when a timer is due. Those
+of the Byzantine replica take no time."""
 STALLED: Final = 40
 """View timeouts without a commit after which a replica has stalled, on top of three times as long as the steps took:
 timeouts may have doubled meanwhile."""
@@ -70,6 +71,8 @@ class Run(Cluster):
         """True while observers are told of a forged message."""
         self._rules: dict[tuple[int, str], Step] = {}
         self._forged: deque[tuple[int, Envelope]] = deque(maxlen=REPEATED)
+        self._heard_ns = [0] * self.n
+        """When each replica last received a message."""
 
     def play(self, steps: Iterable[Step], stalled: float = STALLED) -> Trial:
         """Carry out the steps and the fair phase, up to the first failure."""
@@ -165,7 +168,11 @@ class Run(Cluster):
             if forged is not None:
                 self._send_forged(me, forged)
                 return
+        self._hand_over(me, envelope)
+
+    def _hand_over(self, me: int, envelope: Envelope) -> None:
         self._announce(me, envelope)
+        self.forging, self._heard_ns[me] = False, self.now_ns
         self.hosts[me].deliver(envelope, self.now_ns)
 
     # The Byzantine replica
@@ -199,9 +206,7 @@ class Run(Cluster):
         if (block := envelope.message.proposes()) is not None:
             self.trace.proposed(self.now_ns, envelope.sender, block, envelope.message)
         self.trace.sent(self.now_ns, envelope, NO_TIMES, self.now_ns)
-        self._announce(to, envelope)
-        self.forging = False
-        self.hosts[to].deliver(envelope, self.now_ns)
+        self._hand_over(to, envelope)
 
     # The fair phase
 
@@ -248,7 +253,8 @@ class Run(Cluster):
         timer = self.first_timer()
         if timer is not None and not (queue and queue[0][0] <= timer[0]):
             self._fire(timer[1])
-            self._repeat_forged(timer[1])
+            if self.now_ns > self._heard_ns[timer[1]] + 1000:  # other timers only put off the work on a message
+                self._repeat_forged(timer[1])
             return True
         if not queue:
             return False

@@ -1,0 +1,200 @@
+"""Step schedules: correct protocols pass, broken ones fail, and a failure becomes a short script."""
+
+from __future__ import annotations
+
+import json
+import os
+import random
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from quorbit.cli import main
+from quorbit.consensus.protocols.jolteon import Jolteon
+from quorbit.consensus.protocols.pbft import Pbft, PrePrepare, StableCheckpoint
+from quorbit.fuzz.campaign import TURN, Campaign, _in_turns
+from quorbit.fuzz.steps.mutations import draw_changes, mutate
+from quorbit.fuzz.steps.replay import describe, replay, shrink_script
+from quorbit.fuzz.steps.run import Run
+from quorbit.fuzz.steps.scheduler import Scheduler, draw_script, play_steps
+from quorbit.fuzz.steps.script import Script, Step, format_script, read_script
+from quorbit.node.protocol_menu import PROTOCOLS
+from quorbit.protocol import GENESIS, Block, Payload, Persist, QuorumCertificate, Vote
+
+MUTANTS = "tests.fuzz.mutants"
+ALL = [*PROTOCOLS, "quorbit.starter.my_protocol:MyProtocol"]
+FIRST = Block(GENESIS.id, 1, 3, 0, Payload(0, 2, 2))
+SECOND = Block(FIRST.id, 2, 3, 0, Payload(2, 1, 1))
+
+
+class GulliblePbft(Pbft):
+    """Moves to the view of any proposal, and stays there."""
+
+    def on_message(self, sender, message):
+        if type(message) is PrePrepare and message.view > self.view + 100:
+            self.view, self.changing = message.view, True
+        super().on_message(sender, message)
+
+
+class LateJolteon(Jolteon):
+    """Persists after it has sent."""
+
+    def _drain(self):
+        return sorted(super()._drain(), key=lambda effect: type(effect) is Persist)
+
+
+def script(protocol, steps, **settings):
+    return Script(protocol=protocol, replicas=4, steps=tuple(map(Step.parse, steps)), **settings)
+
+
+@pytest.mark.parametrize("protocol", ALL)
+def test_a_correct_protocol_passes_and_recovers(protocol):
+    results = play_steps(protocol, 1, 0, 3)
+    assert (results.schedules, results.failures) == (3, {})
+    assert results.features["recoveries"]
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("protocol", ALL)
+def test_no_step_schedule_breaks_a_protocol(protocol):
+    seed, steps = int(os.environ.get("FUZZ_SEED", "2026")), int(os.environ.get("FUZZ_RUNS", "300"))
+    results = play_steps(protocol, seed, 0, steps)
+    assert not results.failures, f"repeat with: quorbit fuzz {protocol} --seed {seed} --steps {steps} --twins 0"
+    assert min(results.features[name] for name in ("commits", "restarts", "recoveries")) > steps / 10
+
+
+@pytest.mark.validate
+def test_schedules_are_the_same_in_any_process():
+    code = "from quorbit.fuzz.steps.scheduler import play_steps as p; r = p('monadbft', 4, 0, 12); print(r.events)"
+    other = subprocess.check_output([sys.executable, "-c", code], env=os.environ | {"PYTHONHASHSEED": "77"})
+    assert int(other) == play_steps("monadbft", 4, 0, 12).events
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_the_script_of_a_run_repeats_it_from_its_file(seed, tmp_path):
+    rng = random.Random(seed)
+    run = Run(draw_script(rng, "tendermint"))
+    scheduler = Scheduler(run, rng)
+    trial = run.play(scheduler)
+    (tmp_path / "run.steps.toml").write_text(format_script(replace(run.script, steps=tuple(scheduler.steps)), "a\nb"))
+    assert replay(read_script(tmp_path / "run.steps.toml")) == trial
+
+
+@pytest.mark.parametrize(
+    ("field", "change", "expected"),
+    [
+        ("block.height", "+4000", PrePrepare(3, replace(SECOND, height=4002))),
+        ("view", "-1", PrePrepare(2, SECOND)),
+        ("*view", "+4", PrePrepare(7, replace(SECOND, view=7))),
+        ("block", "other 0", PrePrepare(3, FIRST)),
+        ("block.height", "other 5", PrePrepare(3, replace(SECOND, height=1))),
+        ("block", "shorter", PrePrepare(3, replace(SECOND, payload=Payload(2, 0, 0)))),
+        ("", "", PrePrepare(3, SECOND)),
+        ("view", "other 0", None),
+        ("view", "flip", None),
+        ("colour", "+1", None),
+    ],
+)
+def test_one_field_changes(field, change, expected):
+    message = PrePrepare(3, SECOND, signature=b"old")
+    assert mutate(message, field, change, [PrePrepare(3, FIRST), message]) == expected
+
+
+def test_signers_and_signatures_change_together():
+    proof = StableCheckpoint(QuorumCertificate(1, (0, 1, 2), (b"a", b"b", b"c"), "commit", 1, FIRST.id))
+    shorter, repeated = (mutate(proof, "committed", change, []).committed for change in ("shorter", "repeated"))
+    assert (shorter.signers, shorter.signatures) == ((0, 1), (b"a", b"b"))
+    assert (repeated.signers, repeated.signatures) == ((0, 1, 0), (b"a", b"b", b"a"))
+
+
+def test_every_field_is_drawn():
+    changes = draw_changes(random.Random(1), Vote("commit", 1, 2, FIRST.id), 4)
+    assert sorted(field.removeprefix("*") for field, _ in changes) == ["block", "height", "phase", "view"]
+
+
+def test_the_signatures_of_others_cannot_be_forged():
+    steps = [f"deliver proposal from 1 to {to}" for to in (0, 2, 3)]
+    steps += [f"deliver vote from {sender} to 2" for sender in (0, 1, 3)]
+    run = Run(script("jolteon", steps, byzantine=2))
+    run.play(run.script.steps)
+    assert run.known[2, "proposal"][-1].justify.signers
+    assert run.forge(Step.parse("forge proposal from 2 to 0 with block.height +1")).sender == 2
+    assert run.forge(Step.parse("forge proposal from 2 to 0 with justify.view +1")) is None
+
+
+def test_a_forged_field_stops_a_protocol_that_believes_it():
+    steps = ["forge pre_prepare from 0 to 1 with view +4000", "stop 0"]
+    assert not replay(script("pbft", steps, byzantine=0)).failed
+    padded = script(f"{__name__}:GulliblePbft", ["fire 2", steps[0], "restart 3", "fire 3", steps[1]], byzantine=0)
+    shrunk, trial = shrink_script(padded, "recovery")
+    assert [*map(str, shrunk.steps)] == steps
+    assert trial.sentences == ("recovery: replicas 1, 2, 3 commit no new blocks, although the network is fair",)
+    assert "replica 1: hears that 0 (forged) proposes" in "\n".join(map(str, describe(shrunk)[0].lines))
+
+
+def test_a_lasting_change_applies_to_later_messages():
+    steps = ["corrupt pre_prepare from 0 to 1 with view +4000", "deliver pre_prepare from 0 to 1", "stop 0"]
+    assert replay(script(f"{__name__}:GulliblePbft", steps, byzantine=0)).failed == ("recovery",)
+
+
+def test_a_crash_right_after_sending_shows_a_promise_that_is_persisted_late():
+    steps = ["crash 0", "deliver proposal from 1 to 0", "forge proposal from 1 to 0 with block shorter"]
+    assert not replay(script("jolteon", steps, byzantine=1)).failed
+    assert replay(script(f"{__name__}:LateJolteon", steps, byzantine=1)).failed == ("no double vote",)
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    ("protocol", "check"),
+    [
+        (f"{__name__}:GulliblePbft", "recovery"),
+        (f"{MUTANTS}:CredulousRaft", "elections"),
+        (f"{MUTANTS}:WaveringRaft", "elections"),
+        (f"{MUTANTS}:ForgetfulPbft", "agreement"),
+    ],
+)
+def test_random_schedules_find_a_broken_rule(protocol, check):
+    ((_, trial),) = play_steps(protocol, 1, 0, 1000).failures.values()
+    assert check in trial.failed
+
+
+def test_fuzz_writes_a_script_that_run_and_trace_play(tmp_path, capsys):
+    assert main(["fuzz", f"{MUTANTS}:ForgetfulRaft", "--runs", "1", "--out", str(tmp_path), "--json"]) == 1
+    report = json.loads(capsys.readouterr().out)
+    file = report["failure"]["scenario"]
+    assert report["steps"]["schedules"] > report["failure"]["number"]
+    assert len(read_script(Path(file)).steps) <= 10
+    assert main(["run", file, "--json"]) == 1
+    assert json.loads(capsys.readouterr().out)["checks"] == report["failure"]["checks"]
+    assert main(["trace", file]) == 0
+    assert "replica 1: start -> enter term 1, propose" in capsys.readouterr().out
+    Path(file).write_text(Path(file).read_text().replace(f"{MUTANTS}:ForgetfulRaft", "raft"))
+    assert main(["run", file]) == 0
+
+
+@pytest.mark.parametrize(
+    ("text", "sentence"),
+    [
+        ('steps = ["jump 1"]', '"jump 1" is no step'),
+        ('steps = ["fire 4"]', "there is no replica 4"),
+        ('steps = ["forge vote from 0 to 1 with view +1"]', "need a Byzantine replica"),
+        ('steps = ["stop 1", "stop 2"]', "at most one replica"),
+        ('byzantine = 0\nbehaviours = ["rude"]', '"rude" is none'),
+        ("parameters = { window = 0 }", "`window`"),
+        ("colour = 1", "colour"),
+        ("steps = [", "wrong.steps.toml"),
+    ],
+)
+def test_a_wrong_script_is_one_sentence(text, sentence, tmp_path, capsys):
+    (tmp_path / "wrong.steps.toml").write_text(f'protocol = "pbft"\nreplicas = 4\n{text}\n')
+    assert main(["trace", str(tmp_path / "wrong.steps.toml")]) == 2
+    (line,) = capsys.readouterr().err.splitlines()
+    assert sentence in line
+
+
+def test_every_strategy_has_a_task_at_the_start():
+    tasks = _in_turns(Campaign("pbft", 1), 2600, 150, 3000)
+    assert {next(tasks).kind for _ in TURN} == set(TURN)
