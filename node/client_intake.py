@@ -41,8 +41,7 @@ class Transaction(NamedTuple):
 
     submitted_ns: int
     size_bytes: int
-    singled_out: int
-    """Its client's number if that one has lanes of its own, else 0."""
+    client: int
 
 
 class Batch(NamedTuple):
@@ -111,19 +110,21 @@ class Intake:
     def _submit(self, of: tuple[int, Stream, Aim, int], now_ns: int) -> None:
         client, stream, aim, size_bytes = of
         self._lanes.submit(now_ns)
-        transaction = Transaction(now_ns, size_bytes, client if client in self._singled_out else 0)
+        self._lanes.clients[client].submitted_ns.append(now_ns)
+        transaction = Transaction(now_ns, size_bytes, client)
         due_ns = self._carry(client, aim(now_ns), TRANSACTION, size_bytes, transaction, now_ns)
         reason = _REASONS.get(int(due_ns[0]))
         if reason is not None:
-            self._lanes.lose(reason, now_ns)
+            self.lost(transaction, reason, now_ns)
         self._submit_next(client, stream, aim)
 
     # Replicas
 
     def lost(self, parcel: object, reason: str, now_ns: int) -> None:
-        """Record that something was lost after it had left its sender."""
+        """Record that something was lost, if it is a transaction."""
         if isinstance(parcel, Transaction):
             self._lanes.lose(reason, now_ns)
+            self._lanes.clients[parcel.client].lost[reason] += 1
 
     def _deliver(self, replica: int, parcel: Envelope | Parcel, due_ns: int) -> int | None:
         """Take what arrives at a replica; returns when it may be forwarded to others, as `Host.deliver` does."""
@@ -131,10 +132,11 @@ class Intake:
             return self._hosts[replica].deliver(parcel, due_ns)
         now_ns = self._hosts[replica].admit(self._size_bytes(parcel), due_ns)
         if now_ns is None:
-            if isinstance(parcel, Transaction):
-                self._lanes.lose("receiver_down", due_ns)
+            self.lost(parcel, "receiver_down", due_ns)
         elif isinstance(parcel, Transaction):
-            if self._lanes.enter(replica, parcel.submitted_ns, now_ns, parcel.size_bytes, parcel.singled_out):
+            self._lanes.clients[parcel.client].arrived += 1
+            singled_out = parcel.client if parcel.client in self._singled_out else 0
+            if self._lanes.enter(replica, parcel.submitted_ns, now_ns, parcel.size_bytes, singled_out):
                 self._share_soon(replica, now_ns)
         elif isinstance(parcel, Batch):
             self._receive_batch(replica, parcel, now_ns)

@@ -11,8 +11,9 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_left, bisect_right
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
 from functools import partial
 
 from quorbit.consensus.messages import GENESIS, AnyPayload, Block, LanePayload, Span
@@ -82,6 +83,17 @@ class KnownRanges:
         return (self._ranges[0][1], self._ranges[1][0]) if len(self._ranges) > 1 else None
 
 
+@dataclass(slots=True)
+class ClientRecord:
+    """What happened to the transactions of one client on their way to a replica."""
+
+    submitted_ns: array[int] = field(default_factory=lambda: array("q"))
+    arrived: int = 0
+    """Number that reached a replica, including those that a full mempool refused."""
+    lost: Counter[str] = field(default_factory=Counter)
+    """Numbers of lost transactions, by reason."""
+
+
 class Lanes(Observer):
     """A `Pool` made of all replicas' mempools, and of what each replica knows of the others' lanes."""
 
@@ -95,6 +107,8 @@ class Lanes(Observer):
         self._lanes_at: list[list[int]] = [[replica] for replica in range(n)]
         """By replica: the lanes of what entered there."""
         self.drops = Counter[str]()
+        self.clients = defaultdict[int, ClientRecord](ClientRecord)
+        """By the number of the client, which follows those of the replicas; filled by `Intake`."""
         self._max_bytes = max_bytes
         self._known: list[dict[int, KnownRanges]] = [{} for _ in range(n)]
         self._final: list[AnyPayload] = [GENESIS.payload] * n

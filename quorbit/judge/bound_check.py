@@ -86,6 +86,9 @@ class BoundComparison(ReportPart, frozen=True, kw_only=True):
     """Predicted fork rate; only for longest chains."""
     stale_rate: Annotated[Prediction | None, Source("renewal argument")] = None
     """Predicted stale rate; only for longest chains."""
+    ignored_faults: Annotated[Sequence[str] | None, NEITHER] = None
+    """Faults that lost or delayed messages and that the bound does not know of: it is that of the intact network, so
+    what the run takes above it may be their doing. Only where there are any."""
 
 
 @dataclass(frozen=True, eq=False)

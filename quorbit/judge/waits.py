@@ -13,6 +13,7 @@ from quorbit.consensus.replica import Dag, Lockstep, Lottery, ProtocolFacts, Rep
 from quorbit.consensus.types import View, round_robin
 from quorbit.judge.bounds import FAR, Proposals, block_bounds, first_views, turns_needed
 from quorbit.judge.contact_arrivals import ContactArrivals
+from quorbit.judge.ignored_faults import bound_ignores
 from quorbit.measure.statistics import reached_at
 from quorbit.network.arrays import BoolArray, IntArray
 from quorbit.network.space.constants import SECOND_NS
@@ -51,6 +52,7 @@ def prepared(world: World, protocol: type[Replica]) -> Setup:
     others = {key: value for key, value in found.items() if key not in INTERVALS}
     consensus = consensus.model_copy(update={**others, "parameters": parameters})
     warnings = (*world.warnings, *_too_short(world, consensus.timeout_ms), *_few_blocks(scenario, consensus, protocol))
+    warnings += tuple(_intact_contacts(scenario, found))
     mqtt = scenario.mqtt
     if "lateness_budget_ms" not in mqtt.model_fields_set:
         mqtt = mqtt.model_copy(update={"lateness_budget_ms": consensus.delta_ms / LATE})
@@ -59,7 +61,7 @@ def prepared(world: World, protocol: type[Replica]) -> Setup:
 
 
 def _too_short(world: World, timeout_ms: float | None) -> Iterator[str]:
-    """Warnings if the run is shorter than messages wait or a view lasts, or the scenario's own Δ than messages wait."""
+    """Warnings if the run is shorter than messages wait or a view lasts, or its own Δ or timeout than that wait."""
     consensus, duration_s = world.scenario.consensus, world.scenario.duration_s
     longest_s = longest_wait_s(world)
     if longest_s is None:
@@ -79,6 +81,22 @@ def _too_short(world: World, timeout_ms: float | None) -> Iterator[str]:
         yield (
             f"consensus.delta_ms = {consensus.delta_ms:g} is too short for this network: a message may wait for"
             f" {length_text(longest_s)}; left out, Δ follows from the contacts"
+        )
+    if consensus.timeout_ms is not None and consensus.timeout_ms < longest_s * 1e3:
+        yield (
+            f"consensus.timeout_ms = {consensus.timeout_ms:g} is too short for this network: a message may wait for"
+            f" {length_text(longest_s)}, and a round trip takes two; left out, the timeout follows from the contacts"
+        )
+
+
+def _intact_contacts(scenario: Scenario, found: Mapping[str, float]) -> Iterator[str]:
+    """Warn if Δ was `found` from contacts of which faults take some away."""
+    kinds = dict.fromkeys(each.kind for each in scenario.fault if bound_ignores(scenario, each.kind, each.behaviour))
+    if kinds and "delta_ms" in found:
+        yield (
+            f"the bound and Δ = {length_text(found['delta_ms'] / 1e3)} are those of the intact network: under its"
+            f" faults ({', '.join(kinds)}) messages may wait longer and views time out, whatever the protocol;"
+            " consensus.delta_ms and consensus.timeout_ms set longer times"
         )
 
 

@@ -110,15 +110,16 @@ def workload_metrics(metrics: BlockMetrics, pool: Pool, reached_ns: int, bytes_s
     )
 
 
-def workload_warnings(found: WorkloadMetrics) -> Iterator[str]:
-    """The sentences about the `workload` part that a reader must not overlook."""
+def workload_warnings(found: WorkloadMetrics, cause: str | None = None) -> Iterator[str]:
+    """Warn of a growing backlog. Without another `cause`, the load is too high."""
     if found.stable is False:
         refused = found.dropped.get(FULL, 0)
         more = f", and full mempools refused {refused:,}" if refused else ""
+        blame, because = ("", f", because {cause}") if cause else ("the protocol cannot keep up with the load: ", "")
+        covered = f"transaction_latency_ms covers only the {100 * (found.final_share or 0):.3g} % that became final"
         yield (
-            "the protocol cannot keep up with the load: the number of waiting transactions grew by "
-            f"{growth_in_words(found)} in the second half of the run, to {found.backlog:,}{more}"
-            f"; transaction_latency_ms covers only the {100 * (found.final_share or 0):.3g} % that became final"
+            f"{blame}the number of waiting transactions grew by {growth_in_words(found)} in the second half of the run,"
+            f" to {found.backlog:,}{more}{because}; {covered if found.final else 'none became final'}"
         )
 
 

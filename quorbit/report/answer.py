@@ -12,7 +12,7 @@ from quorbit.measure.ledger import NOT_YET
 from quorbit.measure.pauses import pauses_ns
 from quorbit.measure.statistics import MS
 from quorbit.network.space.constants import SECOND_NS
-from quorbit.report.digits import counted, lasting, named_replicas, rate_in_words, time_text, times_between
+from quorbit.report.digits import counted, lasting, named_replicas, rate, rate_in_words, time_text, times_between
 from quorbit.time_units import length_text, moment_texts, three_digits
 
 if TYPE_CHECKING:
@@ -27,6 +27,8 @@ ENOUGH: Final = 10
 """Number of times between commits of which a median says what is usual."""
 AT_ONCE_S: Final = 1e-3
 """Blocks that are committed within this time are committed together."""
+NOTABLE_PENDING, NOTABLE_FAILED = 0.05, 0.01
+"""Shares of transactions that the answer mentions: of those merely under way, and of those dropped or overdue."""
 SPEAK_FOR_THEMSELVES: Final = frozenset({"something happened", "no double vote", "zero-load bound"})
 """Checks that are called after what should be: their violations are told without that name."""
 
@@ -54,6 +56,8 @@ def answer(result: Result) -> Answer:
         return Answer("This run is ", "invalid", f": {result.invalid}.")
     if result.scenario.client and consensus.transaction_latency_ms is not None:
         found = _of_transactions(result, consensus.transaction_latency_ms)
+    elif result.scenario.client and result.workload.submitted:
+        found = _of_no_transaction(result)
     elif consensus.reversals is not None:
         return _of_longest_chain(result)
     elif consensus.finality_ms is None:
@@ -61,6 +65,7 @@ def answer(result: Result) -> Answer:
         return Answer("In ", length_text(result.engine.virtual_s), f" no block became final{least}.")
     else:
         found = _of_blocks(result, consensus.finality_ms)
+        found = found._replace(after=found.after + _not_final(result, also_under_way=False))
     after = found.after + (_cost_of_faults(result) if result.faults else "")
     if consensus.never_committed:
         after += f" {named_replicas(consensus.never_committed).capitalize()} committed nothing."
@@ -103,8 +108,41 @@ def _of_violation(found: Violation) -> Answer:
 def _of_transactions(result: Result, latency_ms: Summary) -> Answer:
     took, most, finality_ms = latency_ms.p50, latency_ms.p99, result.consensus.finality_ms
     block = "" if finality_ms is None else f"; its block takes {time_text(finality_ms.p50)}{_beside_bound(result)}"
-    after = f" after its client has sent it (99 % within {time_text(most)}){block}."
-    return Answer("A transaction is final ", time_text(took), after)
+    others = _not_final(result, also_under_way=True)
+    within = f"99 %{' of the final ones' if others else ''} within {time_text(most)}"
+    return Answer(
+        "A transaction is final ", time_text(took), f" after its client has sent it ({within}){block}.{others}"
+    )
+
+
+def _of_no_transaction(result: Result) -> Answer:
+    finality_ms, sent = result.consensus.finality_ms, f"{result.workload.submitted:,}"
+    block = "nor did a block" if finality_ms is None else f"a block takes {time_text(finality_ms.p50)}"
+    after = f" became final, of {sent} that clients sent; {block}{_beside_bound(result)}."
+    return Answer(f"In {length_text(result.engine.virtual_s)} ", "no transaction", after)
+
+
+def _not_final(result: Result, *, also_under_way: bool) -> str:
+    """Say in a sentence what share of the transactions is pending or was dropped; "" if that is negligible.
+
+    Even a healthy run ends with transactions under way: at most those submitted within the longest latency, give or
+    take three standard deviations of their count. These are mentioned only if asked for.
+    """
+    workload, latency_ms = result.workload, result.consensus.transaction_latency_ms
+    if not workload.submitted:
+        return ""
+    if latency_ms is None:
+        return f" No transaction became final, of {workload.submitted:,} that were submitted."
+    pending, dropped = (count / workload.submitted for count in (workload.backlog, sum(workload.dropped.values())))
+    usual = (workload.submitted_per_s or 0.0) * latency_ms.max / 1e3
+    overdue = workload.stable is False or workload.backlog > usual + 3 * math.sqrt(usual) + 1
+    parts = []
+    if pending >= (NOTABLE_FAILED if overdue else NOTABLE_PENDING if also_under_way else math.inf):
+        expected = "" if overdue else " (as expected at this latency)"
+        parts.append(f"{rate(pending)} were still pending when the run ended{expected}")
+    if dropped >= NOTABLE_FAILED:
+        parts.append(f"{rate(dropped)} were dropped")
+    return f" Of all transactions, {' and '.join(parts)}." if parts else ""
 
 
 def _of_blocks(result: Result, finality_ms: Summary) -> Answer:
@@ -114,6 +152,7 @@ def _of_blocks(result: Result, finality_ms: Summary) -> Answer:
     spread = (
         f"{times_between(min(each_ms), max(each_ms))} over {count}" if least != most else f"the same for all {count}"
     )
+    spread = spread if len(each_ms) > 1 else "only 1 block became final"
     return Answer("A block is final after ", time_text(finality_ms.p50), f" ({spread}){_beside_bound(result)}.")
 
 
@@ -121,7 +160,7 @@ def _beside_bound(result: Result) -> str:
     """A clause that compares a finality with its bound. There is none for a replica alone, whose bound is no time at
     all, nor where blocks that have no bound in truth are below it."""
     bound, finality_ms = result.bound, result.consensus.finality_ms
-    least = "the least that the network's delays allow"
+    least = f"the least that the {'intact ' if bound.ignored_faults else ''}network's delays allow"
     if bound.ok is False and bound.finality_ms is not None and finality_ms is not None:
         if finality_ms.p50 < bound.finality_ms:
             return f", less than the network's delays allow ({time_text(bound.finality_ms)}): this cannot be right"
@@ -138,7 +177,7 @@ def _times_bound(result: Result) -> float | None:
     took, bound = (result.blocks[name].to_numpy().astype(np.float64) for name in ("finality_ns", "bound_ns"))
     ratios = took[bound > 0] / bound[bound > 0]
     known = ratios[~np.isnan(ratios)]
-    return float(np.median(known)) if len(known) else result.bound.ratio
+    return float(np.quantile(known, 0.5, method="inverted_cdf")) if len(known) else result.bound.ratio
 
 
 def _cost_of_faults(result: Result) -> str:

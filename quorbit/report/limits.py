@@ -13,10 +13,10 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from quorbit.judge.ignored_faults import bound_ignores
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import BoolArray, FloatArray
 from quorbit.network.clock import TimeStandsStillError
-from quorbit.network.delivery.faults import NETWORK_FAULTS
 from quorbit.report.repeating import finds_routes, setup_of
 from quorbit.virtual.simulation import Progress, simulate
 from quorbit.world.run_settings import cpu_of
@@ -78,16 +78,12 @@ def _calm(result: Result, apart_from_faults: bool = False) -> tuple[FloatArray, 
 
 
 def _under_faults(result: Result, blocks: pa.Table) -> BoolArray:
-    """True for each block in whose life a fault took or delayed messages.
-
-    Where messages wait for contacts, whatever is out or down keeps them waiting, and no bound foresees it.
-    """
-    waits = result.scenario.network.store_and_forward
+    """True for each block in whose life a fault took or delayed messages."""
     proposed_s = blocks["proposed_ns"].to_numpy() / 1e9
     final_s = proposed_s + blocks["finality_ns"].to_numpy() / 1e9
     hit = np.zeros(len(proposed_s), dtype=np.bool_)
     for fault in result.faults:
-        if fault.kind in NETWORK_FAULTS or (waits and fault.behaviour is None):
+        if bound_ignores(result.scenario, fault.kind, fault.behaviour):
             for begin_s, end_s in fault.times_s(np.inf):
                 hit |= (begin_s <= final_s) & (proposed_s < end_s)
     return hit

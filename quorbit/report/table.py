@@ -258,6 +258,8 @@ def _add_bound(table: Table, result: Result) -> None:
         # A replica alone waits for no message.
         ratio = f"; measured ÷ bound = {bound.ratio:.4f}{least}{scope}" if bound.finality_ms else ""
         table.add_row("zero-load bound", f"{in_unit(bound.finality_ms, unit)}{error} {unit.name}{ratio}")
+    if bound.ignored_faults:
+        table.add_row("", Text(f"the bound is that of the intact network, without: {'; '.join(bound.ignored_faults)}"))
     table.add_row("bound check", bound.check)
 
 
@@ -305,8 +307,8 @@ def _add_workload(table: Table, result: Result) -> None:
             f"{number(transactions_per_s)} of {number(workload.submitted_per_s)} transactions/s, "
             f"{number((workload.goodput_bytes_per_s or 0) / 1e6)} MB/s{_of_all_sent(workload.goodput_share)}",
         )
-        if workload.dropped:
-            table.add_row("transactions dropped", _reasons(workload.dropped))
+    if workload.dropped:
+        table.add_row("transactions dropped", _reasons(workload.dropped))
     if workload.censored is not None:
         table.add_row("left out by censors", _left_out(workload.censored))
     if workload.stable is False:

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from quorbit.consensus.replica import Lottery
 from quorbit.judge.bound_check import BoundComparison, compare
+from quorbit.judge.causes import cause_warnings
 from quorbit.judge.checks import (
     Confirmations,
     Verdict,
@@ -22,6 +23,7 @@ from quorbit.judge.checks import (
     reversals_verdict,
     something_happened_verdict,
 )
+from quorbit.judge.ignored_faults import ignored_faults
 from quorbit.judge.races import add_reversals
 from quorbit.judge.watch import Watch, setup_warnings
 from quorbit.measure.carried import Carried, network_metrics
@@ -32,7 +34,7 @@ from quorbit.measure.ledger import NOT_YET, Ledger
 from quorbit.measure.metrics import BlockMetrics, ConsensusMetrics, PropagationMetrics
 from quorbit.measure.pauses import standstill_warning
 from quorbit.measure.recovery import FaultRecovery, recovery
-from quorbit.measure.throughput import WorkloadMetrics, workload_metrics, workload_warnings
+from quorbit.measure.throughput import WorkloadMetrics, workload_metrics
 from quorbit.network.arrays import BoolArray
 from quorbit.node.cpu import Work
 from quorbit.node.mempool import Pool
@@ -124,14 +126,14 @@ def fold(setup: Setup, watch: Watch, mempool: Pool, account: EngineReport) -> Re
         propagation=_propagation(setup, metrics),
         network=network,
         workload=workload,
-        bound=bound,
+        bound=replace(bound, ignored_faults=ignored_faults(scenario, account.begun) if bound.blocks else None),
         faults=[fault_report(effect, _recovered(effect, metrics, honest)) for effect in account.effects],
         warnings=[
             *setup_warnings(setup),
             *account.warnings,
             *_idle_faults(account),
             *_standstill(setup, metrics, workload),
-            *workload_warnings(workload),
+            *cause_warnings(setup, metrics, mempool, workload, network, account.effects),
         ],
         recorded=watch.recorder.account(len(messages), len(recorded)),
         blocks=blocks_table(metrics, block_bounds, recorded),

@@ -41,7 +41,8 @@ def condition_rows(world: World, at_s: float, until_s: float) -> Sequence[dict[s
 
 def _times_s(until_s: float, most: int) -> list[float]:
     """Spread the times of counts evenly from the start to `until_s`: `STEP_S` apart, unless that makes too many."""
-    return np.linspace(0.0, until_s, min(max(ENOUGH_TIMES, most), 1 + round(until_s / STEP_S))).tolist()
+    count = min(max(ENOUGH_TIMES, most), 1 + round(until_s / STEP_S))
+    return [float(time_s) for time_s in np.linspace(0.0, until_s, count)]
 
 
 def _count(flying: Flying, members: IntArray, times_s: Sequence[float]) -> dict[str, list[tuple[int, int]]]:

@@ -30,17 +30,18 @@ def missing_routes(plan: Plan, topology: Topology | None) -> Iterator[str]:
     more = f" and {len(missing) - PAIRS_NAMED:,} more" if len(missing) > PAIRS_NAMED else ""
     together = _all_connected(reachable)
     sparse = topology is not None and 2 * together <= count
+    blind = "" if topology is None else blind_stations(plan.endpoints, topology)
     wait = "; with network.store_and_forward = true messages wait for a contact" if sparse else ""
     yield (
         f"at the start {len(missing):,} of {count * (count - 1):,} routes between members do not exist: {named}{more};"
         f" {together:,} of {count:,} members can all talk to each other"
-        f"{'' if topology is None else _blind(plan, topology)}{wait}"
+        f"{blind and f'; {blind}'}{wait}"
     )
 
 
-def _blind(plan: Plan, topology: Topology) -> str:
-    """Members on the ground that see no satellite at the start, and the rule that hides them."""
-    members, satellite_km = set(plan.endpoints), topology.constellation.positions_itrs_km(0.0)
+def blind_stations(endpoints: Sequence[str], topology: Topology) -> str:
+    """Name the stations among these endpoints that see no satellite at the start, and the key that hides satellites."""
+    members, satellite_km = set(endpoints), topology.constellation.positions_itrs_km(0.0)
     blind = [
         endpoint
         for place, endpoint in enumerate(f"gs/{station.name}" for station in topology.stations)
@@ -51,7 +52,7 @@ def _blind(plan: Plan, topology: Topology) -> str:
     more = f" and {len(blind) - PAIRS_NAMED:,} more" if len(blind) > PAIRS_NAMED else ""
     range_km = topology.rules.gsl.max_range_km
     where = "above the elevation_mask_deg" if range_km is None else f"within network.gsl_max_range_km = {range_km:g}"
-    return f"; no satellite is {where} of {', '.join(blind[:PAIRS_NAMED])}{more}"
+    return f"no satellite is {where} of {', '.join(blind[:PAIRS_NAMED])}{more}"
 
 
 def _all_connected(reachable: BoolArray) -> int:

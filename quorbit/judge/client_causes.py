@@ -1,0 +1,115 @@
+"""Why the transactions of clients did not become final: they reached no replica, or no leader took them."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from quorbit.scenario.fault_menu import FAULTS
+from quorbit.world.missing_routes import blind_stations
+
+if TYPE_CHECKING:
+    from quorbit.measure.metrics import BlockMetrics
+    from quorbit.node.lanes import Lanes
+    from quorbit.world.fault_effects import FaultEffect
+    from quorbit.world.run_settings import Setup
+
+NOTABLE_SHARE: Final = 0.05
+"""Share of a client's transactions that must be lost or overdue for a warning."""
+MOST_NAMED: Final = 3
+"""Number of clients that get a warning of their own; the rest are counted."""
+LOSSES: Final = {
+    "loss": "network.loss dropped them",
+    "partition": "a partition cut it off",
+    "fault_loss": "a fault dropped them",
+    "receiver_down": "the replica to which it sent them was down",
+    "buffer_full": "the buffers of links on the route were full",
+    "link_lost": "links on the route ended while they carried them",
+    "storage_full": "network.storage_mb was used up",
+    "expired": "network.message_lifetime_s ran out before a route came",
+}
+"""Explanations of the reasons for which transactions are dropped, except a missing route."""
+
+
+def client_warnings(setup: Setup, lanes: Lanes, effects: Sequence[FaultEffect], until_ns: int) -> Iterator[str]:
+    """Warn of clients whose transactions were lost, or were still in transit after more than Δ, and say why."""
+    n, found = setup.committee.n, []
+    for number, record in sorted(lanes.clients.items()):
+        submitted = len(record.submitted_ns)
+        missing = submitted - record.arrived
+        due = bisect_right(record.submitted_ns, until_ns - setup.config.delta_ns)
+        late = max(0, due - record.arrived - record.lost.total())
+        failed = record.lost + Counter(late=late)
+        if failed.total() >= NOTABLE_SHARE * submitted or _needs_hybrid(setup, number - n):
+            found.append((number - n, missing, submitted, max(failed, key=failed.__getitem__, default="late")))
+    for client, missing, submitted, reason in found[:MOST_NAMED]:
+        why = LOSSES[reason] if reason in LOSSES else _why_no_route(setup, client, effects, late=reason == "late")
+        if _needs_hybrid(setup, client):
+            why = "it has no route, because fibre and satellites are joined only with network.hybrid = true"
+        yield (
+            f"{missing:,} of {submitted:,} transactions of client[{client}] at {setup.scenario.client[client].at}"
+            f" reached no replica: {why}"
+        )
+    if len(found) > MOST_NAMED:
+        yield f"transactions of other clients reached no replica either: {len(found) - MOST_NAMED:,} more"
+
+
+def _needs_hybrid(setup: Setup, client: int) -> bool:
+    """Tell whether a client is on fibre and all its replicas are on the satellite network, or the reverse."""
+    table, endpoints = setup.scenario.client[client], setup.world.plan.endpoints
+    targets = endpoints if table.replica is None else [endpoints[table.replica]]
+    apart = all(target.startswith("net/") != table.at.startswith("net/") for target in targets)
+    return apart and not setup.scenario.network.hybrid
+
+
+def _why_no_route(setup: Setup, client: int, effects: Sequence[FaultEffect], *, late: bool) -> str:
+    """Explain why a client's transactions found no route, or were `late` on it."""
+    world, network, table = setup.world, setup.scenario.network, setup.scenario.client[client]
+    n = setup.committee.n
+    targets = slice(n) if table.replica is None else slice(table.replica, table.replica + 1)
+    lacks = "they wait for a route" if late else "it had no route"
+    outages = [
+        (effect.name, any(table.at in episode.target.endpoints for episode in episodes))
+        for effect, episodes in zip(effects, world.episodes, strict=True)
+        if FAULTS[effect.kind].harms == "places"
+    ]
+    if own := [name for name, strikes in outages if strikes]:
+        return f"{lacks} because of the {own[0]}"
+    suspects = f"; the {outages[0][0]} may be the cause" if outages else ""
+    if world.whole_plan.at(0).reachable[n + client, targets].any():
+        return ("they queue on slow links or wait for a route" if late else "it lost its route in the run") + suspects
+    if world.topology is None or table.at.startswith("net/"):
+        key = "terrestrial" if isinstance(network.terrestrial, Path) else "file" if network.file else None
+        return lacks + (f", and network.{key} gives it no link to a replica" if key and not outages else suspects)
+    blind = blind_stations([table.at], world.topology)
+    return f"{lacks}; at the start {blind or 'no chain of links leads from it to a replica'}{suspects}"
+
+
+def backlog_cause(setup: Setup, lanes: Lanes, metrics: BlockMetrics, backlog: int) -> str | None:
+    """Say where most of a backlog is stuck, if it is in transit or in mempools from which nothing became final in the
+    second half of the run, although blocks did. Returns None otherwise."""
+    in_transit = sum(len(each.submitted_ns) - each.arrived - each.lost.total() for each in lanes.clients.values())
+    if 2 * in_transit > backlog:
+        return f"{in_transit:,} of them have not reached a replica"
+    waiting = Counter({number: len(lane) for number, lane in lanes.lanes.items()})
+    served: set[int] = set()
+    for block, _, final_ns in metrics.blocks(*metrics.final_ns):
+        for lane, _, count in block.payload.lanes:
+            waiting[lane] -= count
+            if count and 2 * final_ns >= metrics.duration_ns:
+                served.add(lane)
+    starved = Counter({lane: count for lane, count in waiting.items() if lane not in served})
+    if 2 * starved.total() <= backlog:
+        return None
+    ((lane, _),) = starved.most_common(1)
+    censored, replica = divmod(lane, setup.committee.n)
+    if censored:
+        return f"censors leave out the transactions of client[{censored - setup.committee.n}]"
+    where = f"they stay at replicas such as replica {replica}, whose transactions no final block took in that time"
+    rules = setup.submissions
+    if rules is not None and rules.share_interval_ns is None and not rules.side_by_side:
+        return f'{where}; with workload.share = "all" they would be passed on to the leaders'
+    return where
