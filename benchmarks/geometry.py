@@ -6,7 +6,7 @@ from time import process_time
 import numpy as np
 
 from quorbit.network.arrays import UNREACHABLE, FloatArray
-from quorbit.network.routes.orbit_plan import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitPlan
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.ground import GroundStation

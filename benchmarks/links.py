@@ -12,8 +12,8 @@ from benchmarks.engine import run_command
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel import Entrance
 from quorbit.network.delivery.fabric import Fabric
-from quorbit.network.delivery.transport import HopByHop
-from quorbit.network.routes.orbit_plan import OrbitPlan
+from quorbit.network.delivery.forwarding import HopByHop
+from quorbit.network.routes.orbit_delays import OrbitPlan
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.spreading.dissemination import Flood, Medium
 from quorbit.scenario import make_scenario

@@ -18,13 +18,13 @@ import numpy as np
 
 from benchmarks.sky import costs
 from quorbit import simulate
+from quorbit.analysis.reach import SHARES, arrivals, plan_from, times_ms
 from quorbit.network.arrays import FloatArray
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.scenario import load_scenario
 from quorbit.scenario.places import Places
 from quorbit.scenario.space import Walker
 from quorbit.world.build import build_world
-from quorbit.world.reach import SHARES, arrivals, plan_from, times_ms
 
 PAGE: Final = Path(__file__).parent.parent / "docs/a-million-satellites.md"
 BLOCK: Final = re.compile(r"(<!-- (\w+): printed by python -m benchmarks\.million -->\n).*?(<!-- /\2 -->)", re.DOTALL)

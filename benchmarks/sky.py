@@ -42,8 +42,8 @@ def costs(scenario: str) -> dict[str, float]:
 
 
 def _costs(name: str) -> dict[str, float]:
+    from quorbit.analysis.reach import plan_from
     from quorbit.world.build import build_world
-    from quorbit.world.reach import plan_from
 
     scenario = load_scenario(name).model_copy(update={"committee": ()})
     began_s = process_time()

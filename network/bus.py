@@ -8,7 +8,7 @@ from typing import Protocol, TypeVar
 import numpy as np
 
 from quorbit.network.arrays import IntArray
-from quorbit.network.delivery.transport import Transport
+from quorbit.network.delivery.forwarding import Transport
 from quorbit.network.spreading.dissemination import Dissemination, Receiver
 
 Spoken = TypeVar("Spoken", contravariant=True)

@@ -19,7 +19,7 @@ from typing import NoReturn
 from quorbit.consensus.effects import Effect
 from quorbit.consensus.replica import Replica
 from quorbit.consensus.types import ReplicaId
-from quorbit.node.grammar import Grammar, shown
+from quorbit.node.effect_validation import Grammar, shown
 
 TRACEBACK = "QUORBIT_TRACEBACK"
 """Name of the environment variable that has the whole traceback of a protocol's exception printed."""

@@ -48,7 +48,7 @@ from quorbit.network.bus import Bus
 from quorbit.network.clock import Clock, TimeStandsStillError
 from quorbit.node.contract import RAISED, BreachError, Contract, ProtocolError, error_text
 from quorbit.node.cpu import Cpu, Processor
-from quorbit.node.grammar import shown
+from quorbit.node.effect_validation import shown
 from quorbit.node.keys import Notary
 from quorbit.node.store import Store
 from quorbit.node.trace import Trace

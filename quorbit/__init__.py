@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from quorbit.network.clock import TimeStandsStillError
     from quorbit.node.contract import ProtocolError
     from quorbit.node.trace import Observer
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
     from quorbit.scenario import Scenario, ScenarioError, load_scenario, make_scenario
     from quorbit.virtual.simulation import simulate
 
@@ -49,7 +49,7 @@ __all__ = [
 _HOMES = {
     "Observer": "quorbit.node.trace",
     "ProtocolError": "quorbit.node.contract",
-    "Result": "quorbit.result.artefacts",
+    "Result": "quorbit.result.model",
     "Scenario": "quorbit.scenario",
     "ScenarioError": "quorbit.scenario",
     "TimeStandsStillError": "quorbit.network.clock",

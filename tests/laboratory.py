@@ -10,8 +10,8 @@ from typing import Any
 import numpy as np
 
 from quorbit.network.arrays import IntArray
-from quorbit.network.plan import MatrixPlan, Plan, Snapshot
-from quorbit.result.artefacts import Result
+from quorbit.network.delay_map import MatrixPlan, Plan, Snapshot
+from quorbit.result.model import Result
 from quorbit.scenario import Scenario, make_scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world.episodes import episodes_of

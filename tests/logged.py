@@ -12,7 +12,7 @@ from quorbit.node.process.trace_log import TraceLog
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.node.trace import Observer
 from quorbit.protocol import Broadcast, Effect, Replica, Send
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from quorbit.virtual import simulation
 from quorbit.virtual.assemble import Machine, assemble
 from quorbit.world.build import World

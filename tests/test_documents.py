@@ -20,7 +20,7 @@ from benchmarks.limits import LIMITS
 from quorbit import Observer
 from quorbit.commands.protocol_facts import parameters_markdown
 from quorbit.report.table import render
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from quorbit.result.schema import metrics_markdown
 from quorbit.scenario.reference import scenario_markdown
 from tests.shipped_runs import shipped_run

@@ -19,6 +19,8 @@ MAY_KNOW = {
     "quorbit": ("quorbit",),
 }
 """The four folders at the top level, and the packages of ours that their modules may import."""
+SIDE_BY_SIDE = ("checks", "bounds", "analysis")
+"""Packages of one height, which do not import each other."""
 DOWNWARDS = (
     "cli",
     "commands",
@@ -29,14 +31,14 @@ DOWNWARDS = (
     "launch",
     "virtual",
     "result",
-    "judge",
+    *SIDE_BY_SIDE,
     "measure",
     "world",
     "scenario",
     "example_menu",
     "stored_format",
-    "whole_files",
-    "written_text",
+    "atomic_files",
+    "escaping",
     "ctrl_c",
     "time_units",
 )
@@ -100,7 +102,8 @@ def climbs(root: Path) -> list[str]:
         for name in imported(tree):
             top, _, rest = name.partition(".")
             there = height.get(rest.partition(".")[0], 0) if top == "quorbit" else 0
-            if here is not None and there > here:
+            sideways = there != here and {path.parts[1], rest.partition(".")[0]} <= {*SIDE_BY_SIDE}
+            if here is not None and (there > here or sideways):
                 found.append(f"{path.as_posix()} imports {name}")
     return found
 
@@ -159,7 +162,8 @@ def test_a_tree_that_breaks_the_rules_is_caught(tmp_path: Path) -> None:
         "node/reporter.py": "from quorbit import simulate\n",
         "quorbit/measure/fine.py": "import quorbit.consensus, quorbit.world, numpy\n",
         "quorbit/measure/vain.py": "from quorbit.report.table import render\n",
-        "quorbit/judge/vain.py": "from quorbit import virtual\n",
+        "quorbit/checks/nosy.py": "from quorbit.bounds.compare import compare\n",
+        "quorbit/checks/vain.py": "from quorbit import virtual\n",
     }
     for name, source in wrong.items():
         path = tmp_path / name
@@ -173,7 +177,8 @@ def test_a_tree_that_breaks_the_rules_is_caught(tmp_path: Path) -> None:
         "node/reporter.py imports quorbit.simulate",
     ]
     assert climbs(tmp_path) == [
-        "quorbit/judge/vain.py imports quorbit.virtual",
+        "quorbit/checks/nosy.py imports quorbit.bounds.compare",
+        "quorbit/checks/vain.py imports quorbit.virtual",
         "quorbit/measure/vain.py imports quorbit.report.table",
     ]
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from quorbit.result.artefacts import FILES
+from quorbit.result.model import FILES
 from quorbit.stored_format import NewerFormatError, StoredFormat
 
 PLACE = Path("menus/menu.json")

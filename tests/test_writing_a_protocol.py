@@ -18,7 +18,7 @@ import pytest
 from quorbit import make_scenario, protocol, simulate
 from quorbit.commands.init import FILES
 from quorbit.consensus.protocols.hotstuff import HotStuff
-from quorbit.node.grammar import Grammar
+from quorbit.node.effect_validation import Grammar
 from quorbit.protocol import GENESIS, Broadcast, Effect, Message, QuorumCertificate, SetTimer, genesis_certificate
 from tests.consensus.stage import seat, vote
 

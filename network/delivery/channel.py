@@ -13,7 +13,7 @@ from enum import IntEnum
 import numpy as np
 
 from quorbit.network.arrays import AFTER_ANY_RUN_NS, FloatArray, IntArray
-from quorbit.network.plan import Plan
+from quorbit.network.delay_map import Plan
 
 
 class Drop(IntEnum):

@@ -36,9 +36,9 @@ from quorbit.network.clock import Action, Actions, Cargo, VirtualClock
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.in_flight import FabricAccount, Link, MessageInFlight, Packets, endless, unheard
 from quorbit.network.delivery.link_loads import LinkLoads
+from quorbit.network.delivery.link_table import Wiring
 from quorbit.network.delivery.meter import Meter
 from quorbit.network.delivery.traffic import Loads
-from quorbit.network.delivery.wiring import Wiring
 from quorbit.network.routes.mesh import LinkClass, MeshPlan
 
 

@@ -18,7 +18,7 @@ import numpy as np
 from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
 from quorbit.network.clock import Actions, Cargo
 from quorbit.network.delivery.channel import Channel, Drop
-from quorbit.network.delivery.transport import UNDER_WAY, Transport
+from quorbit.network.delivery.forwarding import UNDER_WAY, Transport
 from quorbit.network.menu import Key
 
 Chance = Callable[[str], np.random.Generator]

@@ -2,7 +2,7 @@
 
 Large messages leave a member one after the other, at the rate that its uplink and the receiver's downlink both have;
 smaller ones neither wait nor take time to send. What is sent to few members draws its latency whatever was handled
-before it (`lots.py`).
+before it (`message_rng.py`).
 
 Source: Aoki et al., "SimBlock: a blockchain network simulator", IEEE INFOCOM Workshops 2019, and its published code
 (NetworkConfiguration, Network, Node).
@@ -17,9 +17,9 @@ from typing import Final
 import numpy as np
 
 from quorbit.network.arrays import FloatArray, IntArray
+from quorbit.network.delay_map import Plan
 from quorbit.network.delivery.channel import Channel, Drop
-from quorbit.network.delivery.lots import Lots
-from quorbit.network.plan import Plan
+from quorbit.network.delivery.message_rng import Lots
 
 MS_OFF_THE_MEAN: Final = 5
 """The least latency between two regions is this many ms below its mean, so that every mean must be above it."""

@@ -8,8 +8,8 @@ import numpy as np
 
 from quorbit.network.arrays import IntArray
 from quorbit.network.clock import VirtualClock
+from quorbit.network.delivery.link_table import Wiring
 from quorbit.network.delivery.traffic import Loads, window_ns
-from quorbit.network.delivery.wiring import Wiring
 
 
 class LinkLoads:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from quorbit.network.delay_map import Plan
 from quorbit.network.delivery.channel import (
     Channel,
     Entrance,
@@ -21,7 +22,6 @@ from quorbit.network.delivery.delay_models import Draws
 from quorbit.network.delivery.faults import Chance, FaultSpec, Faulty, NetworkFault
 from quorbit.network.delivery.internet import Internet, InternetRules
 from quorbit.network.delivery.store_and_forward import StoreAndForward, StoreRules
-from quorbit.network.plan import Plan
 
 
 @dataclass(frozen=True)

@@ -23,11 +23,11 @@ from typing import Final
 import numpy as np
 
 from quorbit.network.arrays import NEVER_NS, IntArray
+from quorbit.network.delay_map import Outage
 from quorbit.network.delivery.channel import Channel, Drop
 from quorbit.network.delivery.faults import FaultSpec, NetworkFault
-from quorbit.network.delivery.storage import Stay, Storage, Waiting
+from quorbit.network.delivery.relay_buffers import Stay, Storage, Waiting
 from quorbit.network.delivery.traffic import Loads
-from quorbit.network.plan import Outage
 from quorbit.network.routes.contact_graph import ContactGraph, Edge, Leg
 from quorbit.network.routes.contacts import ContactPlan
 

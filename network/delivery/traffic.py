@@ -11,8 +11,8 @@ from typing import Final
 import numpy as np
 
 from quorbit.network.arrays import FloatArray, IntArray
+from quorbit.network.delay_map import Plan, Routes
 from quorbit.network.delivery.channel import Drop
-from quorbit.network.plan import Plan, Routes
 from quorbit.network.space.constants import SECOND_NS
 
 MOST_WINDOWS: Final = 120

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
-from quorbit.network.plan import Outage
+from quorbit.network.delay_map import Outage
 from quorbit.network.routes.handover import Choices, Handover
 from quorbit.network.routes.routing_nodes import RoutingNodes
 from quorbit.network.space.constants import SECOND_NS

@@ -16,8 +16,8 @@ import numpy as np
 
 from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
 from quorbit.network.cache import Cache
-from quorbit.network.plan import Outage
-from quorbit.network.routes.laser_memory import KEPT, LaserMemory, Lasers
+from quorbit.network.delay_map import Outage
+from quorbit.network.routes.isl_cache import KEPT, LaserMemory, Lasers
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.isl import NO_PAIRS, among, unique_pairs
 from quorbit.network.space.links import Links, Topology

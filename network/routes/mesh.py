@@ -13,7 +13,7 @@ from typing import Protocol
 import numpy as np
 
 from quorbit.network.arrays import UNREACHABLE, FloatArray, IntArray
-from quorbit.network.plan import MatrixPlan, Snapshot
+from quorbit.network.delay_map import MatrixPlan, Snapshot
 from quorbit.network.routes.routing import Graph, Ways
 
 

@@ -12,7 +12,7 @@ from functools import cached_property
 import numpy as np
 
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
-from quorbit.network.plan import Jitter
+from quorbit.network.delay_map import Jitter
 from quorbit.network.routes.mesh import Mesh
 from quorbit.network.routes.routing import Graph, RouteTrees, Ways, find_routes
 from quorbit.network.space.links import Links

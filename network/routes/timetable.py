@@ -14,7 +14,7 @@ from typing import Final
 import numpy as np
 
 from quorbit.network.arrays import FloatArray, IntArray
-from quorbit.network.plan import Jitter, Plan, Snapshot
+from quorbit.network.delay_map import Jitter, Plan, Snapshot
 
 EVERYBODY: Final = slice(None)
 

@@ -16,8 +16,8 @@ import numpy as np
 
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 from quorbit.network.clock import Actions, Cargo
-from quorbit.network.delivery.lots import Lots
-from quorbit.network.delivery.transport import UNDER_WAY, Transport
+from quorbit.network.delivery.forwarding import UNDER_WAY, Transport
+from quorbit.network.delivery.message_rng import Lots
 
 Sizes = Callable[..., tuple[int, int]]
 """`sizes(parcel, size_bytes)`: bytes of the compact message, and of all that it leaves out."""

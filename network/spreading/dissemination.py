@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, ClassVar
 from quorbit.network.arrays import NOWHERE, UNREACHABLE, IntArray
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel import Channel, Drop
+from quorbit.network.delivery.forwarding import Transport, entered
 from quorbit.network.delivery.meter import Meter
-from quorbit.network.delivery.transport import Transport, entered
 
 if TYPE_CHECKING:
     from quorbit.network.delivery.fabric import Fabric

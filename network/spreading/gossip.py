@@ -19,7 +19,7 @@ from functools import lru_cache, partial
 import numpy as np
 
 from quorbit.network.arrays import NEVER_NS, IntArray
-from quorbit.network.delivery.transport import UNDER_WAY
+from quorbit.network.delivery.forwarding import UNDER_WAY
 from quorbit.network.menu import FromOne, FromZero, TableFile, TimeNs
 from quorbit.network.spreading.dissemination import Dissemination, Medium, Peers, everybody
 

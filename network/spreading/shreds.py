@@ -15,7 +15,7 @@ from functools import partial
 import numpy as np
 
 from quorbit.network.arrays import IntArray
-from quorbit.network.delivery.transport import UNDER_WAY
+from quorbit.network.delivery.forwarding import UNDER_WAY
 from quorbit.network.menu import FromOne, FromZero
 from quorbit.network.spreading.dissemination import Dissemination, Medium
 

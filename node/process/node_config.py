@@ -8,7 +8,7 @@ import msgspec
 import numpy as np
 
 from quorbit.consensus.types import ReplicaId
-from quorbit.network.plan import Jitter
+from quorbit.network.delay_map import Jitter
 from quorbit.network.routes.timetable import Timetable
 from quorbit.node.run_config import RunConfig
 

@@ -11,7 +11,7 @@ def bound(scenario: ScenarioFile, seed: Seed = None, sets: Sets = None, as_json:
     from quorbit.scenario import load_scenario
 
     loaded = load_scenario(scenario, settings_of(seed, sets))
-    from quorbit.judge.prediction import scenario_bound
+    from quorbit.bounds.prediction import scenario_bound
     from quorbit.report.table import bound_table
 
     with ProgressLine("working out the bound"):

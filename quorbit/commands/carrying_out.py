@@ -24,7 +24,7 @@ from quorbit.commands.terminal import (
     uninterrupted,
     warn,
 )
-from quorbit.written_text import command_line
+from quorbit.escaping import command_line
 
 if TYPE_CHECKING:
     from rich.console import RenderableType

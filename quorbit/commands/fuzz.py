@@ -23,7 +23,7 @@ from quorbit.commands.terminal import (
     sentences_for_mistakes,
     uninterrupted,
 )
-from quorbit.written_text import command_line
+from quorbit.escaping import command_line
 
 if TYPE_CHECKING:
     from quorbit.consensus.replica import Replica

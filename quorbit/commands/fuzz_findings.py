@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, TypedDict
 
 import tomli_w
 
+from quorbit.atomic_files import write_whole
 from quorbit.commands.step_scripts import SUFFIX
 from quorbit.fuzz.campaign import Campaign, shrunk, shrunk_schedule, shrunk_search
 from quorbit.fuzz.draw import Tables
@@ -21,7 +22,6 @@ from quorbit.fuzz.twins.checks import Outcome
 from quorbit.fuzz.twins.enumeration import AIMED_ROUNDS, ROUNDS, Enumeration, space_of
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.report.digits import counted
-from quorbit.whole_files import write_whole
 
 if TYPE_CHECKING:
     from rich.console import Group, RenderableType

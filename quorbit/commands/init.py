@@ -7,9 +7,9 @@ from typing import Annotated
 
 import typer
 
+from quorbit.atomic_files import whole_folder
 from quorbit.commands.terminal import DONE, sentence_if_unwritable
-from quorbit.whole_files import whole_folder
-from quorbit.written_text import command_line
+from quorbit.escaping import command_line
 
 FILES = {
     "my_protocol.py": "the protocol: complete, and short enough to read",

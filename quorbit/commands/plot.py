@@ -15,7 +15,7 @@ from quorbit.commands.terminal import DONE, print_line, sentence_if_unwritable, 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
 
 INCH_MM: Final = 25.4
 WIDTHS_MM: Final = {"column": 88.9, "page": 181.9}

@@ -6,6 +6,7 @@ from typing import Annotated, Any
 
 import typer
 
+from quorbit.atomic_files import write_whole
 from quorbit.commands.options import RunFolder, Show
 from quorbit.commands.progress import ProgressLine
 from quorbit.commands.run_folder import (
@@ -19,7 +20,6 @@ from quorbit.commands.run_folder import (
     run_place,
 )
 from quorbit.commands.terminal import DONE, print_page, sentence_if_unwritable, sentences_for_mistakes, warn
-from quorbit.whole_files import write_whole
 
 
 def _run_page(run: Path, run_protocol: bool) -> str:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from quorbit.atomic_files import write_whole
 from quorbit.commands.options import ArtefactsFolder, AsJson, ScenarioFile, Seed, Sets, settings_of
 from quorbit.commands.progress import NodesTable, ProgressLine
 from quorbit.commands.run_folder import link_latest, run_folder
@@ -29,13 +30,12 @@ from quorbit.commands.terminal import (
     warn,
 )
 from quorbit.commands.unix_only import why_no_nodes
-from quorbit.whole_files import write_whole
-from quorbit.written_text import command_line
+from quorbit.escaping import command_line
 
 if TYPE_CHECKING:
     from quorbit.launch.launcher import NodesProgress
     from quorbit.report.globe.live import LiveView
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
     from quorbit.scenario import Scenario
     from quorbit.virtual.simulation import Progress
     from quorbit.world.build import World

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from quorbit.written_text import command_line
+from quorbit.escaping import command_line
 
 if TYPE_CHECKING:
     from quorbit.emulate.emulation_result import EmulationResult
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
     from quorbit.scenario import Scenario
 
 RunProtocol = Annotated[
@@ -77,7 +77,7 @@ def run_place(folder: Path) -> Path:
 def read_run(folder: Path) -> "Result":
     """The run that a folder means, see `run_place`. Raises BadParameter with a sentence."""
     from quorbit.emulate.emulation_result import EMULATION_FILE
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
 
     place = run_place(folder)
     try:

@@ -11,11 +11,11 @@ from typing import Annotated
 
 import typer
 
+from quorbit.atomic_files import write_whole
 from quorbit.commands.options import AsJson, examples_beginning
 from quorbit.commands.terminal import DONE, WIDE, print_json
+from quorbit.escaping import command_line
 from quorbit.example_menu import FOLDER, Example, example_names
-from quorbit.whole_files import write_whole
-from quorbit.written_text import command_line
 
 _TEXTS = ("title", "question", "expectation")
 

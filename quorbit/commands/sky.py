@@ -26,7 +26,7 @@ from quorbit.commands.sky_options import (
 from quorbit.commands.terminal import DONE, print_json, print_line, print_table, sentences_for_mistakes, warn
 
 if TYPE_CHECKING:
-    from quorbit.network.plan import Plan
+    from quorbit.network.delay_map import Plan
     from quorbit.scenario import Scenario
     from quorbit.world.build import World
 
@@ -120,12 +120,12 @@ def _show_network(
 ) -> None:
     """Print satellites, links and routes at some times, or the way between some places over time; write delays between
     them, or all links, if asked."""
+    from quorbit.analysis.station_coverage import watched_s, why_uncounted
+    from quorbit.analysis.survey import span_s, survey
     from quorbit.commands.sky_files import DELAY_COLUMNS, delay_rows, write_delays, write_links
-    from quorbit.network.routes.orbit_plan import OrbitPlan
+    from quorbit.network.routes.orbit_delays import OrbitPlan
     from quorbit.world.build import build_world
-    from quorbit.world.station_rows import watched_s, why_uncounted
     from quorbit.world.storing import longest_wait_s, who_is_apart
-    from quorbit.world.survey import span_s, survey
 
     with ProgressLine("building the network") as line:
         until_s = span_s(scenario, at_s)
@@ -166,7 +166,7 @@ def _show_network(
 
 def _check_span(scenario: "Scenario", until_s: float, *, delays: bool) -> None:
     """Refuse to follow the links, and the `delays` if asked, through too many changes from the start to `until_s`."""
-    from quorbit.world.needs import LIFT, LIMITS, change_needs, require
+    from quorbit.world.resource_estimate import LIFT, LIMITS, change_needs, require
 
     interval_s = scenario.network.reconfiguration_interval_s
     if scenario.shell and until_s > _MOST_CHOICES * interval_s and os.environ.get(LIMITS) != "off":
@@ -179,7 +179,7 @@ def _check_span(scenario: "Scenario", until_s: float, *, delays: bool) -> None:
 
 
 def _contacts(world: "World") -> dict[str, object]:
-    from quorbit.judge.waits import contact_row
+    from quorbit.bounds.contact_timeouts import contact_row
     from quorbit.node.protocol_menu import protocol_of
 
     consensus = world.scenario.consensus
@@ -217,7 +217,7 @@ def _plan_between(world: "World", names: Sequence[str]) -> "Plan":
 
 
 def _histories(plan: "Plan", until_s: float, line: ProgressLine) -> list[dict[str, object]]:
-    from quorbit.world.survey import route_histories
+    from quorbit.analysis.survey import route_histories
 
     pairs = list(combinations(range(len(plan.endpoints)), 2))
     return [asdict(history) for history in route_histories(plan, pairs, round(until_s * 1e9), line.each)]
@@ -225,8 +225,8 @@ def _histories(plan: "Plan", until_s: float, line: ProgressLine) -> list[dict[st
 
 def _show_arrivals(scenario: "Scenario", at_s: Sequence[float], places: Sequence[str], as_json: bool) -> None:
     """Print when all satellites have a block from each of these places."""
+    from quorbit.analysis.reach import arrival_rows
     from quorbit.world.build import build_world
-    from quorbit.world.reach import arrival_rows
 
     with ProgressLine("building the network") as line:
         world = build_world(scenario.model_copy(update={"committee": (), "client": ()}), line.begin, to_run=False)

@@ -6,16 +6,16 @@ from typing import Any, Final
 
 import typer
 
+from quorbit.analysis.coded_data import Coding, data_in_orbit
+from quorbit.analysis.domains import domain_rows
 from quorbit.commands.progress import ProgressLine
 from quorbit.commands.sky_tables import data_tables, domain_table, in_short
 from quorbit.commands.terminal import print_json, print_line, print_table, warn
+from quorbit.escaping import command_line
 from quorbit.report.digits import number
 from quorbit.scenario import Scenario
 from quorbit.scenario.check_protocol import is_lottery
 from quorbit.world.build import World, build_world
-from quorbit.world.coded_data import Coding, data_in_orbit
-from quorbit.world.domains import domain_rows
-from quorbit.written_text import command_line
 
 _MOST_COLUMNS: Final = 10_000_000
 

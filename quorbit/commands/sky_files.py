@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 import typer
 
+from quorbit.atomic_files import whole_file, write_whole
 from quorbit.commands.progress import ProgressLine
 from quorbit.commands.terminal import print_page, sentence_if_unwritable, warn
+from quorbit.escaping import write_csv
 from quorbit.network.arrays import UNREACHABLE
-from quorbit.network.plan import Plan
-from quorbit.whole_files import whole_file, write_whole
-from quorbit.written_text import write_csv
+from quorbit.network.delay_map import Plan
 
 if TYPE_CHECKING:
     from quorbit.scenario import Scenario
@@ -46,7 +46,7 @@ def write_delays(file: Path, rows: Iterable[DelayRow]) -> None:
 
 def write_links(file: Path, world: "World", at_s: float) -> None:
     """GraphML of every satellite, station and link at one instant."""
-    from quorbit.world.link_graph import link_graph, write_graph
+    from quorbit.analysis.link_graph import link_graph, write_graph
 
     if world.topology is None:
         raise typer.BadParameter(
@@ -58,10 +58,10 @@ def write_links(file: Path, world: "World", at_s: float) -> None:
 
 def write_view(file: Path, scenario: "Scenario", at_s: Sequence[float], show: bool) -> None:
     """The constellation on a globe, as a page; and the page in the browser, if asked."""
+    from quorbit.analysis.survey import span_s
     from quorbit.report.globe.page import page_of
     from quorbit.report.globe.sky_scene import sky_scene
     from quorbit.world.build import build_world
-    from quorbit.world.survey import span_s
 
     with ProgressLine("building the network") as line:
         # Who votes is not drawn, and may not even be said.

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 import typer
 
 from quorbit.commands.terminal import DONE, FAILED, print_json, print_table, warn
-from quorbit.written_text import command_line
+from quorbit.escaping import command_line
 
 if TYPE_CHECKING:
     from quorbit.fuzz.trial import Trial

@@ -13,7 +13,7 @@ from quorbit.commands.run_folder import read_run, run_place
 from quorbit.commands.terminal import DONE, print_table, sentences_for_mistakes, warn
 
 if TYPE_CHECKING:
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
     from quorbit.scenario import Scenario
     from quorbit.study.sweep import Sweep
 

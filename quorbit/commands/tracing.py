@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from rich.console import RenderableType
 
     from quorbit.report.trace.excerpts import Excerpt
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
 
 MOST_LINES: Final = 200
 """Greatest number of lines that are printed: more are not read, and JSON has them all."""

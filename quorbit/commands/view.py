@@ -5,6 +5,7 @@ from typing import Annotated
 
 import typer
 
+from quorbit.atomic_files import write_whole
 from quorbit.commands.options import RunFolder, Show
 from quorbit.commands.progress import ProgressLine
 from quorbit.commands.run_folder import (
@@ -17,7 +18,6 @@ from quorbit.commands.run_folder import (
     run_place,
 )
 from quorbit.commands.terminal import DONE, print_page, sentence_if_unwritable, sentences_for_mistakes
-from quorbit.whole_files import write_whole
 
 
 @sentences_for_mistakes
@@ -35,7 +35,7 @@ def view(
     from quorbit.report.globe.page import globe_page, page_of
     from quorbit.report.globe.scene import why_no_globe
     from quorbit.report.page.emulation_page import emulation_scene
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
 
     folder = run_place(run)
     result = read_emulation_in(folder) or read_run(run)

@@ -19,7 +19,7 @@ from quorbit.emulate.packet_account import PacketAccount
 from quorbit.network.arrays import IntArray
 from quorbit.network.clock import Action, Cargo, VirtualClock
 from quorbit.network.delivery.channel import Channel, Drop
-from quorbit.network.delivery.transport import UNDER_WAY, Transport
+from quorbit.network.delivery.forwarding import UNDER_WAY, Transport
 
 _HEADER: Final = 10
 """Bytes that the kernel puts before each packet: see `virtio_net_hdr`."""

@@ -29,13 +29,13 @@ from quorbit.emulate.placeholders import PREFIX_BITS, places_in, started_at
 from quorbit.emulate.program_logs import ProgramLogs
 from quorbit.emulate.requirements import check_members_run, unused_keys
 from quorbit.emulate.running import claimed, delete_earlier
-from quorbit.measure.carried import Carried, carried_by_routes
+from quorbit.measure.network_load import Carried, carried_by_routes
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.traffic import Traffic
 from quorbit.network.space.constants import SECOND_NS
-from quorbit.result.artefacts import LatenessPercentiles
 from quorbit.result.columns import links_table, loads_table
 from quorbit.result.fold import fault_report
+from quorbit.result.model import LatenessPercentiles
 from quorbit.scenario.quantities import seconds
 from quorbit.virtual.simulation import link_uses, no_collection
 from quorbit.world.fault_effects import crashes_of, fault_effects, windows_down

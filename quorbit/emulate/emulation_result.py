@@ -10,7 +10,7 @@ import msgspec
 
 from quorbit.emulate.event_times import EventTimes, EventWay, log_events_table
 from quorbit.measure.report_part import ReportPart, Unit, plain
-from quorbit.result.artefacts import FaultReport, LatenessPercentiles
+from quorbit.result.model import FaultReport, LatenessPercentiles
 from quorbit.result.stored_run import RunFiles, TabledReport, attributes
 from quorbit.scenario import Scenario
 from quorbit.stored_format import StoredFormat

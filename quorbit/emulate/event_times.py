@@ -21,7 +21,7 @@ from quorbit.network.space.constants import SECOND_NS
 if TYPE_CHECKING:
     from pyarrow import Table
 
-    from quorbit.network.plan import Plan
+    from quorbit.network.delay_map import Plan
 
 Happened = dict[tuple[str, str | float, int], int]
 """When an event first happened to a thing at a member, by event, key and member."""

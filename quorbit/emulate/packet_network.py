@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 from quorbit.emulate.carrier import InOrder
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.faults import Chancy, Doubling, Duplicate, NetworkFault
+from quorbit.network.delivery.forwarding import Direct, HopByHop, Transport
 from quorbit.network.delivery.stack import channels
-from quorbit.network.delivery.transport import Direct, HopByHop, Transport
 from quorbit.network.routes.timetable import EVERYBODY, Timetable
 from quorbit.node.chance import numpy_random
 from quorbit.scenario.quantities import seconds

@@ -11,7 +11,7 @@ from quorbit.scenario.check_programs import check_program
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.scenario.places import Places
 from quorbit.world.features import Feature, features_of
-from quorbit.world.needs import check_needs
+from quorbit.world.resource_estimate import check_needs
 
 if TYPE_CHECKING:
     from quorbit.scenario import Scenario

@@ -14,8 +14,8 @@ from typing import IO, Any, Final
 
 from quorbit.emulate.emulation_result import EMULATION_FILE, RUNNING_FILE
 from quorbit.emulate.isolation import environment_inside
+from quorbit.escaping import command_line
 from quorbit.scenario.quantities import nothing_called
-from quorbit.written_text import command_line
 
 _NAMESPACES: Final = ("user", "net", "mnt", "pid")
 """The user's first: it gives the right to join the others."""

@@ -13,7 +13,7 @@ from quorbit.network.arrays import IntArray
 from quorbit.node.trace import Observer
 from quorbit.node.watchdog import patience_s
 from quorbit.node.wire import Envelope
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from quorbit.scenario import make_scenario
 from quorbit.scenario.fault_menu import FAULTS
 from quorbit.scenario.quantities import seconds

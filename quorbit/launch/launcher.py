@@ -14,8 +14,9 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from quorbit.atomic_files import scratch_folder
+from quorbit.bounds.contact_timeouts import prepared
 from quorbit.consensus.types import ReplicaId
-from quorbit.judge.waits import prepared
 from quorbit.launch import LaunchError
 from quorbit.launch.access import broker_named, by_hand_sentences, node_arguments, open_broker
 from quorbit.launch.brokers import Broker
@@ -34,11 +35,10 @@ from quorbit.node.process.node_config import NodeConfig, node_config_for
 from quorbit.node.process.sqlite_store import SqliteStore
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.node.signing import SigningKey
-from quorbit.whole_files import scratch_folder
 from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
     from quorbit.scenario import Scenario
     from quorbit.world.build import World
 

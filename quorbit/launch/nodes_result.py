@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from quorbit.checks.observers import StorageWatch, TrafficWatch, watch_run
 from quorbit.consensus.types import ReplicaId
-from quorbit.judge.watch import StorageWatch, TrafficWatch, watch_run
 from quorbit.launch import LaunchError
 from quorbit.launch.collect import Collection, replay, undelivered, with_stops
-from quorbit.measure.carried import carried_by_contacts, carried_by_routes
+from quorbit.measure.network_load import carried_by_contacts, carried_by_routes
 from quorbit.network.delivery.stack import channels
 from quorbit.node.chance import seed_bytes
 from quorbit.node.keys import Ed25519, Modelled, Notary, SignatureScheme
@@ -30,7 +30,7 @@ from quorbit.world.fault_effects import fault_effects
 from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
     from quorbit.scenario import Mqtt
 
 _encode = msgspec.msgpack.Encoder().encode

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from quorbit.world.features import Feature, features_of
-from quorbit.world.needs import check_needs
+from quorbit.world.resource_estimate import check_needs
 
 if TYPE_CHECKING:
     from quorbit.scenario import Scenario

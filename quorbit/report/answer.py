@@ -16,9 +16,9 @@ from quorbit.report.digits import counted, lasting, named_replicas, rate, rate_i
 from quorbit.time_units import length_text, moment_texts, three_digits
 
 if TYPE_CHECKING:
-    from quorbit.judge.checks import Violation
+    from quorbit.checks.invariants import Violation
     from quorbit.measure.statistics import Summary
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
 
 
 PAUSE: Final = 2.0

@@ -13,7 +13,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from quorbit.judge.ignored_faults import bound_ignores
+from quorbit.bounds.ignored_faults import bound_ignores
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import BoolArray, FloatArray
 from quorbit.network.clock import TimeStandsStillError
@@ -22,7 +22,7 @@ from quorbit.virtual.simulation import Progress, simulate
 from quorbit.world.run_settings import cpu_of
 
 if TYPE_CHECKING:
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
 
 ENOUGH_BLOCKS: Final = 40
 """Number of blocks that are made again without processors' time."""

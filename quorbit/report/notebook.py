@@ -12,7 +12,7 @@ from quorbit.report.figures.gallery import FIGURES, figures_of
 from quorbit.report.table import cells, head, times_table
 
 if TYPE_CHECKING:
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
 
 
 def notebook_html(result: Result) -> str:

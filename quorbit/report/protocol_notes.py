@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
 
+from quorbit.atomic_files import write_whole
 from quorbit.consensus.replica import NUMBERED, Lottery, ViewNames
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.node.contract import ProtocolError
@@ -23,11 +24,10 @@ from quorbit.report.repeating import loaded_protocol
 from quorbit.report.trace.excerpts import Excerpt, around_failure
 from quorbit.scenario import ScenarioError
 from quorbit.scenario.portable import PROTOCOL_FOLDER
-from quorbit.whole_files import write_whole
 from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
     from quorbit.virtual.simulation import Progress
     from quorbit.world.build import World
 

@@ -12,14 +12,14 @@ from quorbit.report.trace.transcript import Happening, Transcript
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.check_protocol import load_scenario_protocol
 from quorbit.virtual.simulation import Progress, simulate
-from quorbit.world.needs import check_needs
+from quorbit.world.resource_estimate import check_needs
 from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:
     from pyarrow import Table
 
     from quorbit.consensus.replica import Replica
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
 
 
 def loaded_protocol(scenario: Scenario) -> type[Replica]:

@@ -32,14 +32,14 @@ from quorbit.report.digits import (
 from quorbit.time_units import MILLISECONDS, SECONDS, TimeUnit, column_unit, length_text, unit_of
 
 if TYPE_CHECKING:
-    from quorbit.judge.prediction import ScenarioBound
-    from quorbit.measure.carried import NetworkMetrics
+    from quorbit.bounds.prediction import ScenarioBound
     from quorbit.measure.censorship import Censorship
     from quorbit.measure.computing import ComputeMetrics
     from quorbit.measure.downtime import Downtime
     from quorbit.measure.metrics import ConsensusMetrics
+    from quorbit.measure.network_load import NetworkMetrics
     from quorbit.measure.recovery import FaultRecovery
-    from quorbit.result.artefacts import EngineMetrics, Result
+    from quorbit.result.model import EngineMetrics, Result
     from quorbit.scenario.models import Consensus
 
 DEPTHS = 6

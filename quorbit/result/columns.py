@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 import numpy as np
 
-from quorbit.judge.bound_check import BlockBounds
-from quorbit.judge.bounds import FAR
-from quorbit.measure.carried import Carried
+from quorbit.bounds.compare import BlockBounds
+from quorbit.bounds.zero_load import FAR
 from quorbit.measure.ledger import NOT_YET, Ledger
 from quorbit.measure.metrics import BlockMetrics
+from quorbit.measure.network_load import Carried
 from quorbit.measure.recorder import Disturbance
 from quorbit.network.arrays import IntArray
 from quorbit.network.routes.handover import Turn

@@ -10,10 +10,13 @@ import msgspec
 import numpy as np
 from msgspec.structs import replace
 
-from quorbit.consensus.replica import Lottery
-from quorbit.judge.bound_check import BoundComparison, compare
-from quorbit.judge.causes import cause_warnings
-from quorbit.judge.checks import (
+from quorbit.analysis.handover_counts import lasers_at_start, turns_until
+from quorbit.analysis.reach import everywhere_ms
+from quorbit.bounds.compare import BoundComparison, compare
+from quorbit.bounds.ignored_faults import ignored_faults
+from quorbit.bounds.reorg_theory import add_reversals
+from quorbit.checks.causes import cause_warnings
+from quorbit.checks.invariants import (
     Confirmations,
     Verdict,
     bound_verdict,
@@ -23,22 +26,20 @@ from quorbit.judge.checks import (
     reversals_verdict,
     something_happened_verdict,
 )
-from quorbit.judge.ignored_faults import ignored_faults
-from quorbit.judge.races import add_reversals
-from quorbit.judge.watch import Watch, setup_warnings
-from quorbit.measure.carried import Carried, network_metrics
+from quorbit.checks.observers import Watch, setup_warnings
+from quorbit.consensus.replica import Lottery
 from quorbit.measure.censorship import censorship
 from quorbit.measure.computing import compute_metrics
 from quorbit.measure.downtime import downtime
 from quorbit.measure.ledger import NOT_YET, Ledger
 from quorbit.measure.metrics import BlockMetrics, ConsensusMetrics, PropagationMetrics
+from quorbit.measure.network_load import Carried, network_metrics
 from quorbit.measure.pauses import standstill_warning
 from quorbit.measure.recovery import FaultRecovery, recovery
 from quorbit.measure.throughput import WorkloadMetrics, workload_metrics
 from quorbit.network.arrays import BoolArray
 from quorbit.node.cpu import Work
 from quorbit.node.mempool import Pool
-from quorbit.result.artefacts import CheckOutcome, EffectCount, EngineMetrics, FaultReport, Result, SafetyReport
 from quorbit.result.columns import (
     arrivals_table,
     blocks_table,
@@ -49,12 +50,11 @@ from quorbit.result.columns import (
     records_table,
     replicas_table,
 )
+from quorbit.result.model import CheckOutcome, EffectCount, EngineMetrics, FaultReport, Result, SafetyReport
 from quorbit.scenario.fault_menu import FAULTS
 from quorbit.scenario.places import place_of
 from quorbit.scenario.quantities import seconds
 from quorbit.world.fault_effects import FaultEffect
-from quorbit.world.handover_counts import lasers_at_start, turns_until
-from quorbit.world.reach import everywhere_ms
 from quorbit.world.run_settings import Setup, protocol_parameters, view_ns_of
 
 

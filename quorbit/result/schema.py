@@ -15,8 +15,8 @@ import msgspec
 from quorbit.measure.report_part import OR_INF, SIGNED, AtMost, Beside, Better, OutOf, ReportPart, Source, Unit
 from quorbit.measure.statistics import Rate, Summary
 from quorbit.network.menu import field_docstrings
-from quorbit.result.artefacts import TABLES, Result
 from quorbit.result.columns import COLUMNS
+from quorbit.result.model import TABLES, Result
 from quorbit.scenario.reference import JsonSchema, scenario_schema
 
 _BLOCKS: Final = (

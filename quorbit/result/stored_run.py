@@ -16,13 +16,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from quorbit.atomic_files import whole_folder
+from quorbit.escaping import command_line
 from quorbit.measure.report_part import ReportPart
 from quorbit.result.table_checks import find_layout_damage, find_value_damage
 from quorbit.scenario import Scenario, ScenarioError, stored_scenario
 from quorbit.scenario.portable import SCENARIO_FILE, Portable
 from quorbit.stored_format import StoredFormat, UnreadableRunError
-from quorbit.whole_files import whole_folder
-from quorbit.written_text import command_line
 
 if TYPE_CHECKING:
     from pyarrow import Table

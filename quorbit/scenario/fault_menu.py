@@ -18,7 +18,7 @@ class Crash(FaultKind):
 
 
 class OutageFault(FaultKind):
-    """Parts of the network carry nothing; see `network.plan.Outage`."""
+    """Parts of the network carry nothing; see `network.delay_map.Outage`."""
 
     name = "outage"
     does = "satellites, stations or links carry nothing"

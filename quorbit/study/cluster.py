@@ -13,10 +13,10 @@ from typing import Final
 import msgspec
 from distributed import Client, Future, KilledWorker, as_completed
 
+from quorbit.atomic_files import scratch_folder
 from quorbit.scenario import Scenario, load_scenario
 from quorbit.scenario.portable import Portable
 from quorbit.study.row import GONE, Job, Row, append_rows, failed, rows_of
-from quorbit.whole_files import scratch_folder
 
 ANSWER_S: Final = 10
 """Seconds that a scheduler has to answer."""

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import numpy as np
 
+from quorbit.escaping import latex_table, markdown_table, write_csv
 from quorbit.report.digits import number, rate_between
 from quorbit.scenario import Scenario
 from quorbit.scenario.check_protocol import is_lottery
@@ -21,7 +22,6 @@ from quorbit.study.row import Row
 from quorbit.study.unranked import unranked
 from quorbit.study.verdict import NEGLIGIBLE, Contender, Estimate, pooled, standings
 from quorbit.time_units import three_digits
-from quorbit.written_text import latex_table, markdown_table, write_csv
 
 BESIDE: Final[Mapping[str, Callable[[Mapping[str, float]], float | None]]] = {
     "a block every, ms": lambda found: found.get("consensus.block_interval_ms.mean"),

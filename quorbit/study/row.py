@@ -14,12 +14,12 @@ import msgspec
 
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.node.contract import ProtocolError
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.stored_format import StoredFormat
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import World, build_world, world_for
-from quorbit.world.needs import NoMemoryError
+from quorbit.world.resource_estimate import NoMemoryError
 
 GONE: Final = "the process that ran it has ended, or was out of memory"
 """The error of a run whose process was killed, in every release."""

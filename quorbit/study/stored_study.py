@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from quorbit.atomic_files import whole_folder
 from quorbit.stored_format import NewerFormatError, StoredFormat
-from quorbit.whole_files import whole_folder
 
 if TYPE_CHECKING:
     from pyarrow import Table

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from quorbit.bounds.contact_timeouts import prepared
+from quorbit.checks.observers import Watch, watch_run
 from quorbit.consensus.replica import Replica
 from quorbit.consensus.types import ReplicaId
-from quorbit.judge.waits import prepared
-from quorbit.judge.watch import Watch, watch_run
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.faults import NetworkFault
 from quorbit.network.delivery.stack import channels
@@ -23,7 +23,7 @@ from quorbit.node.mempool import Pool
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.node.store import MemoryStore, NoStore
 from quorbit.node.trace import Observer, Trace
-from quorbit.virtual.ballots import SUPPORTS, Ballots
+from quorbit.virtual.batched_votes.ballots import SUPPORTS, Ballots
 from quorbit.virtual.client_streams import clients_of, intake_of, lanes_of
 from quorbit.virtual.messaging import Messaging, messaging_of
 from quorbit.world.run_settings import Setup

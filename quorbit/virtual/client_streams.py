@@ -8,7 +8,7 @@ import numpy as np
 
 from quorbit.network.arrays import AFTER_ANY_RUN_NS, NEVER_NS, UNREACHABLE
 from quorbit.network.clock import Clock
-from quorbit.network.plan import Plan, Snapshot
+from quorbit.network.delay_map import Plan, Snapshot
 from quorbit.node.chance import numpy_random
 from quorbit.node.client_intake import Aim, Intake, Stream
 from quorbit.node.host import Host

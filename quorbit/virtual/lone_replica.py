@@ -6,12 +6,12 @@ import os
 from collections.abc import Mapping
 from typing import Final
 
-from quorbit.judge.waits import INTERVALS
+from quorbit.bounds.contact_timeouts import INTERVALS
 from quorbit.measure.ledger import Ledger
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.time_units import length_text, three_digits
-from quorbit.world.needs import LIMITS
+from quorbit.world.resource_estimate import LIMITS
 from quorbit.world.run_settings import Setup
 
 MOST_BLOCKS: Final = 100_000

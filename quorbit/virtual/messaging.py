@@ -11,23 +11,23 @@ from functools import lru_cache
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import VirtualBus
 from quorbit.network.clock import VirtualClock
+from quorbit.network.delay_map import MatrixPlan, Plan
 from quorbit.network.delivery.channel import Channel
 from quorbit.network.delivery.fabric import Fabric
 from quorbit.network.delivery.faults import Doubling, Duplicate
+from quorbit.network.delivery.forwarding import Count, Direct, HopByHop, Transport
 from quorbit.network.delivery.meter import Meter
 from quorbit.network.delivery.stack import ChannelStack
 from quorbit.network.delivery.traffic import Traffic
-from quorbit.network.delivery.transport import Count, Direct, HopByHop, Transport
-from quorbit.network.plan import MatrixPlan, Plan
 from quorbit.network.routes.mesh import MeshPlan, PrivateLinks
-from quorbit.network.routes.orbit_plan import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitPlan
 from quorbit.network.spreading.compact import Compact
 from quorbit.network.spreading.dissemination import Dissemination, Medium
 from quorbit.node.chance import python_random
 from quorbit.node.client_intake import Intake
 from quorbit.node.host import Host
 from quorbit.node.wire import Envelope
-from quorbit.virtual.ballots import Ballots, CountingDirect
+from quorbit.virtual.batched_votes.ballots import Ballots, CountingDirect
 from quorbit.world.messaging_rules import CompactBlocks, FabricRules, MessagingRules
 
 

@@ -16,23 +16,23 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from quorbit.consensus.protocols.longest_chain import LongestChain
-from quorbit.measure.carried import Carried, Copies, LinkUse, carried_by_contacts, carried_by_routes
+from quorbit.measure.network_load import Carried, Copies, LinkUse, carried_by_contacts, carried_by_routes
 from quorbit.network.clock import TimeStandsStillError
+from quorbit.network.delay_map import MatrixPlan
 from quorbit.network.delivery.in_flight import Link
-from quorbit.network.plan import MatrixPlan
 from quorbit.network.spreading.gossip import Gossip
 from quorbit.node.watchdog import PATIENCE_S, watched
-from quorbit.result.artefacts import Result
 from quorbit.result.fold import EngineReport, fold
+from quorbit.result.model import Result
 from quorbit.virtual.assemble import Machine, assemble, why_votes_need_events
-from quorbit.virtual.known import NeedsEventsError
+from quorbit.virtual.batched_mining.arrival_table import NeedsEventsError
+from quorbit.virtual.batched_mining.engine import mine, why_mining_needs_events
 from quorbit.virtual.lone_replica import check_pace
-from quorbit.virtual.miners import mine, why_mining_needs_events
 from quorbit.world.fault_effects import fault_effects
 
 if TYPE_CHECKING:
+    from quorbit.checks.observers import Watch
     from quorbit.consensus.replica import Replica
-    from quorbit.judge.watch import Watch
     from quorbit.node.trace import Observer
     from quorbit.scenario import Scenario
     from quorbit.world.build import World

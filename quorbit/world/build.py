@@ -12,10 +12,10 @@ from typing import Final
 import numpy as np
 
 from quorbit.consensus.byzantine import BEHAVIOURS
-from quorbit.network.plan import Among, Plan
+from quorbit.network.delay_map import Among, Plan
 from quorbit.network.routes.contacts import contacts_cut
 from quorbit.network.routes.handover import Handover
-from quorbit.network.routes.orbit_plan import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitPlan
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.isl import among, read_pairs
@@ -34,9 +34,9 @@ from quorbit.world.episodes import Episodes, episodes_of, outage_in, outages_of
 from quorbit.world.file_warnings import file_warnings
 from quorbit.world.members import choose_members, weights_of
 from quorbit.world.missing_routes import forbidden_lasers, missing_routes
-from quorbit.world.needs import check_needs
 from quorbit.world.peers import peer_mistakes
 from quorbit.world.plans import plan_of, rules_of, shell_of, stations_of
+from quorbit.world.resource_estimate import check_needs
 from quorbit.world.targets import Directory, Target, victims_of
 
 MOST_TIMES: Final = 20

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 
 from quorbit.network.arrays import IntArray
+from quorbit.network.delay_map import Outage
 from quorbit.network.delivery.faults import Window
-from quorbit.network.plan import Outage
 from quorbit.network.space.conditions import LOOKED_BACK_S, SAMPLE_S, windows
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
@@ -22,7 +22,7 @@ from quorbit.network.space.upsets import Hazard, even_hazard, radiation_hazards
 from quorbit.node.chance import python_random
 from quorbit.scenario.fault_menu import FAULTS
 from quorbit.scenario.quantities import seconds
-from quorbit.world.needs import crash_need, require, sampling_need
+from quorbit.world.resource_estimate import crash_need, require, sampling_need
 from quorbit.world.targets import Directory, Target
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from typing import Final
 import numpy as np
 
 from quorbit.network.arrays import BoolArray
-from quorbit.network.plan import Outage, Plan
+from quorbit.network.delay_map import Outage, Plan
 from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
 from quorbit.network.space.isl import closest_approach_km
 from quorbit.network.space.links import Links, Topology

@@ -6,9 +6,9 @@ from pathlib import Path
 import numpy as np
 
 from quorbit.network.arrays import UNREACHABLE, IntArray
+from quorbit.network.delay_map import MatrixPlan, Outage, Plan
 from quorbit.network.delivery.delay_models import MODELS
-from quorbit.network.plan import MatrixPlan, Outage, Plan
-from quorbit.network.routes.orbit_plan import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitPlan
 from quorbit.network.routes.routing_nodes import NS_PER_BYTE_AT_1_GBPS, Fibre
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation, ElementShell, Shell

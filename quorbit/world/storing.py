@@ -12,7 +12,7 @@ from quorbit.network.delivery.store_and_forward import StoreRules
 from quorbit.network.delivery.traffic import window_ns
 from quorbit.network.routes.contact_graph import ContactGraph
 from quorbit.network.routes.contacts import ContactPlan, longest_wait_ns
-from quorbit.network.routes.orbit_plan import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitPlan
 from quorbit.network.space.constants import DAY_S, SECOND_NS
 from quorbit.scenario.quantities import ETERNITY_S, seconds
 from quorbit.world.episodes import outages_of

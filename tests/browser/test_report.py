@@ -10,7 +10,7 @@ from playwright.sync_api import Page
 
 from quorbit import make_scenario, simulate
 from quorbit.report.page.run_page import report_page
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from quorbit.study.study_page import study_page
 from tests.browser.pages import OpenPage
 from tests.cases import quickly

@@ -8,12 +8,12 @@ from typing import cast
 
 import pytest
 
+from quorbit.checks.observers import Watch
 from quorbit.cli import main
 from quorbit.commands import progress
 from quorbit.commands.fuzz import how_far
 from quorbit.commands.progress import Forecast, ProgressLine
 from quorbit.fuzz.campaign import Campaign
-from quorbit.judge.watch import Watch
 from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import Progress, simulate
 

@@ -10,7 +10,7 @@ import pytest
 from quorbit.consensus.protocols.orbitbft import InPlane, OrbitBft, OrbitBftParameters
 from quorbit.consensus.protocols.pbft import COMMIT, PREPARE, PrePrepare, StableCheckpoint
 from quorbit.protocol import GENESIS, Broadcast, Committed, Committee, Reason, Rejected, ReplicaId, Send, View, Vote
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
 from tests.consensus.stage import certificate, child, seat, tell, vote

@@ -11,10 +11,10 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from quorbit import simulate
+from quorbit.bounds.prediction import scenario_bound
 from quorbit.consensus.chained import PHASE
 from quorbit.consensus.protocols.jolteon import Jolteon
 from quorbit.consensus.recent_voters import among_recent_voters
-from quorbit.judge.prediction import scenario_bound
 from quorbit.protocol import (
     GENESIS,
     Ancestors,

@@ -10,10 +10,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorbit import Result
+from quorbit.bounds.prediction import scenario_bound
+from quorbit.bounds.zero_load import first_views
 from quorbit.consensus.tally import Ballot
 from quorbit.consensus.types import round_robin
-from quorbit.judge.bounds import first_views
-from quorbit.judge.prediction import scenario_bound
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
 from quorbit.protocol import GENESIS, Committee, ReplicaId, Tally, View
 from quorbit.scenario import ScenarioError, make_scenario

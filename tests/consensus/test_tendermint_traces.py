@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from quorbit.checks.invariants import Agreement
 from quorbit.consensus.protocols.tendermint import (
     NIL,
     PRECOMMIT,
@@ -25,7 +26,6 @@ from quorbit.consensus.protocols.tendermint import (
     TendermintParameters,
     TendermintProposal,
 )
-from quorbit.judge.checks import Agreement
 from quorbit.protocol import (
     GENESIS,
     Block,

@@ -16,7 +16,7 @@ import pytest
 from quorbit.emulate.event_times import EventRow, event_rows, event_times, event_ways, log_events_table
 from quorbit.emulate.log_clock import LogClock
 from quorbit.emulate.log_events import Began, LogPattern, ToldEvent, told_in
-from quorbit.network.plan import MatrixPlan
+from quorbit.network.delay_map import MatrixPlan
 from quorbit.report.figures.event_timeline import event_durations, event_summary, event_timeline
 from quorbit.report.page.emulation_page import told_answer, way_header, way_rows
 from quorbit.scenario import make_scenario

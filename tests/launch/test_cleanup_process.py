@@ -17,10 +17,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from quorbit.atomic_files import scratch_folder
 from quorbit.launch.brokers import LOOPBACK, BrokerAccount, free_port
 from quorbit.launch.cleanup import CleanupProcess, tail
 from quorbit.launch.cleanup_process import list_processes
-from quorbit.whole_files import scratch_folder
 from tests.brokers import await_broker
 
 SLEEP = ["sleep", "600"]
@@ -129,7 +129,7 @@ LAUNCHER = """
 import json, subprocess, time
 from quorbit.launch.brokers import BrokerAccount, choose_broker, free_port
 from quorbit.launch.cleanup import CleanupProcess
-from quorbit.whole_files import scratch_folder
+from quorbit.atomic_files import scratch_folder
 from tests.brokers import await_broker
 
 scratch = scratch_folder()

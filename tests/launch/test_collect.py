@@ -45,7 +45,7 @@ from quorbit.protocol import (
     View,
     Vote,
 )
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from tests.logged import DURATION_S, PROTOCOLS, Logs, Recorder, call, careless, crashes, logged
 
 ME = ReplicaId(2)

@@ -21,7 +21,7 @@ from quorbit.node.process.node_counters import NodeCounters, encode_counters
 from quorbit.node.process.replica_runner import domain
 from quorbit.node.process.trace_log import TraceLog
 from quorbit.node.signing import SigningKey
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from quorbit.virtual import assemble
 from tests.logged import DURATION_S, PROTOCOLS, Logs, careless, crashes, logged
 

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from quorbit.measure.carried import Carried, Copies, LinkUse, network_metrics
 from quorbit.measure.ledger import Ledger
+from quorbit.measure.network_load import Carried, Copies, LinkUse, network_metrics
 from quorbit.network.delivery.in_flight import Delays
 from quorbit.network.spreading.gossip import GossipAccount
 

@@ -8,8 +8,8 @@ from typing import Any
 import numpy as np
 import pytest
 
+from quorbit.bounds.prediction import predicted_forks
 from quorbit.consensus.protocols.longest_chain import Mined
-from quorbit.judge.prediction import predicted_forks
 from quorbit.measure.ledger import Ledger
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.statistics import proportion

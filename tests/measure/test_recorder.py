@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from quorbit import load_scenario, simulate
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from tests.laboratory import MS, constant, run_matrix
 from tests.simulation.runs import crash
 

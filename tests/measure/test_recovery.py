@@ -8,7 +8,7 @@ import numpy as np
 
 from quorbit.measure.recovery import FaultRecovery, recovery
 from quorbit.protocol import ReplicaId
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from tests.laboratory import MS, constant, run_matrix
 from tests.measure.test_metrics import Story
 from tests.simulation.runs import crash, failed, partition

@@ -13,8 +13,8 @@ from pyarrow import parquet
 
 from quorbit import load_scenario, make_scenario, simulate
 from quorbit.result import stored_run
-from quorbit.result.artefacts import TABLES, Result
 from quorbit.result.columns import COLUMNS
+from quorbit.result.model import TABLES, Result
 from quorbit.result.stored_run import UnreadableRunError
 from quorbit.stored_format import NewerFormatError
 from quorbit.study.differences import differences

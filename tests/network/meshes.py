@@ -15,8 +15,8 @@ from quorbit.network.arrays import IntArray
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel import Channel
 from quorbit.network.delivery.fabric import Fabric
+from quorbit.network.delivery.forwarding import HopByHop
 from quorbit.network.delivery.in_flight import Link
-from quorbit.network.delivery.transport import HopByHop
 from quorbit.network.routes.mesh import LinkClass, Mesh
 from quorbit.network.routes.routing import Graph, Ways
 from quorbit.network.spreading.dissemination import Medium

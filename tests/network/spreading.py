@@ -11,8 +11,8 @@ import numpy as np
 from quorbit.network.arrays import IntArray
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel import Channel, Drop
+from quorbit.network.delivery.forwarding import Direct
 from quorbit.network.delivery.meter import Meter
-from quorbit.network.delivery.transport import Direct
 from quorbit.network.spreading.dissemination import Medium, Peers, Receiver
 from quorbit.network.spreading.gossip import Gossip, GossipRules
 

@@ -10,9 +10,9 @@ import pytest
 from quorbit.network.arrays import UNREACHABLE
 from quorbit.network.bus import VirtualBus
 from quorbit.network.clock import VirtualClock
+from quorbit.network.delay_map import MatrixPlan
 from quorbit.network.delivery.channel import Drop, Propagation
-from quorbit.network.delivery.transport import Direct
-from quorbit.network.plan import MatrixPlan
+from quorbit.network.delivery.forwarding import Direct
 
 DELAY_NS = np.array([[0, 30, 10, 10], [5, 0, 5, 5], [1, 2, 0, UNREACHABLE], [7, 7, 7, 0]])
 NAMES = ["a", "b", "c", "d"]

@@ -8,8 +8,8 @@ import numpy as np
 import pytest
 
 from quorbit.network.arrays import UNREACHABLE, IntArray
+from quorbit.network.delay_map import Jitter, MatrixPlan, Snapshot
 from quorbit.network.delivery.channel import Channel, Drop, Loss, Propagation, RandomDelay, RouteJitter, Transmission
-from quorbit.network.plan import Jitter, MatrixPlan, Snapshot
 
 DELAY_NS = np.array([[0, 10, 20, UNREACHABLE], [11, 0, 30, 40], [21, 31, 0, 50], [UNREACHABLE, 41, 51, 0]])
 OTHERS = np.array([1, 2, 3])

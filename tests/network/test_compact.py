@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from quorbit.network.delivery.channel import Drop
-from quorbit.network.delivery.transport import UNDER_WAY
+from quorbit.network.delivery.forwarding import UNDER_WAY
 from quorbit.network.spreading import DISSEMINATIONS, delays_needed
 from quorbit.network.spreading.compact import Compact, CompactRules
 from quorbit.network.spreading.gossip import GossipRules

@@ -6,7 +6,7 @@ import networkx as nx
 import numpy as np
 import pytest
 
-from quorbit.network.plan import Outage
+from quorbit.network.delay_map import Outage
 from quorbit.network.routes.contact_graph import ContactGraph
 from quorbit.network.routes.contacts import (
     Contact,

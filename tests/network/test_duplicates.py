@@ -13,7 +13,7 @@ from quorbit.network.arrays import IntArray
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel import Channel, Drop
 from quorbit.network.delivery.faults import Doubling, Duplicate, Faulty, Window
-from quorbit.network.delivery.transport import Direct
+from quorbit.network.delivery.forwarding import Direct
 from quorbit.scenario import Scenario, ScenarioError, make_scenario
 from quorbit.virtual.simulation import simulate
 

@@ -6,9 +6,9 @@ import numpy as np
 import pytest
 
 from quorbit.network.arrays import BoolArray
+from quorbit.network.delay_map import MatrixPlan
 from quorbit.network.delivery.channel import Drop, Propagation
 from quorbit.network.delivery.faults import FaultSpec, Faulty, Losing, NetworkFault, Partition, Slow, Strike, Window
-from quorbit.network.plan import MatrixPlan
 
 OTHERS = np.array([1, 2, 3])
 EVERYWHERE = np.ones((4, 4), dtype=bool)

@@ -12,7 +12,7 @@ import pytest
 from quorbit.network.arrays import NEVER_NS, IntArray
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel import Channel, Drop
-from quorbit.network.delivery.transport import Direct
+from quorbit.network.delivery.forwarding import Direct
 
 DELAYS_NS = {1: 30, 2: int(Drop.LOSS), 3: 10, 4: 30}
 

@@ -12,7 +12,7 @@ from skyfield.api import EarthSatellite, wgs84
 from skyfield.framelib import itrs
 
 from quorbit.network.arrays import UNREACHABLE
-from quorbit.network.routes.orbit_plan import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitPlan
 from quorbit.network.routes.routing_nodes import RoutingNodes
 from quorbit.network.space.constants import SECOND_NS, SPEED_OF_LIGHT_KM_S, propagation_ns
 from quorbit.network.space.constellation import Constellation, ElementShell

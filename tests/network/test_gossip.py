@@ -6,7 +6,7 @@ import networkx as nx
 import numpy as np
 import pytest
 
-from quorbit.network.delivery.transport import Direct
+from quorbit.network.delivery.forwarding import Direct
 from quorbit.network.spreading.dissemination import everybody
 from quorbit.network.spreading.gossip import GossipRules, regular_peers
 from tests.network.spreading import NEVER, Line, Party, line_graph, steady

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from skyfield.api import EarthSatellite, load, wgs84
 
 from quorbit.network.arrays import UNREACHABLE
-from quorbit.network.routes.orbit_plan import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitPlan
 from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM, SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.ground import GroundStation

@@ -13,10 +13,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorbit.network.arrays import NEVER_NS
-from quorbit.network.plan import Outage
-from quorbit.network.routes import laser_memory
+from quorbit.network.delay_map import Outage
+from quorbit.network.routes import isl_cache
 from quorbit.network.routes.handover import Choices, Handover
-from quorbit.network.routes.orbit_plan import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitPlan
 from quorbit.network.routes.timetable import Timetable
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
@@ -371,7 +371,7 @@ def test_without_room_for_all_choices_any_time_can_still_be_asked(star, monkeypa
     few = Topology(star.constellation, rules=LinkRules({"s1": IslPolicy(kind="nearest")}, isl_terminals=3))
     times_ns = range(0, 3600 * SECOND_NS, 15 * SECOND_NS)
     roomy = Handover(few, Choices(15 * SECOND_NS))
-    monkeypatch.setattr(laser_memory, "ROOM_BYTES", 0)
+    monkeypatch.setattr(isl_cache, "ROOM_BYTES", 0)
     narrow = Handover(few, Choices(15 * SECOND_NS))
     for at_ns in (*times_ns, *Random(1).sample(times_ns, 20)):
         assert narrow.lasers(at_ns).pairs.tolist() == roomy.lasers(at_ns).pairs.tolist()

@@ -8,10 +8,10 @@ import numpy as np
 import pytest
 
 from quorbit.network.arrays import IntArray
+from quorbit.network.delay_map import MatrixPlan, Outage
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.internet import Internet, InternetRules, Regions
-from quorbit.network.delivery.lots import Lots
-from quorbit.network.plan import MatrixPlan, Outage
+from quorbit.network.delivery.message_rng import Lots
 
 MS = 1_000_000
 REGIONS = Regions(("here", "there"), ((30.0, 120.0), (80.0, 10.0)), (8.0, 16.0), (80.0, 4.0))

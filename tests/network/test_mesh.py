@@ -8,9 +8,9 @@ import numpy as np
 import pytest
 
 from quorbit.network.arrays import NOWHERE, UNREACHABLE
-from quorbit.network.plan import MatrixPlan, Outage
+from quorbit.network.delay_map import MatrixPlan, Outage
 from quorbit.network.routes.mesh import LinkClass, PrivateLinks
-from quorbit.network.routes.orbit_plan import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitPlan
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.ground import GroundStation

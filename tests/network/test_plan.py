@@ -9,9 +9,9 @@ import numpy as np
 import pytest
 
 from quorbit.network.arrays import UNREACHABLE
-from quorbit.network.plan import MatrixPlan, Outage
+from quorbit.network.delay_map import MatrixPlan, Outage
 from quorbit.network.routes.mesh import LinkClass
-from quorbit.network.routes.orbit_plan import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitPlan
 from quorbit.network.routes.routing_nodes import Fibre
 from quorbit.network.space.constants import SECOND_NS, propagation_ns
 from quorbit.network.space.constellation import Constellation

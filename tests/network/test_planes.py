@@ -12,9 +12,9 @@ from scipy.sparse import coo_array
 from scipy.sparse.csgraph import connected_components
 
 from quorbit.network.arrays import NO_PLANE
-from quorbit.network.plan import Outage
+from quorbit.network.delay_map import Outage
 from quorbit.network.routes.handover import Choices, Handover
-from quorbit.network.routes.orbit_plan import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitPlan
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation, ElementShell, Shell
 from quorbit.network.space.isl import IslPolicy

@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorbit.network.arrays import UNREACHABLE
-from quorbit.network.routes.orbit_plan import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitPlan
 from quorbit.network.routes.routing import Graph, find_routes
 from quorbit.network.routes.routing_nodes import RoutingNodes
 from quorbit.network.space.constellation import Constellation

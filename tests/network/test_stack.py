@@ -10,12 +10,12 @@ import numpy as np
 import pytest
 
 from quorbit.network.arrays import UNREACHABLE, BoolArray
+from quorbit.network.delay_map import MatrixPlan, Outage
 from quorbit.network.delivery.channel import Channel, Loss, Propagation, RandomDelay, RouteJitter, Transmission
 from quorbit.network.delivery.delay_models import Draws
 from quorbit.network.delivery.faults import FaultSpec, Faulty, Losing, NetworkFault, Partition, Slow, Strike, Window
 from quorbit.network.delivery.internet import Internet, InternetRules, Regions
 from quorbit.network.delivery.stack import Conditions, channels
-from quorbit.network.plan import MatrixPlan, Outage
 
 N = 5
 DELAY_NS = np.arange(N * N).reshape(N, N) * 1_000_003 % 7_000_000 + 1

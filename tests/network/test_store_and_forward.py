@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
+from quorbit.network.delay_map import Outage
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.faults import FaultSpec, Strike
+from quorbit.network.delivery.relay_buffers import Stay, Storage
 from quorbit.network.delivery.stack import ChannelStack, Conditions, channels
-from quorbit.network.delivery.storage import Stay, Storage
 from quorbit.network.delivery.store_and_forward import LATER_NS, StoreRules
-from quorbit.network.plan import Outage
 from quorbit.network.routes.contacts import Contact
 from quorbit.network.routes.timetable import Timetable
 from quorbit.node.chance import numpy_random

@@ -9,8 +9,8 @@ from typing import Any
 import numpy as np
 import pytest
 
-from quorbit.network.plan import MatrixPlan, Outage, Plan, boundaries_ns
-from quorbit.network.routes.orbit_plan import OrbitPlan
+from quorbit.network.delay_map import MatrixPlan, Outage, Plan, boundaries_ns
+from quorbit.network.routes.orbit_delays import OrbitPlan
 from quorbit.network.routes.timetable import Timetable
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.ground import GroundStation

@@ -12,13 +12,13 @@ import pytest
 from quorbit.network.arrays import UNREACHABLE, IntArray
 from quorbit.network.bus import VirtualBus
 from quorbit.network.clock import VirtualClock
+from quorbit.network.delay_map import MatrixPlan, Outage
 from quorbit.network.delivery.channel import Channel, Drop, Entrance, Propagation
 from quorbit.network.delivery.fabric import Fabric
 from quorbit.network.delivery.faults import Faulty, Losing, Partition, Slow, Window
-from quorbit.network.delivery.transport import UNDER_WAY, Direct, HopByHop
-from quorbit.network.plan import MatrixPlan, Outage
+from quorbit.network.delivery.forwarding import UNDER_WAY, Direct, HopByHop
 from quorbit.network.routes.mesh import PrivateLinks
-from quorbit.network.routes.orbit_plan import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitPlan
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.ground import GroundStation
 from quorbit.network.space.isl import IslPolicy

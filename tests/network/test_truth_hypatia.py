@@ -15,7 +15,7 @@ import pytest
 from sgp4.api import WGS72, Satrec
 
 from quorbit.network.arrays import UNREACHABLE
-from quorbit.network.routes.orbit_plan import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitPlan
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation, ElementShell
 from quorbit.network.space.ground import GroundStation

@@ -12,9 +12,9 @@ import pytest
 from quorbit.consensus.protocols.hotstuff import HotStuff
 from quorbit.network.bus import VirtualBus
 from quorbit.network.clock import VirtualClock
+from quorbit.network.delay_map import MatrixPlan
 from quorbit.network.delivery.channel import Propagation
-from quorbit.network.delivery.transport import Direct
-from quorbit.network.plan import MatrixPlan
+from quorbit.network.delivery.forwarding import Direct
 from quorbit.node.contract import Contract
 from quorbit.node.cpu import Cpu, Work
 from quorbit.node.host import Host

@@ -22,7 +22,7 @@ from quorbit.node.protocol_menu import load_protocol
 from quorbit.node.trace import Observer, Trace
 from quorbit.node.wire import Envelope
 from quorbit.protocol import GENESIS, Block, BlockId, Height, Payload, Reason, ReplicaId, View, Vote
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from tests.logged import PROTOCOLS, Logs, Recorder, call, careless, crashes, logged
 
 CRASHES = crashes((2, 0.5, 0.8), (3, 0.9, None), (0, 0.0, 0.3))

@@ -9,7 +9,7 @@ import numpy as np
 import numpy.typing as npt
 
 from quorbit.network.arrays import IntArray
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 
 
 @dataclass(frozen=True)

@@ -2,7 +2,7 @@
 
 The j-th member's next step waits for the q-th earliest of the votes addressed to it, and that is all of PBFT,
 Tendermint, Simplex, HotStuff and Minimmit in the good case. This is the reading list's oracle in our own words; it
-shares no code with `judge.bounds` (sorting instead of partitioning, a fresh matrix for each round of messages, no
+shares no code with `bounds.zero_load` (sorting instead of partitioning, a fresh matrix for each round of messages, no
 notion of who is down), so that the two are not one mistake made twice.
 
 `Network` hands out the delays of the next round of messages, [source, target], in any unit: integers stay integers.

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from quorbit import make_scenario, simulate
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 
 SCENARIO = Path(__file__).parents[2] / "scenarios/papers/cometbft_qa.toml"
 ZONES = 13

@@ -8,7 +8,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from tests.cases import quickly, validated
 from tests.laboratory import MS, constant, run_matrix
 from tests.papers.measured import measured

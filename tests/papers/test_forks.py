@@ -15,7 +15,7 @@ import pytest
 
 from quorbit.measure.statistics import wilson
 from quorbit.network.arrays import IntArray
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from tests.cases import validated
 from tests.laboratory import constant, run_matrix
 from tests.papers.measured import Estimate

@@ -15,7 +15,7 @@ import pytest
 
 from quorbit import load_scenario, simulate
 from quorbit.protocol import Committee, ReplicaId
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from quorbit.world.build import World, build_world
 from tests.papers.oracle import leader_and_rounds, still
 

@@ -15,7 +15,7 @@ import pytest
 from quorbit.consensus.protocols.hotstuff import HotStuff
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.protocol import Committee, Message, Replica, ReplicaId, Seat, SetTimer, Vote
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from tests.cases import validated
 from tests.laboratory import constant, run_matrix
 from tests.papers.measured import Estimate, Measured, measured

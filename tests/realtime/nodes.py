@@ -14,7 +14,7 @@ import pytest
 
 from quorbit.launch.brokers import BROKERS
 from quorbit.launch.launcher import Options, simulate_on_nodes
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from quorbit.scenario import Scenario, make_scenario
 from quorbit.world.build import build_world
 

@@ -13,7 +13,7 @@ import pytest
 
 from quorbit.launch.launcher import NodesProgress
 from quorbit.launch.launcher_channel import NodeStatus
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from tests.realtime.nodes import broker_pid, run_on_nodes, starlink, until
 from tests.simulation.runs import failed, heights
 

@@ -13,7 +13,7 @@ import numpy as np
 import pytest
 
 from quorbit.launch.brokers import Nats
-from quorbit.network.plan import Plan
+from quorbit.network.delay_map import Plan
 from quorbit.scenario import load_scenario
 from tests.realtime.emulations import PROGRAMS, PYTHON, emulated, in_orbit
 from tests.simulation.runs import crash

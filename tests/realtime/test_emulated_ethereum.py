@@ -10,7 +10,7 @@ from statistics import median
 import pytest
 
 from quorbit.emulate.emulation import Emulation
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from quorbit.scenario import load_scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world

@@ -21,7 +21,7 @@ from quorbit.cli import main
 from quorbit.emulate.emulation import GRACE_S, LOGS_UNREAD, Emulation
 from quorbit.emulate.emulation_result import EmulationResult
 from quorbit.emulate.program_logs import ProgramLogs
-from quorbit.network.plan import Plan
+from quorbit.network.delay_map import Plan
 from quorbit.scenario import make_scenario
 from quorbit.world.build import build_world
 from tests.realtime.emulations import PROGRAMS, PYTHON, emulated, in_orbit, need_isolation

@@ -17,6 +17,7 @@ from pathlib import Path
 
 import pytest
 
+from quorbit.atomic_files import scratch_folder
 from quorbit.launch.access import node_arguments
 from quorbit.launch.brokers import LOOPBACK, BrokerAccount, choose_broker, free_port
 from quorbit.launch.cleanup import CleanupProcess
@@ -33,7 +34,6 @@ from quorbit.node.process.trace_log import DeliveredRecord, record_decoder
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.protocol import ReplicaId
 from quorbit.scenario import make_scenario
-from quorbit.whole_files import scratch_folder
 from quorbit.world.build import build_world
 from quorbit.world.run_settings import run_config_of
 from tests.brokers import await_broker

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
 from tests.realtime.nodes import needs_broker, run_on_nodes, starlink

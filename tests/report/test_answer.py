@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from rich.console import Console
 
 from quorbit import load_scenario, simulate
-from quorbit.judge.checks import Violation
+from quorbit.checks.invariants import Violation
 from quorbit.report.answer import answer, reach, untold
 from quorbit.report.digits import counted_in
 from quorbit.report.limits import Limits, limits

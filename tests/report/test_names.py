@@ -14,6 +14,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorbit import make_scenario, simulate
+from quorbit.analysis.link_graph import write_graph
 from quorbit.cli import main
 from quorbit.report.exports.perfetto import trace_of
 from quorbit.report.figures.gallery import figure_svg
@@ -21,7 +22,6 @@ from quorbit.report.page.run_page import report_page
 from quorbit.study.comparison import Comparison
 from quorbit.study.row import Row
 from quorbit.study.study_page import study_page
-from quorbit.world.link_graph import write_graph
 
 STATIONS = ["[b]", '"東京"', "a#b\\c.d", "<i>&amp;'", "$x$_^{%}", "=1+1", "long" * 60]
 TEXTS = st.text("ab <>&;\"'`$_[]\\/#|", min_size=1, max_size=12).filter(str.strip)

@@ -12,7 +12,7 @@ import pytest
 from quorbit import load_scenario, make_scenario, simulate
 from quorbit.cli import main
 from quorbit.report.page.run_page import report_page
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from quorbit.world import build
 from tests.shipped_runs import demo
 
@@ -62,7 +62,7 @@ def test_a_page_of_many_satellites_needs_no_routes(monkeypatch: pytest.MonkeyPat
     result = simulate(load_scenario("smoke", ["duration_s=1"]))
     monkeypatch.setattr("quorbit.report.repeating.MOST_SATELLITES", 60)
     monkeypatch.setattr("quorbit.report.globe.drawn_network.MOST_LINKED", 60)
-    monkeypatch.setattr("quorbit.network.routes.orbit_plan.OrbitPlan._choose", Mock(side_effect=AssertionError))
+    monkeypatch.setattr("quorbit.network.routes.orbit_delays.OrbitPlan._choose", Mock(side_effect=AssertionError))
     words = Text(report_page(result, Path("runs/one"))).words
     assert "everything else" in words
     assert "every satellite could have it after" in words

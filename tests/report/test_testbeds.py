@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from quorbit.cli import main
-from quorbit.network.plan import MatrixPlan, Outage, Plan
+from quorbit.network.delay_map import MatrixPlan, Outage, Plan
 from quorbit.report.exports.testbeds import cometbft, netem, shadow
 from tests.laboratory import MS
 

@@ -23,7 +23,7 @@ from quorbit.report.trace import excerpts
 from quorbit.report.trace.causes import MOST_LINES
 from quorbit.report.trace.event_words import phrase
 from quorbit.report.trace.excerpts import Excerpt, Selection, around_failure, excerpt, find_blocks, first_final
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from quorbit.scenario import make_scenario
 from quorbit.starter import my_protocol
 from quorbit.virtual.simulation import simulate

@@ -11,8 +11,8 @@ from quorbit import Result
 from quorbit.cli import main
 from quorbit.emulate.emulation_result import EmulationResult
 from quorbit.measure.statistics import wilson
-from quorbit.result.artefacts import FILES, TABLES
 from quorbit.result.columns import COLUMNS
+from quorbit.result.model import FILES, TABLES
 
 HERE = Path(__file__).parent / "stored"
 RELEASES = Path(__file__).parents[1] / "releases"

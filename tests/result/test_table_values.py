@@ -12,7 +12,7 @@ from quorbit import load_scenario, simulate
 from quorbit.report.exports.formats import export_run
 from quorbit.report.globe.page import globe_page
 from quorbit.report.page.run_page import report_page
-from quorbit.result.artefacts import TABLES
+from quorbit.result.model import TABLES
 
 RUNS = {
     "routes": ("smoke", "duration_s=0.5"),

@@ -20,7 +20,7 @@ from contextlib import chdir, redirect_stderr, redirect_stdout
 from pathlib import Path
 
 from quorbit.cli import main
-from quorbit.world.needs import LIMITS
+from quorbit.world.resource_estimate import LIMITS
 from tests.scenario.numeric_keys import LABORATORY, ORBIT, REGIONS, numeric_keys
 
 REFUSAL_CPU_S, RUN_CPU_S = 2, 10

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from quorbit.judge.prediction import scenario_bound
+from quorbit.bounds.prediction import scenario_bound
 from quorbit.scenario import Scenario, ScenarioError, load_scenario, make_scenario
 from quorbit.scenario.tables import read_regions
 from quorbit.virtual.simulation import simulate

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from quorbit.scenario import ScenarioError, make_scenario
-from quorbit.world import needs
+from quorbit.world import resource_estimate
 from quorbit.world.build import build_world
 from tests.scenario.numeric_keys import REGIONS, numeric_keys
 
@@ -42,7 +42,7 @@ def refusal(tmp_path_factory):
     def refuse(key, value):
         try:
             scenario = make_scenario(tomllib.loads(key.text), key.set_to(value), folder=folder)
-            needs.check_needs(scenario)
+            resource_estimate.check_needs(scenario)
             if scenario.fault:  # their limits depend on their targets
                 build_world(scenario, warn=False)
         except ScenarioError as error:
@@ -50,8 +50,8 @@ def refusal(tmp_path_factory):
         return None
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(needs, "free_bytes", lambda: 8e9)
-        patch.delenv(needs.LIMITS, raising=False)
+        patch.setattr(resource_estimate, "free_bytes", lambda: 8e9)
+        patch.delenv(resource_estimate.LIMITS, raising=False)
         yield refuse
 
 

@@ -5,6 +5,7 @@ import re
 
 import pytest
 
+from quorbit.analysis.station_coverage import station_rows
 from quorbit.cli import main
 from quorbit.network.pair_files import read_pair_rows
 from quorbit.scenario import ScenarioError, make_scenario
@@ -19,7 +20,6 @@ from quorbit.scenario.tables import (
 )
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
-from quorbit.world.station_rows import station_rows
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from quorbit.measure.one_order import after
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.node.trace import Observer
 from quorbit.protocol import GENESIS, Block, Dag
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
 

@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass
 
+from quorbit.checks.invariants import Agreement, CommitOrder
 from quorbit.consensus.protocols.streamlet import Streamlet
-from quorbit.judge.checks import Agreement, CommitOrder
 from quorbit.protocol import (
     Block,
     Broadcast,

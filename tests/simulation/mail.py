@@ -6,8 +6,8 @@ import random
 from collections.abc import Collection, Sequence
 from typing import Any
 
+from quorbit.checks.invariants import Agreement
 from quorbit.consensus.notarizing import Propose
-from quorbit.judge.checks import Agreement
 from quorbit.protocol import (
     Broadcast,
     Committed,

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from quorbit.network.arrays import IntArray
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.protocol import Committee
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from tests.laboratory import MS, constant
 
 SAFETY = {"agreement", "commit order", "validity", "no double vote", "certificate soundness"}

@@ -7,10 +7,10 @@ from typing import Any
 import numpy as np
 import pytest
 
-from quorbit.judge.prediction import scenario_bound
+from quorbit.bounds.prediction import scenario_bound
 from quorbit.network.arrays import IntArray
 from quorbit.network.delivery.channel import RouteJitter
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from quorbit.scenario import Scenario, make_scenario
 from quorbit.virtual.simulation import simulate
 from tests.simulation.runs import failed

@@ -9,13 +9,13 @@ from typing import Any
 import numpy as np
 import pytest
 
+from quorbit.checks.observers import setup_warnings
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.consensus.byzantine.mining import PrivateAttack
 from quorbit.consensus.protocols.pbft import Pbft, ViewChange
-from quorbit.judge.watch import setup_warnings
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
 from quorbit.protocol import Effect, Lottery
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world

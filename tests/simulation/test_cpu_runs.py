@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from quorbit.protocol import Committee
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from tests.laboratory import MS, constant, run_matrix
 from tests.simulation.runs import crash, heights
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from tests.cases import validated
 from tests.laboratory import constant, run_matrix
 

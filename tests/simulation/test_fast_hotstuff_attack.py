@@ -13,10 +13,10 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 
 import pytest
 
+from quorbit.checks.invariants import Agreement, CommitOrder
 from quorbit.consensus.protocols.hotstuff import HotStuff
 from quorbit.consensus.protocols.hotstuff2 import HotStuff2
 from quorbit.consensus.protocols.jolteon import Jolteon
-from quorbit.judge.checks import Agreement, CommitOrder
 from quorbit.protocol import (
     Block,
     Broadcast,

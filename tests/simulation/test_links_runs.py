@@ -11,15 +11,15 @@ import pytest
 from quorbit.launch.supported_on_nodes import check_for_nodes
 from quorbit.network.arrays import UNREACHABLE, IntArray
 from quorbit.network.delivery.fabric import Fabric
+from quorbit.network.delivery.forwarding import Direct
 from quorbit.network.delivery.in_flight import MessageInFlight
-from quorbit.network.delivery.transport import Direct
 from quorbit.network.spreading.dissemination import Wave
 from quorbit.network.spreading.gossip import Rumour
 from quorbit.network.spreading.shreds import Shredded
 from quorbit.node.trace import Observer
 from quorbit.node.wire import Envelope
 from quorbit.protocol import ReplicaId
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from quorbit.scenario import ScenarioError, make_scenario
 from quorbit.virtual.assemble import assemble
 from quorbit.virtual.simulation import simulate

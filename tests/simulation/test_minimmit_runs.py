@@ -26,7 +26,7 @@ from quorbit.protocol import (
     View,
     Vote,
 )
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from tests.cases import drawn
 from tests.laboratory import MS, constant, run_matrix
 from tests.simulation.mail import Mail

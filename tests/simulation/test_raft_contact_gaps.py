@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from quorbit.scenario import load_scenario
 from quorbit.virtual.simulation import simulate
 from tests.laboratory import constant, run_matrix

@@ -10,7 +10,7 @@ from rich.console import Console
 
 from quorbit.report.digits import number
 from quorbit.report.table import render
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from quorbit.virtual.simulation import simulate
 from tests.simulation.test_adversaries import mine
 from tests.simulation.test_links_runs import STATIONS, run, scenario

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorbit import load_scenario, simulate
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 
 
 def run(name: str, *overrides: str) -> Result:

@@ -31,7 +31,7 @@ from quorbit.protocol import (
     Vote,
     genesis_certificate,
 )
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from quorbit.starter.my_protocol import MyProtocol
 from tests.cases import drawn
 from tests.laboratory import MS, constant, run_matrix

@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from quorbit.checks.invariants import Verdict, progress_verdict
 from quorbit.consensus.protocols.streamlet import Streamlet
-from quorbit.judge.checks import Verdict, progress_verdict
 from quorbit.protocol import Block, QuorumCertificate
 from tests.simulation.epochs import Epochs, Schedule
 

@@ -12,6 +12,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from quorbit.checks.invariants import Agreement, CommitOrder
 from quorbit.consensus.protocols.tendermint import (
     NIL,
     PRECOMMIT,
@@ -22,7 +23,6 @@ from quorbit.consensus.protocols.tendermint import (
     TendermintPromise,
     TendermintProposal,
 )
-from quorbit.judge.checks import Agreement, CommitOrder
 from quorbit.protocol import (
     GENESIS,
     Block,

@@ -26,7 +26,7 @@ from quorbit.protocol import (
     View,
 )
 from quorbit.protocol import genesis_certificate as genesis
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from tests.laboratory import MS, constant, run_matrix
 from tests.simulation.runs import crash, failed, heights, kinds, partition
 from tests.simulation.test_report_runs import table_of

@@ -31,7 +31,7 @@ from quorbit.protocol import (
     View,
     Vote,
 )
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from tests.laboratory import MS, run_matrix
 from tests.simulation.runs import failed
 

@@ -9,15 +9,15 @@ from typing import Any
 import numpy as np
 import pytest
 
+from quorbit.bounds.contact_arrivals import ContactArrivals
+from quorbit.bounds.contact_timeouts import PACES, ROOM, _longest_ns, prepared
+from quorbit.bounds.prediction import scenario_bound
+from quorbit.bounds.zero_load import FAR, Proposals, block_bounds, rank
 from quorbit.consensus.types import Committee
-from quorbit.judge.bounds import FAR, Proposals, block_bounds, rank
-from quorbit.judge.contact_arrivals import ContactArrivals
-from quorbit.judge.prediction import scenario_bound
-from quorbit.judge.waits import PACES, ROOM, _longest_ns, prepared
 from quorbit.network.arrays import IntArray
 from quorbit.network.routes.contacts import Contact, ContactPlan
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from quorbit.scenario import ScenarioError, make_scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world

@@ -15,10 +15,10 @@ from quorbit.consensus.protocols.simplex import Simplex
 from quorbit.consensus.protocols.streamlet import Streamlet
 from quorbit.consensus.protocols.tendermint import Tendermint
 from quorbit.protocol import Broadcast, Effect, Reason, Replica, ReplicaId, Seat, Vote
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from quorbit.scenario import ScenarioError, make_scenario
 from quorbit.virtual import assemble
-from quorbit.virtual.poll import Poll
+from quorbit.virtual.batched_votes.poll import Poll
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from tests.cases import quickly, validated
@@ -77,7 +77,7 @@ LIES = (
 def polls(monkeypatch: pytest.MonkeyPatch) -> Mock:
     """Is called whenever votes begin to be counted."""
     poll = Mock(wraps=Poll)
-    monkeypatch.setattr("quorbit.virtual.ballots.Poll", poll)
+    monkeypatch.setattr("quorbit.virtual.batched_votes.ballots.Poll", poll)
     return poll
 
 

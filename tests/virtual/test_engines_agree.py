@@ -14,7 +14,9 @@ import pytest
 
 from quorbit.fuzz.combine import _resolved, _schema, _value
 from quorbit.scenario import ScenarioError, make_scenario
-from quorbit.virtual import assemble, guessed, miners, simulation
+from quorbit.virtual import assemble, simulation
+from quorbit.virtual.batched_mining import engine as mining
+from quorbit.virtual.batched_mining import fixed_point
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 
@@ -79,8 +81,8 @@ def values_of(key, rng):
 
 @pytest.fixture(autouse=True)
 def fast_engines_for_small_runs(monkeypatch):
-    monkeypatch.setattr(miners, "FEW", 0)
-    monkeypatch.setattr(guessed, "ROUND", 0)
+    monkeypatch.setattr(mining, "FEW", 0)
+    monkeypatch.setattr(fixed_point, "ROUND", 0)
     monkeypatch.setattr(assemble, "COUNTED_FROM", 2)
 
 

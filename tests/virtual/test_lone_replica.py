@@ -11,7 +11,7 @@ from quorbit.scenario import make_scenario
 from quorbit.virtual.assemble import Machine, assemble
 from quorbit.virtual.lone_replica import TELLING, check_pace
 from quorbit.world.build import build_world
-from quorbit.world.needs import LIMITS
+from quorbit.world.resource_estimate import LIMITS
 
 ALONE = ["committee.0.count=1", "duration_s=60"]
 ISS = """\

@@ -11,11 +11,13 @@ from typing import Any
 import pytest
 
 from quorbit.node.trace import Observer
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 from quorbit.scenario import Scenario, make_scenario
-from quorbit.virtual import guessed, miners, simulation
+from quorbit.virtual import simulation
 from quorbit.virtual.assemble import Machine, assemble
-from quorbit.virtual.known import NeedsEventsError
+from quorbit.virtual.batched_mining import engine as mining
+from quorbit.virtual.batched_mining import fixed_point
+from quorbit.virtual.batched_mining.arrival_table import NeedsEventsError
 from quorbit.virtual.simulation import Progress, simulate
 from quorbit.world.build import build_world
 
@@ -37,8 +39,8 @@ class Runs:
 
         monkeypatch.setattr(simulation, "mine", counted)
         # Small runs and dense ones are faster with events.
-        monkeypatch.setattr(miners, "FEW", 0)
-        monkeypatch.setattr(guessed, "ROUND", 0)
+        monkeypatch.setattr(mining, "FEW", 0)
+        monkeypatch.setattr(fixed_point, "ROUND", 0)
 
     def both(self, scenario: Scenario) -> tuple[Result, Result]:
         """A run with lazy miners, if it can have some, and one with events."""
@@ -300,7 +302,7 @@ def test_a_run_that_is_stopped_has_what_happened_until_then(
     tables: dict[str, Any], runs: Runs, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Ctrl-C after five minutes: all blocks, arrivals and commits up to a moment, and none after it."""
-    monkeypatch.setattr(guessed, "ROOM", 1_000)
+    monkeypatch.setattr(fixed_point, "ROOM", 1_000)
     scenario = scenario_of(tables)
 
     def stop(progress: Progress) -> None:
@@ -335,7 +337,7 @@ def test_progress_counts_blocks_before_the_run_is_over(tables: dict[str, Any], r
 def test_a_run_that_is_stopped_before_anything_spreads_has_no_blocks(tables: dict[str, Any]) -> None:
     machine = assemble(build_world(scenario_of(tables)))
     machine.clock.stop()
-    miners.mine(machine, lambda now_ns, blocks: None)
+    mining.mine(machine, lambda now_ns, blocks: None)
     assert not machine.watch.ledger.blocks
     assert machine.clock.delivered == machine.clock.flying == 0
 

@@ -42,7 +42,7 @@ from quorbit.protocol import (
     SetTimer,
     Vote,
 )
-from quorbit.result.artefacts import Result
+from quorbit.result.model import Result
 
 ROOT = Path(__file__).parents[2]
 LABORATORY = {

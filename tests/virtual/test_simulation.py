@@ -22,7 +22,7 @@ from quorbit.network.clock import TimeStandsStillError
 from quorbit.protocol import Seat
 from quorbit.report.digits import number, rate
 from quorbit.report.table import bound_table, render
-from quorbit.result.artefacts import TABLES, EngineMetrics, LatenessPercentiles, Result
+from quorbit.result.model import TABLES, EngineMetrics, LatenessPercentiles, Result
 from quorbit.result.schema import result_schema
 from quorbit.scenario import load_scenario, make_scenario
 from quorbit.virtual import simulation
@@ -260,7 +260,7 @@ def test_programs_that_do_not_run_are_warned_of() -> None:
 
 
 def bound_text(tables: dict[str, Any]) -> str:
-    from quorbit.judge.prediction import scenario_bound
+    from quorbit.bounds.prediction import scenario_bound
 
     return text_of(bound_table(scenario_bound(make_scenario(tables))))
 

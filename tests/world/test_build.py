@@ -10,19 +10,19 @@ from math import inf
 import numpy as np
 import pytest
 
+from quorbit.analysis.handover_counts import turns_until
+from quorbit.analysis.link_graph import link_graph
+from quorbit.analysis.survey import survey
 from quorbit.network.arrays import UNREACHABLE
-from quorbit.network.plan import MatrixPlan
+from quorbit.network.delay_map import MatrixPlan
 from quorbit.network.routes.handover import Handover
-from quorbit.network.routes.orbit_plan import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitPlan
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.gsl import GslPolicy
 from quorbit.scenario import ScenarioError, load_scenario, make_scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import World, build_world, world_for
-from quorbit.world.handover_counts import turns_until
-from quorbit.world.link_graph import link_graph
-from quorbit.world.survey import survey
 from quorbit.world.targets import Target
 from tests.network.element_files import element_file, orbits
 from tests.shared import element_sets
@@ -538,7 +538,7 @@ def test_handovers_in_a_result(monkeypatch):
     assert turns_until(build_world(laboratory(2, model="fixed", delay_ms=5.0)).plan, 10**12) is None
     still = scenario({"on": "s1", "count": 4}, network={"reconfiguration_interval_s": inf})
     assert turns_until(build_world(still).plan, 10**12) == {}
-    monkeypatch.setattr("quorbit.world.handover_counts.MOST_UNSEEN", 3)
+    monkeypatch.setattr("quorbit.analysis.handover_counts.MOST_UNSEEN", 3)
     assert turns_until(build_world(found).plan, 95 * SECOND_NS) is None
     assert turns_until(world.plan, 95 * SECOND_NS) == {(15 + 15 * i) * SECOND_NS: turn for i, turn in enumerate(turns)}
 

@@ -2,10 +2,10 @@
 
 import pytest
 
+from quorbit.analysis.reach import arrivals, plan_from, times_ms
 from quorbit.scenario import load_scenario
 from quorbit.scenario.places import Places
 from quorbit.world.build import build_world
-from quorbit.world.reach import arrivals, plan_from, times_ms
 
 GROUPS = ["low30", "low_sso", "mid30", "mid_sso", "high30", "high_sso"]
 

@@ -11,14 +11,8 @@ from typing import Any, Final, cast
 import msgspec
 import numpy as np
 
-from quorbit.consensus.byzantine import BEHAVIOURS, Adversary, corrupted, corrupted_member
-from quorbit.consensus.effects import Broadcast, Committed, Effect, Fact, Send, Settled
-from quorbit.consensus.messages import GENESIS, Block, Message, Payload
-from quorbit.consensus.replica import NOTHING, Dag, Lottery, Recovered, Seat, StateMachine
-from quorbit.consensus.types import BlockId, ReplicaId
-from quorbit.fuzz.draw import Tables, committee_of
-from quorbit.fuzz.steps.script import Script
-from quorbit.judge.checks import (
+from quorbit.checks.elections import Elections
+from quorbit.checks.invariants import (
     Agreement,
     CertificateSoundness,
     Check,
@@ -27,7 +21,13 @@ from quorbit.judge.checks import (
     NoDoubleVote,
     Validity,
 )
-from quorbit.judge.elections import Elections
+from quorbit.consensus.byzantine import BEHAVIOURS, Adversary, corrupted, corrupted_member
+from quorbit.consensus.effects import Broadcast, Committed, Effect, Fact, Send, Settled
+from quorbit.consensus.messages import GENESIS, Block, Message, Payload
+from quorbit.consensus.replica import NOTHING, Dag, Lottery, Recovered, Seat, StateMachine
+from quorbit.consensus.types import BlockId, ReplicaId
+from quorbit.fuzz.draw import Tables, committee_of
+from quorbit.fuzz.steps.script import Script
 from quorbit.measure.one_order import after
 from quorbit.network.arrays import IntArray
 from quorbit.node.contract import Contract

@@ -1,7 +1,7 @@
 """Checks and counts while a Twins schedule is played, and the outcome of the schedule.
 
-Only facts of honest replicas count. Of the checks of every run (`judge.checks`) these are agreement, commit order, no
-double vote, and certificates with too few signers or that contradict each other; the other checks need whole runs.
+Only facts of honest replicas count. Of the checks of every run (`checks.invariants`) these are agreement, commit order,
+no double vote, and certificates with too few signers or that contradict each other; the other checks need whole runs.
 """
 
 from __future__ import annotations

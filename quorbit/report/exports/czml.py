@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import numpy as np
 
+from quorbit.escaping import czml_reference
 from quorbit.network.arrays import FloatArray, IntArray
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
@@ -19,10 +20,9 @@ from quorbit.report.digits import megabytes
 from quorbit.report.globe.scene import load_window_ns
 from quorbit.world.build import World
 from quorbit.world.plans import stations_of
-from quorbit.written_text import czml_reference
 
 if TYPE_CHECKING:
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
 
 DEGREE: Final = 5
 """Degree of the polynomials with which Cesium fills in positions."""

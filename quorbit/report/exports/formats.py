@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from quorbit.result.artefacts import TABLES
-from quorbit.whole_files import write_whole
+from quorbit.atomic_files import write_whole
+from quorbit.result.model import TABLES
 
 if TYPE_CHECKING:
     import networkx as nx
 
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
 
 GZIPPED: Final = ".gz"
 """What a file's name ends in if it is to be compressed, after the end that names its format."""
@@ -52,7 +52,7 @@ def loaded_graph(result: Result) -> nx.Graph:
     """
     import networkx as nx
 
-    from quorbit.world.link_graph import link_graph
+    from quorbit.analysis.link_graph import link_graph
 
     topology = result.sky.topology
     graph = nx.Graph(at_s=0.0) if topology is None else link_graph(topology, 0.0)
@@ -78,7 +78,7 @@ def _table(result: Result, name: str) -> bytes:
 
 
 def _graph(result: Result, name: str) -> bytes:
-    from quorbit.world.link_graph import write_graph
+    from quorbit.analysis.link_graph import write_graph
 
     stream = BytesIO()
     write_graph(stream, loaded_graph(result))

@@ -18,7 +18,7 @@ from quorbit.report.digits import counted_in, targeted
 if TYPE_CHECKING:
     from pyarrow import Table
 
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
 
 TraceEvent = dict[str, Any]
 

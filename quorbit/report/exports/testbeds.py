@@ -8,8 +8,8 @@ from typing import Final
 
 import numpy as np
 
-from quorbit.network.plan import Plan
-from quorbit.written_text import gml_string, write_csv
+from quorbit.escaping import gml_string, write_csv
+from quorbit.network.delay_map import Plan
 
 _NETEM: Final = """\
 #!/bin/sh

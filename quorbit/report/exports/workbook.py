@@ -16,7 +16,7 @@ from xlsxwriter import Workbook
 from quorbit.measure.report_part import ReportPart
 from quorbit.measure.statistics import Rate, Summary
 from quorbit.report.answer import answer
-from quorbit.result.artefacts import TABLES, Result
+from quorbit.result.model import TABLES, Result
 from quorbit.result.schema import definitions
 
 if TYPE_CHECKING:

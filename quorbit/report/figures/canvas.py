@@ -16,8 +16,8 @@ from matplotlib import style
 from matplotlib.figure import Figure
 from matplotlib.transforms import Bbox
 
+from quorbit.atomic_files import write_whole
 from quorbit.network.arrays import FloatArray
-from quorbit.whole_files import write_whole
 
 if TYPE_CHECKING:
     from matplotlib.artist import Artist
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from matplotlib.lines import Line2D
     from matplotlib.text import Text
 
-    from quorbit.result.artefacts import FaultReport
+    from quorbit.result.model import FaultReport
 
 Arguments = ParamSpec("Arguments")
 Drawn = TypeVar("Drawn")

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any, Final
 import numpy as np
 from matplotlib.ticker import PercentFormatter
 
-from quorbit.judge.contact_arrivals import ContactArrivals
+from quorbit.bounds.contact_arrivals import ContactArrivals
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import UNREACHABLE, BoolArray, FloatArray
-from quorbit.network.routes.orbit_plan import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitPlan
 from quorbit.report.digits import time_text
 from quorbit.report.figures.block_times import at_shares, block_times
 from quorbit.report.figures.canvas import (
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
     from matplotlib.lines import Line2D
 
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
 
 MOST_STEPS: Final = 120
 """Number of steps of a curve: as many as can be told apart."""

@@ -18,7 +18,7 @@ from quorbit.report.figures.timeline import block_durations, blocks, blocks_summ
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
 
 
 class FigureEntry(NamedTuple):

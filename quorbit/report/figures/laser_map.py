@@ -30,7 +30,7 @@ from quorbit.scenario.places import ORBIT, place_of
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
 
 WIDTHS: Final = (0.5, 1.0, 1.6, 2.3)
 """Line widths of the other lasers that carried anything, by quarters of the least busy highlighted one's load."""

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
 
 MOST_NAMED: Final = 16
 """Number of lanes up to which each has its replica's name."""

@@ -15,7 +15,7 @@ from quorbit.report.figures.block_times import block_times, is_mined
 from quorbit.report.figures.canvas import thinned
 
 if TYPE_CHECKING:
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
 
 MOST_LINES: Final = 300
 """Number of messages of one kind that a block may have; of more, only those of some senders are drawn."""

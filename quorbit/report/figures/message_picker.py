@@ -16,7 +16,7 @@ from quorbit.report.globe.packed_columns import LARGEST_CODE, NO_VALUE, PackedCo
 from quorbit.time_units import clock_unit, unit_of
 
 if TYPE_CHECKING:
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
 
 STEPS: Final = 2_000
 """Number of steps in which the time of a typical block is told: finer ones cannot be seen, and take more room."""

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
 
 UNDECIDED: Final = "not final by the end"
 MOST_CHANGES: Final = 40

@@ -11,9 +11,9 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
-from quorbit.network.plan import MatrixPlan, Plan
+from quorbit.network.delay_map import MatrixPlan, Plan
 from quorbit.network.routes.mesh import LinkClass, Mesh, MeshPlan, PrivateLinks
-from quorbit.network.routes.orbit_plan import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitPlan
 from quorbit.network.space.constants import SECOND_NS, propagation_ns
 from quorbit.network.space.endpoints import Endpoints
 from quorbit.network.space.ground import positions_itrs_km

@@ -32,7 +32,7 @@ from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:
     from quorbit.measure.recorder import Disturbance
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
     from quorbit.world.build import World
 
 LOOPBACK: Final = "127.0.0.1"

@@ -20,7 +20,7 @@ from quorbit.report.globe.scene import Scene, scene_of
 from quorbit.time_units import UNITS, length_text
 
 if TYPE_CHECKING:
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
 
 SHADERS: Final = ("common.glsl", "earth.vert", "earth.frag", "link.vert", "link.frag", "place.vert", "place.frag")
 SCRIPTS: Final = (

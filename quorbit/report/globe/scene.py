@@ -15,10 +15,10 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import numpy as np
 import numpy.typing as npt
 
+from quorbit.bounds.contact_arrivals import ContactArrivals
 from quorbit.consensus.replica import NUMBERED, ViewNames
-from quorbit.judge.contact_arrivals import ContactArrivals
 from quorbit.network.arrays import NO_PLANE, BoolArray, FloatArray, IntArray
-from quorbit.network.routes.orbit_plan import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitPlan
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.frames import Epoch
 from quorbit.network.space.sunlight import sun_itrs_km
@@ -35,7 +35,7 @@ from quorbit.world.episodes import Episodes, outages_of, struck_until
 if TYPE_CHECKING:
     from pyarrow import ChunkedArray, Table
 
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
     from quorbit.scenario import Fault, Scenario
 
 SCENE_SCHEMA: Final = "quorbit/scene/1"

@@ -16,6 +16,7 @@ from rich.table import Table
 from rich.text import Text
 
 from quorbit.emulate.event_times import later_rows, rows_in
+from quorbit.escaping import command_line
 from quorbit.measure.statistics import MS, percentile
 from quorbit.report.digits import counted, counted_in, in_unit, number, targeted, times_between
 from quorbit.report.figures.event_timeline import CAPTION, event_summary, event_timeline
@@ -26,7 +27,6 @@ from quorbit.report.page.run_page import page_template, report_style
 from quorbit.report.table import BAD, doubts
 from quorbit.time_units import TimeUnit, column_unit, length_text
 from quorbit.world.build import build_world
-from quorbit.written_text import command_line
 
 if TYPE_CHECKING:
     from quorbit.emulate.emulation_result import EmulationResult

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from jinja2 import Environment, FileSystemLoader, StrictUndefined, Template
 from markupsafe import Markup, escape
 
+from quorbit.escaping import command_line
 from quorbit.report.answer import answer, reach, untold
 from quorbit.report.digits import counted, number, time_text
 from quorbit.report.figures.canvas import FULL_IN
@@ -22,10 +23,9 @@ from quorbit.report.protocol_notes import failure_excerpt, finality_parts_ms
 from quorbit.report.table import cells, facts_table, head, times_table
 from quorbit.scenario import ScenarioError
 from quorbit.time_units import length_text
-from quorbit.written_text import command_line
 
 if TYPE_CHECKING:
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
     from quorbit.virtual.simulation import Progress
 
 Part = TypeVar("Part")

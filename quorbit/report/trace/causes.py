@@ -20,8 +20,8 @@ from quorbit.scenario.fault_menu import FAULTS
 from quorbit.time_units import length_text
 
 if TYPE_CHECKING:
-    from quorbit.judge.checks import Violation
-    from quorbit.result.artefacts import FaultReport
+    from quorbit.checks.invariants import Violation
+    from quorbit.result.model import FaultReport
     from quorbit.world.run_settings import Setup
 
 MOST_LINES: Final = 30

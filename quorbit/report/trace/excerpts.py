@@ -17,7 +17,7 @@ from quorbit.scenario.quantities import ETERNITY_S, seconds
 from quorbit.time_units import moment_texts
 
 if TYPE_CHECKING:
-    from quorbit.result.artefacts import Result
+    from quorbit.result.model import Result
     from quorbit.virtual.simulation import Progress
 
 

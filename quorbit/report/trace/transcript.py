@@ -14,7 +14,7 @@ from quorbit.consensus.messages import Ancestors, Block, Fetch, Message, Vote
 from quorbit.consensus.types import BlockId, ReplicaId, View
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import Directions
-from quorbit.network.delivery.transport import UNDER_WAY
+from quorbit.network.delivery.forwarding import UNDER_WAY
 from quorbit.node.trace import Observer
 from quorbit.node.wire import Envelope
 

@@ -1,0 +1,47 @@
+"""Chance that belongs to a message: who sends it to whom, when, and how large it is.
+
+A generator gives its numbers in the order in which it is asked. Here the same message draws the same lot in whatever
+order messages are handled, so that many can be handled together (`quorbit.virtual.batched_mining.engine`). Two messages
+draw the same one only if they have one size and leave in one nanosecond for the same receiver.
+
+Source of the mixing: SplitMix64, as numpy has it in `numpy/random/src/splitmix64`.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+import numpy as np
+
+from quorbit.network.arrays import FloatArray, IntArray
+
+_ALL: Final = 2**64 - 1
+_TIME: Final = 0x9E3779B97F4A7C15
+_SIZE: Final = 0xD1342543DE82EF95
+_FIRST: Final = 0xBF58476D1CE4E5B9
+_SECOND: Final = 0x94D049BB133111EB
+_UNIT: Final = 2.0**-53
+
+
+class Lots:
+    """Uniform numbers from 0 to 1, 1 excluded."""
+
+    def __init__(self, seed: int) -> None:
+        self._seed = seed & _ALL
+
+    def draw(self, source: int, target: int, size_bytes: int, now_ns: int) -> float:
+        """The lot of one message."""
+        mixed = (self._seed + now_ns * _TIME + size_bytes * _SIZE + (source << 32) + target) & _ALL
+        mixed = (mixed ^ mixed >> 30) * _FIRST & _ALL
+        mixed = (mixed ^ mixed >> 27) * _SECOND & _ALL
+        return ((mixed ^ mixed >> 31) >> 11) * _UNIT
+
+    def draw_many(self, source: IntArray, target: IntArray, size_bytes: IntArray, now_ns: IntArray) -> FloatArray:
+        """The lots of many messages, to the last bit those of `draw`."""
+        mixed = now_ns.astype(np.uint64) * np.uint64(_TIME) + np.uint64(self._seed)
+        mixed += size_bytes.astype(np.uint64) * np.uint64(_SIZE)
+        mixed += (source.astype(np.uint64) << np.uint64(32)) + target.astype(np.uint64)
+        mixed = (mixed ^ (mixed >> np.uint64(30))) * np.uint64(_FIRST)
+        mixed = (mixed ^ (mixed >> np.uint64(27))) * np.uint64(_SECOND)
+        lots: FloatArray = ((mixed ^ (mixed >> np.uint64(31))) >> np.uint64(11)) * _UNIT
+        return lots

@@ -1,0 +1,283 @@
+"""The plan of a network in orbit: members at satellites and stations, routed over the links of the moment.
+
+Rules of this file:
+
+- Time goes in steps of two kinds. An *interval* begins when links and routes are chosen anew: on the reconfiguration
+  grid, and at once when an outage begins or ends. It also begins when a laser has been acquired: then the links stay,
+  and the routes over them are new (see `quorbit.network.routes.handover`). Within an interval the delays are refreshed
+  at multiples of the *update* interval.
+- So two times say which step it is. `begin_ns`, when the interval began, is the key of links and routes; `instant_ns`,
+  when delays were refreshed last, is the key of delays.
+- All follows from the time alone: any time can be asked in any order, and the answer is the same.
+- Nothing is computed before somebody asks for it. The links of the latest few steps are remembered, and the delays of
+  as many as there is room for: bounds and the effects of outages ask for them once more.
+"""
+
+from collections import Counter
+from collections.abc import Sequence
+from functools import cached_property, partial
+
+import numpy as np
+
+from quorbit.network.arrays import UNREACHABLE, IntArray
+from quorbit.network.cache import Cache
+from quorbit.network.delay_map import Outage, Snapshot
+from quorbit.network.routes.contacts import ContactFinder, ContactPlan
+from quorbit.network.routes.handover import Choices, Handover, grid_ns
+from quorbit.network.routes.isl_cache import KEPT, ROOM_BYTES
+from quorbit.network.routes.mesh import LinkClass, Mesh
+from quorbit.network.routes.orbit_interval import FreshMesh, OrbitInterval, OrbitRoutes
+from quorbit.network.routes.routing import Graph
+from quorbit.network.routes.routing_nodes import Fibre, RoutingNodes
+from quorbit.network.space.constants import SECOND_NS
+from quorbit.network.space.isl import crosses_planes
+from quorbit.network.space.links import LinkRates, Links, Topology
+
+
+class OrbitPlan:
+    """See `Plan`. With None for an interval, links or delays stay as they were at the start."""
+
+    def __init__(
+        self,
+        endpoints: Sequence[str],
+        topology: Topology,
+        *,
+        rates: LinkRates | None = None,
+        ground_relay: bool = False,
+        fibre: Fibre | None = None,
+        processing_ns_per_hop: int = 0,
+        isl_wait_ns: int | IntArray = 0,
+        update_interval_ns: int | None = SECOND_NS,
+        reconfiguration_interval_ns: int | None = 15 * SECOND_NS,
+        reconfiguration_offset_ns: int = 0,
+        isl_acquisition_ns: int = 0,
+        outages: Sequence[Outage] = (),
+        receivers: int | None = None,
+    ) -> None:
+        """Raises ValueError for an endpoint that is not in the network, and for intervals that are not positive.
+
+        Where only the first `receivers` members receive, there are no routes to the others.
+        """
+        if any(
+            interval is not None and interval <= 0 for interval in (update_interval_ns, reconfiguration_interval_ns)
+        ):
+            raise ValueError("the update and reconfiguration intervals must be more than 0 ns")
+        self.endpoints = tuple(endpoints)
+        self.topology = topology
+        self._rates = LinkRates() if rates is None else rates
+        self._nodes = RoutingNodes(
+            topology.constellation.endpoints,
+            topology.stations,
+            ground_relay=ground_relay,
+            fibre=fibre,
+            processing_ns=processing_ns_per_hop,
+            isl_wait_ns=isl_wait_ns,
+        )
+        self.node_names = self._nodes.names
+        self.senders = self._nodes.senders(self.endpoints)
+        self.receivers = self._nodes.receivers(self.senders)
+        self._receiving = len(self.endpoints) if receivers is None else receivers
+        self._update_interval_ns = update_interval_ns
+        self._outages = tuple(outages)
+        boundaries_ns = tuple(sorted({time for outage in outages for time in outage.boundaries_ns}))
+        choices = Choices(reconfiguration_interval_ns, reconfiguration_offset_ns, boundaries_ns)
+        self.handover = Handover(topology, choices, outages, isl_acquisition_ns)
+        self._now = (0, 0, 0)
+        """The step that was asked for last: `begin_ns`, `instant_ns`, and when it ends."""
+        self._intervals: Cache[int, OrbitInterval] = Cache(limit=KEPT)
+        self._routes: Cache[int, OrbitRoutes] = Cache(limit=KEPT)
+        self._snapshots: Cache[int, Snapshot] = Cache(limit=KEPT)
+        self._meshes: Cache[int, Mesh] = Cache(limit=KEPT)
+        self._contacts: dict[int, ContactPlan] = {}
+        begins = Counter(time for outage in outages for time in outage.boundaries_ns)
+        self._alone_ns = {outage.begin_ns for outage in outages if outage.begin_ns > 0 and begins[outage.begin_ns] == 1}
+        """Times at which one outage begins and no other does anything."""
+        self._struck: dict[int, IntArray] = {}
+        """By such a time: what `struck` says."""
+
+    @property
+    def constant(self) -> bool:
+        """True if links and delays never change."""
+        moves = self._update_interval_ns is not None or self.handover.choices.interval_ns is not None
+        return not moves and not self._outages
+
+    def at(self, now_ns: int) -> Snapshot:
+        """See `Plan.at`."""
+        begin_ns, instant_ns = self._step(now_ns)
+        snapshot = self._snapshots.get(instant_ns)
+        if snapshot is None:
+            found = self._snapshot(begin_ns, instant_ns)
+            size_bytes = found.delay_ns.nbytes + found.hops.nbytes + found.ns_per_byte.nbytes
+            self._snapshots.limit = max(KEPT, ROOM_BYTES // size_bytes)
+            snapshot = self._snapshots.put(instant_ns, found)
+            if instant_ns in self._alone_ns and self.handover.span_ns(instant_ns - 1)[0] in self._routes:
+                self.struck(instant_ns)  # now that the routes before it are known, which take long to find again
+        return snapshot
+
+    def measured(self, now_ns: int) -> Snapshot:
+        """The snapshot in force, with delays of this very time: those of `at` may be older, and differ between plans
+        whose links were chosen at different times."""
+        return self._snapshot(self._step(now_ns)[0], now_ns)
+
+    def struck(self, begin_ns: int) -> IntArray | None:
+        """For each receiver the number of senders whose messages an outage that begins then cuts off or sends another
+        way, int64[receivers]. None where links change for another reason, too, so that only a plan without the outage
+        can tell."""
+        if begin_ns not in self._alone_ns or self.handover.changes_anyway(begin_ns):
+            return None
+        if begin_ns not in self._struck:
+            # Without the outage the routes of just before would have stayed.
+            now, before = self.at(begin_ns), self._snapshot(self.handover.span_ns(begin_ns - 1)[0], begin_ns)
+            changed = (before.delay_ns != now.delay_ns) | (before.hops != now.hops)
+            self._struck[begin_ns] = np.count_nonzero(changed, axis=0)
+        return self._struck[begin_ns]
+
+    def mesh(self, now_ns: int) -> Mesh:
+        """See `MeshPlan.mesh`."""
+        begin_ns, instant_ns = self._step(now_ns)
+        mesh = self._meshes.get(instant_ns)
+        if mesh is None:
+            interval = self._interval(begin_ns)
+            mesh = FreshMesh(interval, partial(self._delays_ns, interval, begin_ns, instant_ns))
+            self._meshes.put(instant_ns, mesh)
+        return mesh
+
+    def contacts(self, until_ns: int) -> ContactPlan:
+        """All contacts until a time, as the geometry alone has them: nobody foresees an outage. Links are chosen on the
+        grid of the plan."""
+        if until_ns in self._contacts:
+            return self._contacts[until_ns]
+        self._contacts[until_ns] = ContactPlan(
+            names=tuple(self.node_names),
+            members=tuple(self.senders.tolist()),
+            contacts=tuple(self._contact_finder.until(until_ns)),
+            within_ns=tuple(self._nodes.within_ns(endpoint) for endpoint in self.endpoints),
+            until_ns=until_ns,
+        )
+        return self._contacts[until_ns]
+
+    @cached_property
+    def _contact_finder(self) -> ContactFinder:
+        choices = self.handover.choices
+        foreseen = Choices(choices.interval_ns, choices.offset_ns)
+        return ContactFinder(self.topology, self._nodes, self._rates, foreseen, self.handover.acquisition_ns)
+
+    def detour_ns(self) -> int | None:
+        """A time in ns within which all members reach each other at the start; None if only routes can tell, which cost
+        much more (see `Ways.detour_ns`)."""
+        mesh = self.mesh(0)
+        detour_ns = mesh.ways.detour_ns(self.senders, self.receivers)
+        if detour_ns is None or (mesh.within_ns == UNREACHABLE).any():
+            return None
+        return max(detour_ns, int(mesh.within_ns.max()))
+
+    def changes_ns(self, until_ns: int) -> list[int]:
+        """See `Plan.changes_ns`."""
+        times_ns = sorted(self.handover.changes_ns(until_ns))
+        if self._update_interval_ns is None:
+            return times_ns
+        # As arrays, since there may be millions.
+        updates_ns = np.arange(self._update_interval_ns, until_ns + 1, self._update_interval_ns)
+        both_ns: list[int] = np.union1d(updates_ns, np.array(times_ns, dtype=np.int64)).tolist()
+        return both_ns
+
+    def _step(self, now_ns: int) -> tuple[int, int]:
+        """The times `begin_ns` and `instant_ns` of the step in force."""
+        # There is a question for each message, and nearly all are about the same step as the one before.
+        begin_ns, instant_ns, until_ns = self._now
+        if not instant_ns <= now_ns < until_ns:
+            begin_ns, until_ns = self.handover.span_ns(now_ns)
+            instant_ns = max(begin_ns, grid_ns(now_ns, self._update_interval_ns))
+            if self._update_interval_ns is not None:
+                until_ns = min(until_ns, grid_ns(now_ns, self._update_interval_ns) + self._update_interval_ns)
+            self._now = begin_ns, instant_ns, until_ns
+        return begin_ns, instant_ns
+
+    def _interval(self, begin_ns: int) -> OrbitInterval:
+        """The interval that began then, remembered or chosen anew."""
+        interval = self._intervals.get(begin_ns)
+        if interval is None:
+            interval = self._intervals.put(begin_ns, self._choose(begin_ns))
+        return interval
+
+    def _delays_ns(self, interval: OrbitInterval, begin_ns: int, instant_ns: int) -> IntArray:
+        """The delays of the edges in ns at an update step, int64[e]."""
+        if instant_ns == begin_ns:
+            return interval.delay_ns
+        links = self.topology.measured_at(instant_ns / SECOND_NS, interval.links)
+        return self._nodes.delays_ns(links)[interval.used]
+
+    def _snapshot(self, begin_ns: int, instant_ns: int) -> Snapshot:
+        """What is between all members: the interval's routes, with the delays of an update step."""
+        interval = self._interval(begin_ns)
+        routes = self._routes.get(begin_ns)
+        if routes is None:
+            routes = OrbitRoutes(self.endpoints, self.node_names, partial(self._interval, begin_ns))
+            self._routes.put(begin_ns, routes)
+        delay_ns = interval.trees.delays_ns(self._delays_ns(interval, begin_ns, instant_ns), UNREACHABLE)
+        return Snapshot(
+            delay_ns=np.where(interval.together, interval.within, delay_ns),
+            hops=interval.hops,
+            ns_per_byte=interval.slowest,
+            routes=routes,
+            jitter=interval.jitter,
+        )
+
+    def _choose(self, begin_ns: int) -> OrbitInterval:
+        """The interval that begins at `begin_ns`, with those of the chosen links that carry."""
+        active = [outage for outage in self._outages if outage.active(begin_ns)]
+        down = self._nodes.down(name for outage in active for name in outage.endpoints)
+        chosen_ns = self.handover.choices.last_ns(begin_ns)
+        links = self.handover.links(chosen_ns)
+        if begin_ns > chosen_ns:
+            # A laser was ready after the choice: the links stay as chosen, but their lengths are those of now.
+            links = self.topology.measured_at(begin_ns / SECOND_NS, links)
+        tail, head = self._nodes.edges(links)
+        up = ~(down[tail] | down[head])
+        if self.handover.acquisition_ns:
+            # The edges begin with the ISLs, all in one direction and then all in the other. Those that are still being
+            # acquired carry nothing yet.
+            up[: 2 * len(links.isl)] &= np.tile(self.handover.carries_ns(chosen_ns) <= begin_ns, 2)
+        # Grouped by one end, because an outage between two planes names all pairs of their satellites.
+        cut: dict[str, list[str]] = {}
+        for one, other in {link for outage in active for link in outage.links}:
+            cut.setdefault(one, []).append(other)
+        for one, others in cut.items():
+            at_one, at_other = self._nodes.down([one]), self._nodes.down(others)
+            up &= ~(at_one[tail] & at_other[head]) & ~(at_other[tail] & at_one[head])
+        chosen = np.flatnonzero(up)
+        graph = Graph(len(self._nodes), tail[chosen], head[chosen])
+        # The graph sorts its edges. All other arrays about edges have to be in the same order.
+        used = chosen[graph.order]
+        within_ns = np.array([self._nodes.within_ns(endpoint) for endpoint in self.endpoints], dtype=np.int64)
+        within_ns[down[self.senders]] = UNREACHABLE
+        jitter_ns, waits_ns = self._nodes.jitter_ns(links), self._nodes.waits_ns(links)
+        return OrbitInterval(
+            links=links,
+            used=used,
+            graph=graph,
+            delay_ns=self._nodes.delays_ns(links)[used],
+            ns_per_byte=self._nodes.ns_per_byte(links, self._rates)[used],
+            link_class=self._classes(links)[used],
+            jitter_ns=None if jitter_ns is None else jitter_ns[used],
+            waits_ns=None if waits_ns is None else waits_ns[used],
+            within_ns=within_ns,
+            senders=self.senders,
+            receivers=self.receivers[: self._receiving],
+        )
+
+    def _classes(self, links: Links) -> IntArray:
+        """The class of each link, int64[e] in the order of `RoutingNodes.edges`."""
+        shell_of = self.topology.constellation.shell_of
+        isl = np.where(
+            shell_of[links.isl[:, 0]] != shell_of[links.isl[:, 1]],
+            LinkClass.ISL_CROSS_SHELL,
+            np.where(
+                crosses_planes(self.topology.constellation, links.isl),
+                LinkClass.ISL_CROSS_PLANE,
+                LinkClass.ISL_IN_PLANE,
+            ),
+        )
+        up, down = (np.full(len(links.gsl), kind) for kind in (LinkClass.GSL_UP, LinkClass.GSL_DOWN))
+        fibre = np.full(self._nodes.fibres, LinkClass.TERRESTRIAL)
+        return np.concatenate((isl, isl, up, down, fibre)).astype(np.int64)

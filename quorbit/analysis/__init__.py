@@ -1,0 +1,1 @@
+"""What `quorbit sky` computes from a network alone: coverage, reach, handovers and cuts."""

@@ -1,0 +1,275 @@
+"""Failure domains: which parts of a network fail together, and how few of them halt a committee or lose its data.
+
+To divide a network in another way, write a function that returns `Domains`, and put it into `DOMAINS`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import chain, islice
+from typing import Final
+
+import numpy as np
+
+from quorbit.analysis.coded_data import Coding, columns_left, orbits_of
+from quorbit.analysis.cuts import Cut, VotingGraph, fullest, smallest_cut
+from quorbit.analysis.survey import Steps, unwatched
+from quorbit.consensus.replica import Lottery
+from quorbit.consensus.types import Committee
+from quorbit.network.arrays import NOWHERE, BoolArray, FloatArray, IntArray
+from quorbit.network.delay_map import Outage
+from quorbit.network.routes.mesh import MeshPlan
+from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.space.constants import SECOND_NS
+from quorbit.network.space.constellation import Constellation
+from quorbit.network.space.walker import WalkerShell
+from quorbit.node.protocol_menu import protocol_of
+from quorbit.scenario import Scenario
+from quorbit.scenario.fault_menu import FAULTS
+from quorbit.scenario.space import GroundStationTable
+from quorbit.world.build import World
+from quorbit.world.episodes import Episodes, outages_of
+from quorbit.world.plans import plan_of
+from quorbit.world.run_settings import committee_of
+
+SLAB_KM: Final = 50.0
+"""Planes that fly less than this above the lowest of them share an altitude. In SpaceX's filing for data centres
+(SAT-LOA-20260108-00016) a shell is up to so deep."""
+MOST_LOOKS: Final = 200
+"""Number of changes of the network up to which it is looked at whether a cut still halts the committee."""
+
+
+@dataclass(frozen=True, eq=False)
+class Domains:
+    """Parts of a network that fail together, by number.
+
+    `targets`     the names by which faults know what is in each
+    `satellites`  int64[satellite], the domain of each, `NOWHERE` for those in none
+    `stations`    the domain of ground stations by their names; those that are not there are in none
+    """
+
+    targets: Sequence[tuple[str, ...]]
+    satellites: IntArray
+    stations: Mapping[str, int] = field(default_factory=dict)
+
+    def named(self, domains: Sequence[int]) -> list[str]:
+        """The names by which faults know what is in some of them."""
+        return [name for domain in domains for name in self.targets[domain]]
+
+    def of_places(self, plan: OrbitPlan) -> IntArray:
+        """The domain of each node of a plan, int64[node]."""
+        on_ground = islice(plan.node_names, len(self.satellites), None)
+        stations = [self.stations.get(name.partition("/")[2], NOWHERE) for name in on_ground]
+        return np.concatenate((self.satellites, np.array(stations, dtype=np.int64)))
+
+
+def _planes(plan: OrbitPlan, scenario: Scenario) -> Domains:
+    constellation = plan.topology.constellation
+    orbits, orbit_of = orbits_of(constellation)
+    return Domains([(f"plane/{constellation.shells[shell].name}/{plane}",) for shell, plane in orbits], orbit_of)
+
+
+def _altitudes(plan: OrbitPlan, scenario: Scenario) -> Domains:
+    constellation = plan.topology.constellation
+    orbits, orbit_of = orbits_of(constellation)
+    flying = orbit_of != NOWHERE
+    satellites = orbit_of[flying]
+    altitude_km = np.bincount(satellites, _altitudes_km(constellation)[flying]) / np.bincount(satellites)
+    slab_of = np.zeros(len(orbits), dtype=np.int64)
+    slabs, lowest_km = 0, -np.inf
+    for orbit in np.argsort(altitude_km, kind="stable"):
+        if altitude_km[orbit] >= lowest_km + SLAB_KM:
+            slabs, lowest_km = slabs + 1, altitude_km[orbit]
+        slab_of[orbit] = slabs - 1
+    targets = [_in_short(constellation, orbits, slab_of == slab) for slab in range(slabs)]
+    return Domains(targets, np.append(slab_of, NOWHERE)[orbit_of])  # those in no plane have the last place
+
+
+def _altitudes_km(constellation: Constellation) -> FloatArray:
+    """The mean altitude of each satellite, float64[n]."""
+    found: list[FloatArray] = []
+    for shell, planes in zip(constellation.shells, constellation.planes, strict=True):
+        if isinstance(shell, WalkerShell):
+            found.append(np.repeat(shell.altitudes_km, shell.planes * shell.satellites_per_plane))
+        elif planes is not None:
+            found.append(planes.elements.altitude_km)
+    return np.concatenate(found)
+
+
+def _in_short(constellation: Constellation, orbits: IntArray, chosen: BoolArray) -> tuple[str, ...]:
+    """Names for some of all planes: those of a shell have one if they are all chosen."""
+    names: list[str] = []
+    for number, shell in enumerate(constellation.shells):
+        own = orbits[:, 0] == number
+        if (own & chosen).any():
+            whole = bool(chosen[own].all())
+            planes = orbits[own & chosen, 1].tolist()
+            names += [f"shell/{shell.name}"] if whole else [f"plane/{shell.name}/{plane}" for plane in planes]
+    return tuple(names)
+
+
+def _shells(plan: OrbitPlan, scenario: Scenario) -> Domains:
+    constellation = plan.topology.constellation
+    return Domains([(f"shell/{shell.name}",) for shell in constellation.shells], constellation.shell_of)
+
+
+def _operators(plan: OrbitPlan, scenario: Scenario) -> Domains:
+    """Shells and stations by who runs them; those for which the scenario does not say so have one operator."""
+    stations = _speaking(plan, scenario)
+    names = {f"shell/{table.name}": table.operator for table in scenario.shell}
+    names |= {f"gs/{table.name}": table.operator for table in stations}
+    number = {operator: place for place, operator in enumerate(dict.fromkeys(names.values()))}
+    unsaid = tuple(name for name, operator in names.items() if operator is None) if len(number) > 1 else ("all",)
+    return Domains(
+        [unsaid if operator is None else (f"operator/{operator}",) for operator in number],
+        np.array([number[table.operator] for table in scenario.shell])[plan.topology.constellation.shell_of],
+        {table.name: number[table.operator] for table in stations},
+    )
+
+
+def _stations(plan: OrbitPlan, scenario: Scenario) -> Domains:
+    names = [table.name for table in _speaking(plan, scenario)]
+    nowhere = np.full(len(plan.topology.constellation), NOWHERE, dtype=np.int64)
+    return Domains([(f"gs/{name}",) for name in names], nowhere, {name: place for place, name in enumerate(names)})
+
+
+def _speaking(plan: OrbitPlan, scenario: Scenario) -> list[GroundStationTable]:
+    """The ground stations that vote or relay."""
+    speaking = {station.name for station in plan.topology.stations}
+    return [table for table in scenario.ground_station if table.name in speaking]
+
+
+DOMAINS: Final[dict[str, Callable[[OrbitPlan, Scenario], Domains]]] = {
+    "planes": _planes,
+    "altitudes": _altitudes,
+    "shells": _shells,
+    "operators": _operators,
+    "stations": _stations,
+}
+"""All ways to divide a network, by what their parts are called."""
+
+
+def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatched) -> list[dict[str, object]]:
+    """A row for each way to divide the network, fit for JSON; ways that give no parts are left out.
+
+    `hold_a_third`   how many hold so many votes that the others are no quorum; None if all of them hold fewer
+    `cut_at_least`,  the fewest without which no quorum hangs together lie between these; None if there is a quorum
+    `cut_at_most`    without all of them
+    `cut`            names that faults have for those of a cut that is as large as `cut_at_most`
+    `cut_until_s`    when a quorum hangs together again during the run, because satellites move on or replicas come
+                     back; None if it never does
+    `data_survives`  how many may vanish, whichever they are, before coded data is lost
+
+    Where blocks are mined there is no quorum to lose: those about one are None then.
+
+    Raises ValueError if members do not speak through satellites.
+    """
+    # Clients have places in the world's own plan, and no votes.
+    plan, scenario = world.plan_between(world.plan.endpoints), world.scenario
+    if not isinstance(plan, OrbitPlan) or not plan.endpoints:
+        raise ValueError("needs a committee that speaks through satellites")
+    protocol = protocol_of(scenario.consensus.protocol, scenario.consensus.protocol_folder)
+    committee = committee_of(world, protocol)
+    mined = isinstance(protocol.facts.shape, Lottery)
+    graph = voting_graph(plan, _votes(world, committee, at_s), committee.quorum, at_s)
+    speaking = np.where(graph.in_play(), graph.votes, 0)
+    columns = columns_left(world, coding, at_s)
+    rows: list[dict[str, object]] = []
+    for name in each(list(DOMAINS), "looking for cuts"):
+        domains = DOMAINS[name](plan, scenario)
+        count = len(domains.targets)
+        if not count:
+            continue
+        domain_of = domains.of_places(plan)
+        to_spare = int(speaking.sum()) - committee.quorum
+        third = None if mined else fullest(_held(domain_of, count, speaking), to_spare + 1)
+        cut = None if mined else smallest_cut(graph, domain_of, count)
+        until_s = None if cut is None else _halted_until_s(world, committee, np.isin(domain_of, cut.domains), at_s)
+        if cut is not None and until_s == at_s:
+            cut = None if third is None else Cut(third, cut.at_least)
+            until_s = None if cut is None else _halted_until_s(world, committee, np.isin(domain_of, cut.domains), at_s)
+        rows.append(
+            {
+                "domains": name,
+                "there": count,
+                "hold_a_third": None if third is None else len(third),
+                "cut_at_least": None if cut is None else cut.at_least,
+                "cut_at_most": None if cut is None else len(cut.domains),
+                "cut": [] if cut is None else domains.named(cut.domains),
+                "cut_until_s": until_s,
+                "data_survives": coding.to_spare(_held(domains.satellites[columns], count), len(columns)),
+            }
+        )
+    return rows
+
+
+def _votes(world: World, committee: Committee, at_s: float) -> IntArray:
+    """The votes of each replica, int64[replica]; none where a fault has stopped it."""
+    votes = _stakes(committee)
+    for episode in chain.from_iterable(_stops(world)):
+        if round(at_s * SECOND_NS) in episode.window:
+            votes[list(episode.target.replicas)] = 0
+    return votes
+
+
+def _stakes(committee: Committee) -> IntArray:
+    return np.array(committee.stakes or (1,) * committee.n, dtype=np.int64)
+
+
+def _stops(world: World) -> Iterator[Episodes]:
+    """The episodes of each fault that stops replicas."""
+    for fault, episodes in zip(world.scenario.fault, world.episodes, strict=True):
+        if FAULTS[fault.kind].stops_nodes:
+            yield episodes
+
+
+def _halted_until_s(world: World, committee: Committee, down: BoolArray, at_s: float) -> float | None:
+    """When a quorum hangs together again after the places in `down`, bool[place], have failed at a time, and the others
+    have chosen their links anew: that time itself if they halt nobody, None if it is not before the end of the run."""
+    scenario, at_ns = world.scenario, round(at_s * SECOND_NS)
+    members = world.plan_between(world.plan.endpoints)
+    assert isinstance(members, OrbitPlan), "members speak through satellites"
+    outage = Outage(at_ns, None, frozenset(members.node_names[place] for place in np.flatnonzero(down).tolist()))
+    outages = [*outages_of(scenario, world.episodes), outage]
+    without = plan_of(scenario, members.endpoints, world.topology, outages)
+    assert isinstance(without, OrbitPlan), "an outage leaves a plan what it is"
+    lost = down[without.senders]
+    if int(_stakes(committee)[~lost].sum()) < committee.quorum:
+        return None
+    end_ns = round(scenario.duration_s * SECOND_NS)
+    back_ns = {each.window.end_ns for each in chain.from_iterable(_stops(world)) if each.window.end_ns is not None}
+    changes_ns = sorted(
+        time_ns for time_ns in without.handover.changes_ns(end_ns) | back_ns if at_ns < time_ns < end_ns
+    )
+    for time_ns in (at_ns, *changes_ns[:MOST_LOOKS]):
+        time_s = time_ns / SECOND_NS
+        left = voting_graph(without, _votes(world, committee, time_s), committee.quorum, time_s)
+        if int(left.votes[left.together(down)].sum()) >= left.quorum:
+            return time_s
+    return None
+
+
+def _held(domain_of: IntArray, count: int, amount: IntArray | int = 1) -> IntArray:
+    """The sum of an amount over each domain, int64[domain]."""
+    held = np.zeros(count + 1, dtype=np.int64)
+    np.add.at(held, domain_of, amount)  # those in no domain come last
+    return held[:count]
+
+
+def voting_graph(plan: MeshPlan, votes: IntArray, quorum: int, at_s: float) -> VotingGraph:
+    """The nodes of a network with the votes there, out of int64[replica], and the links between them at a time."""
+    held = np.zeros(len(plan.node_names), dtype=np.int64)
+    np.add.at(held, plan.senders, votes)
+    relays = np.ones(len(held), dtype=np.bool_)
+    relays[plan.senders[plan.senders != plan.receivers]] = False
+    return VotingGraph(_links(plan, at_s), relays, held, quorum)
+
+
+def _links(plan: MeshPlan, at_s: float) -> IntArray:
+    """The links that carry at a time, int64[k, 2]. A place that does not relay has a node that sends and one that
+    receives: here it is the first alone."""
+    graph = plan.mesh(round(at_s * SECOND_NS)).graph
+    place = np.arange(graph.nodes)
+    place[plan.receivers] = plan.senders
+    return np.unique(np.sort(place[np.column_stack((graph.tail, graph.head))], axis=1), axis=0)

@@ -1,0 +1,240 @@
+"""What there is to see of a network without a protocol: counts, links, routes, and how the way between two places
+changes."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import groupby, pairwise
+from typing import Any, Final, Protocol, TypeVar
+
+import numpy as np
+
+from quorbit.analysis.condition_counts import condition_rows
+from quorbit.analysis.handover_counts import handover_rows
+from quorbit.analysis.station_coverage import station_rows, watched_s
+from quorbit.network.arrays import UNREACHABLE, IntArray
+from quorbit.network.delay_map import Plan, Snapshot
+from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.space.constants import SECOND_NS, propagation_ns
+from quorbit.scenario import Scenario
+from quorbit.world.build import World, build_world
+
+LOOKED_AHEAD_S: Final = 1800.0
+"""Longest time over which changes are counted if nobody asks for a longer one."""
+
+MINUTE_NS: Final = 60 * SECOND_NS
+
+MOST_READ: Final = 2000
+"""Greatest number of changes of a network at each of which the way between two places is read."""
+
+_Step = TypeVar("_Step")
+
+
+class Steps(Protocol):
+    """Goes through steps one by one, and may tell somebody how many are done."""
+
+    def __call__(self, steps: Sequence[_Step], doing: str) -> Iterable[_Step]:
+        """The same steps."""
+
+
+def unwatched(steps: Sequence[_Step], doing: str) -> Iterable[_Step]:
+    """The steps, and nobody is told."""
+    return steps
+
+
+def span_s(scenario: Scenario, at_s: Sequence[float]) -> float:
+    """The end of the time over which changes are counted from the start: the last of the times asked for.
+
+    If that is the start, it is the end of the scenario, but at most `LOOKED_AHEAD_S`.
+    """
+    return max(at_s, default=0.0) or min(scenario.duration_s, LOOKED_AHEAD_S)
+
+
+def survey(
+    scenario: Scenario,
+    at_s: Sequence[float],
+    world: World | None = None,
+    between: Plan | None = None,
+    each: Steps = unwatched,
+) -> dict[str, Any]:
+    """Collect what `quorbit sky` shows: counts, and for each time the links and the routes between members, or those of
+    the plan `between`; fit for JSON.
+
+    `planes` has a row for each run of planes in element sets that are equally high and inclined, `conditions` one for
+    each condition of the orbit, such as darkness, `stations` one for each ground station. `links` has one for each time
+    and kind with lengths in km, `routes` one for each time with one-way delays in ms; percentiles are nearest ranks.
+    `handovers` has one row, or none where links are never chosen anew. None stands where there is nothing to measure.
+    """
+    world = build_world(scenario) if world is None else world
+    start = scenario.start if world.constellation is None else world.constellation.start
+    routed = world.plan if between is None else between
+    links: list[dict[str, object]] = []
+    routes: list[dict[str, object]] = []
+    for instant_s in each(at_s, "finding links and routes"):
+        links += _link_rows(world, instant_s)
+        if routed.endpoints:
+            routes.append(_route_row(routed.at(round(instant_s * SECOND_NS)), instant_s))
+    until_ns = round(span_s(scenario, at_s) * SECOND_NS)
+    return {
+        "start": None if start is None else start.strftime("%Y-%m-%dT%H:%M:%SZ"),
+        "satellites": 0 if world.constellation is None else len(world.constellation),
+        "ground_stations": len(scenario.ground_station),
+        "members": len(world.plan.endpoints),
+        "shells": list(_shell_rows(world)),
+        "planes": list(_plane_rows(world)),
+        "conditions": condition_rows(world, at_s[0], max(at_s) or scenario.duration_s),
+        "stations": station_rows(world, watched_s(at_s)),
+        "handovers": handover_rows(
+            world.topology, world.whole_plan, until_ns, lambda times: each(times, "counting handovers")
+        ),
+        "links": links,
+        "routes": routes,
+    }
+
+
+def _shell_rows(world: World) -> Iterator[dict[str, object]]:
+    if world.constellation is not None:
+        for table in world.scenario.shell:
+            satellites = len(world.constellation.satellites_of(table.name))
+            yield {"name": table.name, "pattern": table.pattern, "satellites": satellites, "isl": str(table.isl)}
+
+
+def _plane_rows(world: World) -> Iterator[dict[str, object]]:
+    """The planes that were recognised in element sets, by the names that faults call them."""
+    constellation = world.constellation
+    for shell, found in zip(constellation.shells, constellation.planes, strict=True) if constellation else ():
+        if found is None:
+            continue
+        for _, run in groupby(range(len(found.shell_of)), key=found.shell_of.__getitem__):
+            planes = list(run)
+            there = np.isin(found.plane_of, planes)
+            yield {
+                "first": f"plane/{shell.name}/{planes[0]}",
+                "last": f"plane/{shell.name}/{planes[-1]}",
+                "satellites": int(there.sum()),
+                "altitude_km": float(found.elements.altitude_km[there].mean()),
+                "inclination_deg": float(np.degrees(found.elements.inclination_rad[there].mean())),
+            }
+
+
+def _link_rows(world: World, at_s: float) -> Iterator[dict[str, object]]:
+    if world.topology is None:
+        return
+    links = world.links_at(at_s)
+    for kind, lengths_km in (("ISL", links.isl_km), ("GSL", links.gsl_km)):
+        some = len(lengths_km) > 0
+        yield {
+            "at_s": at_s,
+            "kind": kind,
+            "links": len(lengths_km),
+            "min_km": float(lengths_km.min()) if some else None,
+            "mean_km": float(lengths_km.mean()) if some else None,
+            "max_km": float(lengths_km.max()) if some else None,
+            "max_ms": int(propagation_ns(lengths_km).max()) / 1e6 if some else None,
+        }
+
+
+def _route_row(snapshot: Snapshot, at_s: float) -> dict[str, object]:
+    apart = ~np.eye(len(snapshot.delay_ns), dtype=np.bool_)
+    found = apart & snapshot.reachable
+    delay_ns, hops = np.sort(snapshot.delay_ns[found]), snapshot.hops[found]
+    return {
+        "at_s": at_s,
+        "routes": int(found.sum()),
+        "missing": int(apart.sum() - found.sum()),
+        "min_ms": _rank_ms(delay_ns, 0.0),
+        "mean_ms": float(delay_ns.mean()) / 1e6 if len(delay_ns) else None,
+        "p50_ms": _rank_ms(delay_ns, 0.5),
+        "p90_ms": _rank_ms(delay_ns, 0.9),
+        "max_ms": _rank_ms(delay_ns, 1.0),
+        "mean_hops": float(hops.mean()) if len(hops) else None,
+        "max_hops": int(hops.max()) if len(hops) else None,
+    }
+
+
+def _rank_ms(ascending_ns: IntArray, share: float) -> float | None:
+    """The nearest rank: the ceil(share * m)-th smallest of m."""
+    if not len(ascending_ns):
+        return None
+    return int(ascending_ns[max(0, int(np.ceil(share * len(ascending_ns))) - 1)]) / 1e6
+
+
+@dataclass(frozen=True)
+class RouteHistory:
+    """The way from one place to another from the start until `until_s`, read at every change of the network; over a
+    long time, at every choice of links and every full minute.
+
+    Delays are one way; None if there was never a route. The mean is over time.
+    """
+
+    source: str
+    target: str
+    until_s: float
+    min_ms: float | None
+    mean_ms: float | None
+    max_ms: float | None
+    without_route_s: float
+    route_changes: int
+    """Number of times at which the links of the way became others, or it ended or began."""
+    handovers: int
+    """Number of times at which another satellite began to serve the station at either end."""
+
+
+def route_histories(
+    plan: Plan, pairs: Sequence[tuple[int, int]], until_ns: int, each: Steps = unwatched
+) -> list[RouteHistory]:
+    """The history of the way between each of these pairs of a plan's endpoints, by their numbers."""
+    times_ns = [0, *_read_ns(plan, until_ns)]
+    sources, targets = np.array(pairs, dtype=np.int64).T
+    delays_ns = np.empty((len(times_ns), len(pairs)), dtype=np.int64)
+    paths: list[list[tuple[str, ...]]] = [[] for _ in pairs]
+    routes = None
+    for step, now_ns in enumerate(each(times_ns, "following the route")):
+        snapshot = plan.at(now_ns)
+        delays_ns[step] = snapshot.delay_ns[sources, targets]
+        if snapshot.routes is not routes:  # they hold until links are chosen anew
+            routes = snapshot.routes
+            for path, pair in zip(paths, pairs, strict=True):
+                path.append(() if routes is None else routes.path(*pair))
+    lasted_ns = np.diff([*times_ns, until_ns])
+    return [
+        _history(plan, pair, path, delay_ns, lasted_ns)
+        for pair, path, delay_ns in zip(pairs, paths, delays_ns.T, strict=True)
+    ]
+
+
+def _read_ns(plan: Plan, until_ns: int) -> list[int]:
+    """The times in (0, `until_ns`] at which histories are read, ascending."""
+    changes_ns = plan.changes_ns(until_ns)
+    if len(changes_ns) <= MOST_READ or not isinstance(plan, OrbitPlan):
+        return changes_ns
+    return sorted(plan.handover.choices.until_ns(until_ns).union(range(MINUTE_NS, until_ns + 1, MINUTE_NS)))
+
+
+def _history(
+    plan: Plan, pair: tuple[int, int], paths: Sequence[tuple[str, ...]], delay_ns: IntArray, lasted_ns: IntArray
+) -> RouteHistory:
+    found = delay_ns != UNREACHABLE
+    some = bool(found.any())
+    time_ns = lasted_ns[found]
+    return RouteHistory(
+        source=plan.endpoints[pair[0]],
+        target=plan.endpoints[pair[1]],
+        until_s=int(lasted_ns.sum()) / SECOND_NS,
+        min_ms=int(delay_ns[found].min()) / 1e6 if some else None,
+        mean_ms=float(np.average(delay_ns[found], weights=time_ns if time_ns.any() else None)) / 1e6 if some else None,
+        max_ms=int(delay_ns[found].max()) / 1e6 if some else None,
+        without_route_s=int(lasted_ns[~found].sum()) / SECOND_NS,
+        route_changes=sum(now != before for before, now in pairwise(paths)),
+        handovers=_handovers(paths) + _handovers([path[::-1] for path in paths]),
+    )
+
+
+def _handovers(paths: Sequence[tuple[str, ...]]) -> int:
+    """The number of times at which another satellite began to serve the station where these ways begin."""
+    return sum(now != before for before, now in pairwise(filter(None, map(_serving, paths))))
+
+
+def _serving(path: tuple[str, ...]) -> str | None:
+    """The satellite that serves the station where a way begins; None over fibre, and for a satellite's own way."""
+    stands = len(path) > 1 and not path[0].startswith("sat/") and path[1].startswith("sat/")
+    return path[1] if stands else None

@@ -1,0 +1,218 @@
+"""What a run takes from the contacts of its network: Δ, how long a view lasts, and when blocks come."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
+from math import floor
+from typing import TYPE_CHECKING, Final
+
+import numpy as np
+
+from quorbit.bounds.contact_arrivals import ContactArrivals
+from quorbit.bounds.ignored_faults import bound_ignores
+from quorbit.bounds.zero_load import FAR, Proposals, block_bounds, first_views, turns_needed
+from quorbit.consensus.replica import Dag, Lockstep, Lottery, ProtocolFacts, Replica
+from quorbit.consensus.types import View, round_robin
+from quorbit.measure.statistics import reached_at
+from quorbit.network.arrays import BoolArray, IntArray
+from quorbit.network.space.constants import SECOND_NS
+from quorbit.scenario.mistakes import Mistake
+from quorbit.time_units import length_text
+from quorbit.world.run_settings import Setup, committee_of, protocol_parameters
+from quorbit.world.storing import DAY_NS, contacts_until, longest_wait_s, usual_pass_s, waits_over_ns, who_is_apart
+
+if TYPE_CHECKING:
+    from quorbit.scenario import Scenario
+    from quorbit.scenario.models import Consensus
+    from quorbit.world.build import World
+
+MOST_TRIED: Final = 30_000
+"""Greatest number of proposals, times the replicas that take part, that are tried for the slowest decision."""
+STEPS: Final = 8
+"""Greatest number of messages, one after the other, that a decision takes."""
+ROOM: Final = 1.1
+"""The first view lasts so much longer than the slowest decision that was found."""
+LATE: Final = 100
+"""Real nodes may be late by such a part of Δ, where messages wait for so long."""
+PACES: Final = ("block_interval_ms", "batch_interval_ms", "round_interval_ms")
+MINING_INTERVAL: Final = "block_interval_s"
+INTERVALS: Final = (*PACES, MINING_INTERVAL)
+"""The protocols' own parameters for the time between blocks. Each has one of them at most."""
+
+
+def prepared(world: World, protocol: type[Replica]) -> Setup:
+    """The setup of a run, with what the scenario leaves to the waits of its network. Raises `ScenarioError` where
+    somebody never hears of somebody else, and nobody says what Δ is."""
+    if not world.scenario.network.store_and_forward:
+        return Setup(world, protocol)
+    scenario = world.scenario
+    consensus, found = scenario.consensus, from_contacts(world, protocol)
+    parameters = consensus.parameters | {key: value for key, value in found.items() if key in INTERVALS}
+    others = {key: value for key, value in found.items() if key not in INTERVALS}
+    consensus = consensus.model_copy(update={**others, "parameters": parameters})
+    warnings = (*world.warnings, *_too_short(world, consensus.timeout_ms), *_few_blocks(scenario, consensus, protocol))
+    warnings += tuple(_intact_contacts(scenario, found))
+    mqtt = scenario.mqtt
+    if "lateness_budget_ms" not in mqtt.model_fields_set:
+        mqtt = mqtt.model_copy(update={"lateness_budget_ms": consensus.delta_ms / LATE})
+    scenario = scenario.model_copy(update={"consensus": consensus, "mqtt": mqtt})
+    return Setup(replace(world, scenario=scenario, warnings=warnings), protocol)
+
+
+def _too_short(world: World, timeout_ms: float | None) -> Iterator[str]:
+    """Warnings if the run is shorter than messages wait or a view lasts, or its own Δ or timeout than that wait."""
+    consensus, duration_s = world.scenario.consensus, world.scenario.duration_s
+    longest_s = longest_wait_s(world)
+    if longest_s is None:
+        yield who_is_apart(world)
+        return
+    if duration_s < longest_s:
+        yield (
+            f"duration_s = {duration_s:g} is short for this network: a message may wait for {length_text(longest_s)},"
+            " and a decision takes several"
+        )
+    elif timeout_ms is not None and duration_s * 1e3 < timeout_ms:
+        yield (
+            f"duration_s = {duration_s:g} is short for this network: the first view lasts"
+            f" {length_text(timeout_ms / 1e3)}, so that nothing becomes final if its leader fails"
+        )
+    if "delta_ms" in consensus.model_fields_set and consensus.delta_ms < longest_s * 1e3:
+        yield (
+            f"consensus.delta_ms = {consensus.delta_ms:g} is too short for this network: a message may wait for"
+            f" {length_text(longest_s)}; left out, Δ follows from the contacts"
+        )
+    if consensus.timeout_ms is not None and consensus.timeout_ms < longest_s * 1e3:
+        yield (
+            f"consensus.timeout_ms = {consensus.timeout_ms:g} is too short for this network: a message may wait for"
+            f" {length_text(longest_s)}, and a round trip takes two; left out, the timeout follows from the contacts"
+        )
+
+
+def _intact_contacts(scenario: Scenario, found: Mapping[str, float]) -> Iterator[str]:
+    """Warn if Δ was `found` from contacts of which faults take some away."""
+    kinds = dict.fromkeys(each.kind for each in scenario.fault if bound_ignores(scenario, each.kind, each.behaviour))
+    if kinds and "delta_ms" in found:
+        yield (
+            f"the bound and Δ = {length_text(found['delta_ms'] / 1e3)} are those of the intact network: under its"
+            f" faults ({', '.join(kinds)}) messages may wait longer and views time out, whatever the protocol;"
+            " consensus.delta_ms and consensus.timeout_ms set longer times"
+        )
+
+
+def _few_blocks(scenario: Scenario, consensus: Consensus, protocol: type[Replica]) -> Iterator[str]:
+    """A warning if a longest chain is hardly deep enough at the end of the run for a block to be final."""
+    interval_s = float(str(consensus.parameters.get(MINING_INTERVAL, 0)))
+    deep = getattr(protocol_parameters(scenario, protocol), "confirmations", 1)
+    if scenario.duration_s < deep * interval_s:
+        yield (
+            f"duration_s = {scenario.duration_s:g} is short for this chain: it has a block every"
+            f" {length_text(interval_s)} on average, and the first is final when there are {deep}"
+        )
+
+
+def contact_row(world: World, protocol: type[Replica]) -> dict[str, object]:
+    """What a run of a scenario would take from its contacts, for `quorbit sky`; fit for JSON. There is no Δ where
+    somebody never hears of somebody else, and the scenario names none."""
+    longest_s, plan = longest_wait_s(world), contacts_until(world, waits_over_ns(world))
+    consensus, delta_s = world.scenario.consensus, None
+    if longest_s is not None or "delta_ms" in consensus.model_fields_set:
+        consensus = prepared(world, protocol).scenario.consensus
+        delta_s = consensus.delta_ms / 1e3
+    mining_s, interval_ms = consensus.parameters.get(MINING_INTERVAL), _interval_ms(consensus.parameters)
+    return {
+        "contacts_per_day": len(plan.contacts) / 2 / (plan.until_ns / DAY_NS),
+        "usual_pass_s": usual_pass_s(world),
+        "longest_wait_s": longest_s,
+        "protocol": consensus.protocol,
+        "delta_s": delta_s,
+        "first_view_s": None if consensus.timeout_ms is None else consensus.timeout_ms / 1e3,
+        "block_interval_s": interval_ms / 1e3 if mining_s is None else mining_s,
+    }
+
+
+def _interval_ms(parameters: Mapping[str, object]) -> float:
+    """The time between blocks, by a protocol's parameters; 0 if they have none."""
+    return float(str(next((parameters[pace] for pace in PACES if pace in parameters), 0)))
+
+
+def from_contacts(world: World, protocol: type[Replica]) -> Mapping[str, float]:
+    """The settings that a scenario leaves out and that follow from contacts, by the names of their keys."""
+    consensus, longest_s = world.scenario.consensus, longest_wait_s(world)
+    parameters = protocol_parameters(world.scenario, protocol)
+    facts = protocol.facts_with(parameters)
+    found: dict[str, float] = {}
+    if "delta_ms" not in consensus.model_fields_set:
+        if longest_s is None:
+            text = f"must be given, as {who_is_apart(world)}"
+            raise world.scenario.error([Mistake(("consensus", "delta_ms"), text)])
+        found["delta_ms"] = longest_s * 1e3
+    for pace in PACES:
+        if pace in protocol.Parameters.__struct_fields__ and pace not in consensus.parameters:
+            found[pace] = usual_pass_s(world) * 1e3
+    if MINING_INTERVAL in protocol.Parameters.__struct_fields__ and MINING_INTERVAL not in consensus.parameters:
+        found |= {} if longest_s is None else {MINING_INTERVAL: float(longest_s)}
+    takes_time = facts.timeout_deltas is not None and not isinstance(facts.shape, Lockstep | Dag | Lottery | None)
+    if consensus.timeout_ms is None and takes_time:
+        slowest_s = None if longest_s is None else slowest_decision_s(world, protocol, facts, longest_s)
+        if slowest_s is not None:
+            interval_ms = _interval_ms({**consensus.parameters, **found})
+            found["timeout_ms"] = (floor(slowest_s * ROOM + interval_ms / 1e3) + 1) * 1e3
+    return found
+
+
+def slowest_decision_s(
+    world: World, protocol: type[Replica], facts: ProtocolFacts, longest_wait_s: float
+) -> float | None:
+    """The longest time that a block takes until a quorum has committed it, if nothing but contacts keeps it waiting;
+    None if some never get there. None takes `ROOM` times as long, unless the committee or the run is so large that only
+    `MOST_TRIED` proposals are looked at."""
+    over_ns, committee = waits_over_ns(world), committee_of(world, protocol)
+    plan = contacts_until(world, over_ns + round(STEPS * longest_wait_s) * SECOND_NS)
+    arrive, turns = ContactArrivals(plan), range(turns_needed(facts, 1))
+    # A wait is longest just after a contact has ended.
+    ends_ns = np.unique([0, *(contact.end_ns for contact in plan.contacts if contact.end_ns < over_ns)])
+
+    def committed_ns(views: IntArray, starts_ns: IntArray) -> IntArray:
+        """When a quorum has committed what the leaders of these views propose at these times."""
+        leaders = [[round_robin(committee, View(view + turn)) for turn in turns] for view in views.tolist()]
+        up: BoolArray = np.ones((len(views), committee.n), dtype=np.bool_)
+        proposals = Proposals(starts_ns, np.array(leaders, dtype=np.int64), up)
+        return reached_at(block_bounds(facts, arrive, proposals, committee), committee.quorum, committee.stakes)
+
+    count = first_views(committee)[-1] + 1
+    views = np.arange(0, count, 1 + count * committee.n // MOST_TRIED)
+    longest_ns = _longest_ns(committed_ns, ends_ns.astype(np.int64), views, MOST_TRIED // committee.n)
+    return longest_ns / SECOND_NS if longest_ns < FAR // 2 else None
+
+
+def _longest_ns(
+    committed_ns: Callable[[IntArray, IntArray], IntArray], starts_ns: IntArray, views: IntArray, most: int
+) -> int:
+    """The longest time that a decision takes, to a factor of `ROOM` and with `most` proposals tried.
+
+    Who proposes later has nothing decided earlier. So whatever is proposed between two starts takes from the first of
+    them to the decision of the second at most, and spans are halved for as long as that promises more than was found.
+    """
+    first, last = np.zeros(len(views), dtype=np.int64), np.full(len(views), len(starts_ns) - 1)
+    until_ns = committed_ns(views, starts_ns[last])
+    longest_ns = max((committed_ns(views, starts_ns[first]) - starts_ns[0]).max(), (until_ns - starts_ns[-1]).max())
+    tried = 2 * len(views)
+    while tried < most and longest_ns < FAR // 2:
+        promised_ns = until_ns - starts_ns[np.minimum(first + 1, last)]
+        open_ = (last - first > 1) & (promised_ns > ROOM * longest_ns)
+        if not open_.any():
+            break
+        chosen = open_ & (promised_ns >= np.median(promised_ns[open_]))
+        middle = (first[chosen] + last[chosen]) // 2
+        found_ns = committed_ns(views[chosen], starts_ns[middle])
+        longest_ns = max(longest_ns, (found_ns - starts_ns[middle]).max())
+        tried += len(middle)
+        rest = open_ & ~chosen
+        views = np.concatenate((views[rest], views[chosen], views[chosen]))
+        first, last, until_ns = (
+            np.concatenate((first[rest], first[chosen], middle)),
+            np.concatenate((last[rest], middle, last[chosen])),
+            np.concatenate((until_ns[rest], found_ns, until_ns[chosen])),
+        )
+    return int(longest_ns)

@@ -1,0 +1,301 @@
+"""Predictions from a scenario's delays, before anything runs: finality at zero load, or forks."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Annotated, NamedTuple
+
+import numpy as np
+from msgspec.structs import replace
+
+from quorbit.bounds.contact_arrivals import ContactArrivals
+from quorbit.bounds.contact_timeouts import prepared
+from quorbit.bounds.dag import DagRounds
+from quorbit.bounds.earliest_arrival import PlanArrivals
+from quorbit.bounds.zero_load import FAR, Arrive, Proposals, block_bounds, first_views, rank, turns_needed
+from quorbit.consensus.replica import Dag, LaneCuts, Lottery, ProtocolFacts, Shape
+from quorbit.consensus.types import Committee, View, round_robin
+from quorbit.measure.report_part import Beside, ReportPart, Unit
+from quorbit.measure.statistics import MS, Summary, reached_at, summary
+from quorbit.network.arrays import UNREACHABLE, FloatArray, IntArray
+from quorbit.network.delivery.delay_models import MODELS
+from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.node.chance import numpy_random
+from quorbit.node.protocol_menu import load_protocol
+from quorbit.scenario.quantities import seconds
+from quorbit.world.run_settings import committee_of, draws_of, epoch_length_ns, protocol_parameters
+from quorbit.world.stakes import replicas_within
+
+if TYPE_CHECKING:
+    from quorbit.scenario import Scenario
+    from quorbit.world.build import World
+
+RANDOM_MODELS = tuple(name for name, model in MODELS.items() if model.draw is not None)
+DRAWS = 400
+"""Greatest number of blocks whose delays are drawn for a Monte-Carlo bound."""
+ROUND = 50
+"""Number of them that are drawn before its error is looked at again; fewer would not tell how much blocks differ."""
+PRECISE = 0.001
+"""Standard error of a Monte-Carlo bound, as a share of it, that nobody needs smaller."""
+AHEAD_NS = 10 * 86_400 * 10**9
+"""Time after the end of a run until which contacts are looked for, where messages wait."""
+WAIT_SAMPLES = 100
+"""Number of instants at which the mean time is taken for which they do."""
+SAMPLES = 16
+"""Number of instants at which a moving network's mean delay is taken."""
+ROUTED_AT_MOST = 8_000
+"""Number of replicas to route to, at all these instants together; larger committees get fewer instants."""
+LEADERS = 60
+"""Greatest number of leaders that are tried when a whole scenario's bound is asked for."""
+SETTLED = 10
+"""Number of a DAG's first rounds that are left out, because all replicas begin at one moment."""
+
+
+class Prediction(ReportPart, frozen=True, kw_only=True):
+    """The value of a rate that theory expects."""
+
+    predicted: float
+    """Expected rate."""
+    se: float | None
+    """Standard error of the measured rate if theory holds; null if there was nothing to count."""
+
+
+class ScenarioBound(ReportPart, frozen=True, kw_only=True):
+    """The least that delays alone allow: finality at zero load or, for a longest chain, forks."""
+
+    title: str
+    """Title of the scenario."""
+    protocol: str
+    """Name of the protocol."""
+    replicas: int
+    """Number of replicas."""
+    mean_delay_ms: Annotated[float | None, Unit("ms")]
+    """Power-weighted mean delay between two replicas; null if there is none to speak of."""
+    block_interval_s: Annotated[float | None, Unit("s")] = None
+    """Mean time between two blocks of a longest chain."""
+    fork_rate: Annotated[float | None, Beside("block_interval_s")] = None
+    """Predicted share of heights with two or more blocks."""
+    stale_rate: Annotated[float | None, Beside("block_interval_s")] = None
+    """Predicted share of blocks that are stale."""
+    tolerates_faulty: int | None = None
+    """Number of Byzantine replicas that the protocol tolerates, whichever they are."""
+    tolerates_crashed: int | None = None
+    """Number of replicas, whichever they are, that may crash and leave a quorum, if no others are faulty."""
+    quorum: int | None = None
+    """Number of votes that decide. Stakes with decimals are multiplied until they are whole."""
+    leaders: int | None = None
+    """Number of leaders that were tried, over which the least times to finality vary; of a DAG, number of proposers.
+    Null if there are no such times, as where recent voters lead: who that is shows in a run alone."""
+    first_ms: Annotated[Summary | None, Unit("ms"), Beside("leaders")] = None
+    """Least time to finality at the first replica."""
+    finality_ms: Annotated[Summary | float | None, Unit("ms"), Beside("quorum")] = None
+    """Least time to finality at the median replica; a single mean if delays are random."""
+    quorum_th_ms: Annotated[Summary | None, Unit("ms"), Beside("leaders")] = None
+    """Least time to finality at the quorum-th replica."""
+    last_ms: Annotated[Summary | None, Unit("ms"), Beside("leaders")] = None
+    """Least time to finality at the last replica."""
+    se_ms: Annotated[float | None, Unit("ms")] = None
+    """Standard error of `finality_ms`; only if delays are random."""
+    draws: int | None = None
+    """Number of draws of all delays from which `finality_ms` is the mean; only if delays are random."""
+    warnings: tuple[str, ...] = ()
+    """Warnings about the scenario and its files, as a run would give them."""
+
+
+class MonteCarlo(NamedTuple):
+    """The median replica's finality at zero load where every message draws its delay."""
+
+    mean_ns: float
+    se_ns: float
+    """Standard error of the mean."""
+    draws: int
+    """Number of blocks over which it is the mean."""
+
+
+def monte_carlo_bound(
+    scenario: Scenario, facts: ProtocolFacts, committee: Committee, at_least: float = 0
+) -> MonteCarlo:
+    """Draw the delays of `at_least` so many blocks, and of more until the mean is precise; never of more than `DRAWS`.
+
+    A block takes n² draws, and the more replicas there are, the less do blocks differ.
+    """
+    draws = draws_of(scenario)
+    assert draws is not None, "only random delays need drawing"
+    draw = draws.drawer(numpy_random(scenario.seed, "bound"))
+
+    def arrive(sent_ns: IntArray, source: IntArray, target: IntArray) -> IntArray:
+        away = np.broadcast_arrays(sent_ns, source != target)[1]
+        delay_ns = np.rint(np.maximum(draw(away.size), 0.0) * MS).astype(np.int64).reshape(away.shape)
+        return sent_ns + np.where(away, delay_ns, 0)
+
+    values = np.zeros(0)
+    while True:
+        proposals = _first_proposals(facts, range(len(values), len(values) + ROUND), committee)
+        commits_ns = block_bounds(facts, arrive, proposals, committee, epoch_length_ns(scenario, facts))
+        values = np.append(values, rank(commits_ns, proposals.up, 0.5))
+        mean_ns, se_ns = float(values.mean()), float(values.std(ddof=1)) / math.sqrt(len(values))
+        if len(values) >= DRAWS or (len(values) >= at_least and se_ns <= PRECISE * mean_ns):
+            return MonteCarlo(mean_ns, se_ns, len(values))
+
+
+def _first_proposals(facts: ProtocolFacts, views: Sequence[int], committee: Committee) -> Proposals:
+    """One block of each of these views, all proposed at 0, with everybody up."""
+    turns = range(turns_needed(facts, epochs=committee.n))
+    leaders = [[round_robin(committee, View(view + turn)) for turn in turns] for view in views]
+    up = np.ones((len(views), committee.n), dtype=np.bool_)
+    return Proposals(np.zeros(len(views), dtype=np.int64), np.array(leaders, dtype=np.int64), up)
+
+
+def predicted_forks(mean_delay_s: float, interval_s: float, heights: int, blocks: int) -> tuple[Prediction, Prediction]:
+    """Fork rate and stale rate that theory expects of many small miners.
+
+    With λ = 1/interval, D the power-weighted mean delay and x = λD, the share of heights with a conflict is 1-e^(-x)
+    (Decker and Wattenhofer, 2013), and the share of stale blocks x/(1+x) (renewal argument). `se` is the sampling error
+    of that many heights, and of that many blocks.
+    """
+    x = mean_delay_s / interval_s
+    return _prediction(-math.expm1(-x), heights), _prediction(x / (1 + x), blocks)
+
+
+def _prediction(p: float, of: int) -> Prediction:
+    return Prediction(predicted=p, se=math.sqrt(p * (1 - p) / of) if of else None)
+
+
+def mean_delay_s(world: World, weights: FloatArray, duration_ns: int) -> float | None:
+    """The power-weighted mean delay Σᵢⱼ wᵢwⱼDᵢⱼ over the run, with the diagonal as zero; None where a pair has no
+    route.
+
+    None also where delays are no property of pairs: in an `internet` they hang on what else goes over the uplinks.
+    """
+    scenario, plan = world.scenario, world.plan
+    if scenario.network.model == "internet":
+        return None
+    shares = weights / weights.sum()
+    pairs = np.outer(shares, shares)
+    if scenario.network.model in RANDOM_MODELS:
+        mean_ms = MODELS[scenario.network.model].mean_ms
+        assert mean_ms is not None, "what is drawn has a mean"
+        return mean_ms(*scenario.network.values_ms) / 1e3 * float(pairs.sum() - np.trace(pairs))
+    if scenario.network.store_and_forward and isinstance(world.whole_plan, OrbitPlan):
+        return _mean_wait_s(world.whole_plan, pairs, duration_ns)
+    samples = 1 if plan.constant else min(SAMPLES, max(2, ROUTED_AT_MOST // len(weights)))
+    instants = [duration_ns * k // samples for k in range(samples)]
+    means = []
+    for instant in instants:
+        delay_ns = plan.at(instant).mean_delay_ns
+        if (delay_ns == UNREACHABLE).any():
+            return None
+        means.append(float((pairs * delay_ns).sum()) / 1e9)
+    return sum(means) / len(means)
+
+
+def _mean_wait_s(plan: OrbitPlan, pairs: FloatArray, duration_ns: int) -> float | None:
+    """The weighted mean over pairs where messages wait for contacts; None if some never arrive."""
+    everybody = np.arange(len(pairs))
+    arrive = ContactArrivals(plan.contacts(duration_ns + AHEAD_NS))
+    sent_ns = np.linspace(0, duration_ns, WAIT_SAMPLES, endpoint=False).astype(np.int64)[:, None, None]
+    taken_ns = arrive(sent_ns, everybody[:, None], everybody) - sent_ns
+    return None if (taken_ns >= FAR // 2).any() else float((pairs * taken_ns).sum()) / WAIT_SAMPLES / 1e9
+
+
+def shape_of(facts: ProtocolFacts) -> Shape | None:
+    """The shape from which a protocol's bound follows; None if it has none."""
+    shape = facts.shape
+    has_none = isinstance(shape, Dag) and not isinstance(shape, LaneCuts) and shape.decided_after is None
+    return None if has_none else shape
+
+
+def scenario_bound(scenario: Scenario) -> ScenarioBound:
+    """The bound of a scenario without a run, from the delays at its start (and their mean over its duration)."""
+    from quorbit.world.build import build_world
+
+    protocol = load_protocol(scenario.consensus.protocol)
+    world = prepared(build_world(scenario), protocol).world
+    scenario = world.scenario
+    parameters = protocol_parameters(scenario, protocol)
+    facts = protocol.facts_with(parameters)
+    n = len(world.plan.endpoints)
+    committee = committee_of(world, protocol)
+    mean_s = mean_delay_s(world, np.array(committee.weights), seconds(scenario.duration_s))
+    found = ScenarioBound(
+        title=scenario.title,
+        protocol=facts.name,
+        replicas=n,
+        mean_delay_ms=None if mean_s is None else mean_s * 1e3,
+        warnings=world.warnings,
+    )
+    if isinstance(facts.shape, Lottery):
+        interval_s = parameters.block_interval_s
+        found = replace(found, block_interval_s=interval_s)
+        if mean_s is None:
+            return found
+        forks, stale = predicted_forks(mean_s, interval_s, 0, 0)
+        return replace(found, fork_rate=forks.predicted, stale_rate=stale.predicted)
+    found = replace(
+        found,
+        tolerates_faulty=replicas_within(committee.f, committee),
+        tolerates_crashed=replicas_within(committee.spare, committee),
+        quorum=committee.quorum,
+    )
+    shape = shape_of(facts)
+    if shape is None or scenario.network.model == "internet" or scenario.consensus.leaders != "in_turn":
+        return found
+    if isinstance(shape, Dag):
+        if scenario.network.model in RANDOM_MODELS:
+            return found
+        if isinstance(shape, LaneCuts):
+            return _over_leaders(found, facts, _at_start(world), committee, None)
+        return _over_rounds(found, shape, _at_start(world), committee, parameters.leaders)
+    if scenario.network.model in RANDOM_MODELS:
+        drawn = monte_carlo_bound(scenario, facts, committee)
+        return replace(found, finality_ms=drawn.mean_ns / MS, se_ms=drawn.se_ns / MS, draws=drawn.draws)
+    return _over_leaders(found, facts, _at_start(world), committee, epoch_length_ns(scenario, facts))
+
+
+def _at_start(world: World) -> Arrive:
+    """The earliest arrivals of what is said from the start on, over the delays of that moment or over contacts."""
+    if world.scenario.network.store_and_forward and isinstance(world.whole_plan, OrbitPlan):
+        return ContactArrivals(world.whole_plan.contacts(seconds(world.scenario.duration_s) + AHEAD_NS))
+    return PlanArrivals(world.plan, 0).within(0, 0)
+
+
+def _over_leaders(
+    found: ScenarioBound, facts: ProtocolFacts, still: Arrive, committee: Committee, epoch_ns: int | None
+) -> ScenarioBound:
+    """The bound with statistics over leaders of the zero-load finality at the start."""
+    views = first_views(committee)[:: max(1, committee.n // LEADERS)]
+    commits_ns = block_bounds(facts, still, _first_proposals(facts, views, committee), committee, epoch_ns)
+    return _summarised(found, commits_ns, len(views), committee)
+
+
+def _over_rounds(found: ScenarioBound, shape: Dag, still: Arrive, committee: Committee, slots: int) -> ScenarioBound:
+    """The same for the blocks of a DAG, once rounds have found their pace: of as many rounds, those of as many
+    proposers."""
+    assert shape.decided_after is not None, "shape_of() has asked"
+    some = np.arange(0, committee.n, max(1, committee.n // LEADERS))
+    # A block that comes last to everybody waits for a leader that has heard of it.
+    rounds = DagRounds.from_start(still, committee, SETTLED + 2 * len(some), slots, shape.decided_after)
+    numbers, proposers = np.repeat(SETTLED + np.arange(len(some)), len(some)), np.tile(some, len(some))
+    commits_ns = rounds.commits_ns(still, numbers, proposers, committee)
+    taken_ns = np.where(commits_ns < FAR, commits_ns - rounds.made_ns[numbers, proposers][:, None], FAR)
+    return _summarised(found, taken_ns, len(some), committee)
+
+
+def _summarised(found: ScenarioBound, commits_ns: IntArray, leaders: int, committee: Committee) -> ScenarioBound:
+    """The bound with statistics over blocks, of which int64[blocks, replicas] are the least times to finality."""
+    n = committee.n
+
+    def at(votes: int, stakes: Sequence[int] | None = None) -> Summary | None:
+        """Statistics of the time at which so many can have committed; None if some leader has no such time."""
+        times_ns = reached_at(commits_ns, votes, stakes)
+        return summary(times_ns / MS) if (times_ns < FAR).all() else None
+
+    return replace(
+        found,
+        leaders=leaders,
+        first_ms=at(1),
+        finality_ms=at((n + 1) // 2),
+        quorum_th_ms=at(committee.quorum, committee.stakes),
+        last_ms=at(n),
+    )

@@ -1,0 +1,128 @@
+"""Warnings that name why a run made little progress: timeouts, blocks that fit no pass, clients, or the load.
+
+Each needs both a symptom in the run and a cause in its setup, so a run that went well gets none.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from math import ceil
+from typing import TYPE_CHECKING, Final
+
+import numpy as np
+
+from quorbit.checks.client_causes import backlog_cause, client_warnings
+from quorbit.measure.ledger import NOT_YET
+from quorbit.measure.statistics import MS, reached_at
+from quorbit.measure.throughput import workload_warnings
+from quorbit.network.arrays import NEVER_NS, UNREACHABLE
+from quorbit.network.routes.contact_graph import ContactGraph
+from quorbit.node.lanes import Lanes
+from quorbit.scenario.quantities import seconds
+from quorbit.time_units import length_text
+from quorbit.world.run_settings import epoch_length_ns, view_ns_of
+
+if TYPE_CHECKING:
+    from quorbit.measure.metrics import BlockMetrics
+    from quorbit.measure.network_load import NetworkMetrics
+    from quorbit.measure.throughput import WorkloadMetrics
+    from quorbit.node.mempool import Pool
+    from quorbit.world.fault_effects import FaultEffect
+    from quorbit.world.run_settings import Setup
+
+MOST_LEADERS: Final = 100
+"""Rough number of replicas whose round trips to a quorum are computed."""
+FEW_VIEW_CHANGES, FEW_PER_BLOCK = 2, 0.1
+"""Number of view changes, in all and per proposed block, below which they say nothing about the timeout."""
+ENOUGH_VIEWS: Final = 10
+"""Number of views after which any protocol should have a final block."""
+
+
+def cause_warnings(
+    setup: Setup,
+    metrics: BlockMetrics,
+    pool: Pool,
+    workload: WorkloadMetrics,
+    network: NetworkMetrics,
+    effects: Sequence[FaultEffect],
+) -> Iterator[str]:
+    """Warn of what kept blocks or transactions from becoming final. The load is blamed only if nothing else is."""
+    oversized = list(_oversized_block(setup, metrics))
+    yield from oversized or _short_timeout(setup, metrics, lossy=bool(network.drops))
+    if isinstance(pool, Lanes):
+        yield from client_warnings(setup, pool, effects, metrics.duration_ns)
+    if workload.stable is False:
+        cause = "a block fits into no pass" if oversized else _stall(metrics)
+        if cause is None and isinstance(pool, Lanes):
+            cause = backlog_cause(setup, pool, metrics, workload.backlog)
+        yield from workload_warnings(workload, cause)
+
+
+def _stall(metrics: BlockMetrics) -> str | None:
+    """Describe the longest time without a final block in the second half of a run, if it is most of that half."""
+    half_ns, (_, final_ns) = metrics.duration_ns // 2, metrics.final_ns
+    longest_ns = int(np.diff(np.sort(final_ns[final_ns > half_ns]), prepend=half_ns, append=metrics.duration_ns).max())
+    if 2 * longest_ns <= half_ns:
+        return None
+    return f"no block became final for {length_text(round(longest_ns / 1e9, 2))} of that time"
+
+
+def _short_timeout(setup: Setup, metrics: BlockMetrics, *, lossy: bool) -> Iterator[str]:
+    """Warn if views failed and the timeout is below a round trip, or if many failed with no fault to explain it."""
+    ledger, consensus, nothing_final = metrics.ledger, setup.scenario.consensus, metrics.finality_ms is None
+    if setup.facts.timeout_deltas is None or not (ledger.view_changes_ns or nothing_final):
+        return
+    calm_until_ns = min((seconds(fault.window_s[0]) for fault in setup.scenario.fault), default=NEVER_NS)
+    changes = 0 if lossy else sum(at_ns < calm_until_ns for at_ns in ledger.view_changes_ns.values())
+    many = changes >= max(FEW_VIEW_CHANGES, FEW_PER_BLOCK * np.sum(ledger.proposed_ns < calm_until_ns))
+    if consensus.timeout_ms is None and not many:
+        return  # a Δ below the delays has a warning of its own
+    timeout_ns = epoch_length_ns(setup.scenario, setup.facts) or view_ns_of(setup.scenario, setup.facts)
+    timeout = f"the timeout of {timeout_ns / MS:g} ms that follows from consensus.delta_ms = {consensus.delta_ms:g}"
+    if consensus.timeout_ms is not None:
+        timeout = f"consensus.timeout_ms = {consensus.timeout_ms:.10g}"
+    round_trip_ns = _round_trip_ns(setup)
+    length = f" of up to {round_trip_ns / MS:.4g} ms" if round_trip_ns else ""
+    round_trip = f"the round trip{length} between a leader and a quorum"
+    needs = f"it must cover {round_trip}, the protocol's further phases, and the time to transmit and compute"
+    if timeout_ns <= round_trip_ns:
+        yield f"{timeout} does not cover {round_trip}; try a timeout of {ceil(2 * round_trip_ns / MS)} ms or more"
+    elif many:
+        yield f"{timeout} is too short: {changes:,} views timed out without a fault or a lost message; {needs}"
+    elif nothing_final and len(ledger.views) >= ENOUGH_VIEWS and timeout_ns < 2 * round_trip_ns:
+        # Some protocols, such as Simplex, go on without a view change, and only withhold the last vote.
+        yield f"{timeout} may be why no block became final in {len(ledger.views):,} views: {needs}"
+
+
+def _round_trip_ns(setup: Setup) -> int:
+    """Find the longest round trip from a leader to a quorum at the start; 0 if no leader reaches a quorum."""
+    delay_ns, committee = setup.world.plan.at(0).delay_ns, setup.committee
+    leaders = slice(0, None, 1 + committee.n // MOST_LEADERS)
+    there_ns, back_ns = delay_ns[leaders], delay_ns[:, leaders].T
+    both_ns = np.where((there_ns == UNREACHABLE) | (back_ns == UNREACHABLE), NEVER_NS, there_ns + back_ns)
+    quorum_ns = reached_at(both_ns, committee.quorum, committee.stakes)
+    return int(quorum_ns.max(initial=0, where=quorum_ns != NEVER_NS))
+
+
+def _oversized_block(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
+    """Warn if the largest block that some replica lacks is larger than any pass towards that replica can carry."""
+    storage, ledger = setup.config.conditions.storage, metrics.ledger
+    if storage is None:
+        return
+    lacking = ledger.held_ns == NOT_YET
+    row = max(np.flatnonzero(lacking.any(axis=1)), key=lambda row: ledger.blocks[row].payload.size_bytes, default=None)
+    if row is None:
+        return
+    plan, block = storage.plan, ledger.blocks[row]
+    size_bytes, graph = block.payload.size_bytes, ContactGraph(plan.contacts, len(plan.names))
+    small, large = (graph.arrivals(plan.members[block.proposer], 0, size) for size in (0, size_bytes))
+    if not any(plan.members[replica] in small.keys() - large.keys() for replica in np.flatnonzero(lacking[row])):
+        return
+    onward = [each for each in plan.contacts if each.tail in large and each.head not in large and each.ns_per_byte]
+    most_bytes = max(((each.end_ns - each.begin_ns) / each.ns_per_byte for each in onward), default=size_bytes)
+    if most_bytes < size_bytes:
+        yield (
+            f"a block of {size_bytes:,} bytes fits into no pass of this run: the longest on its route carries"
+            f" {int(most_bytes):,} bytes, and messages are not split; set workload.block_max_bytes well below that, as"
+            " other messages share the pass"
+        )

@@ -1,0 +1,79 @@
+"""The check of protocols whose leaders are elected: what Raft promises of them (figure 3 of its paper).
+
+Its other two promises need no check of their own. Blocks name their parents, so two logs that share one are the same
+below it; and that no two replicas apply different blocks at one height is what the check of agreement says.
+"""
+
+from __future__ import annotations
+
+from quorbit.checks.invariants import Check
+from quorbit.consensus.messages import GENESIS, Block, Message
+from quorbit.consensus.replica import ViewNames
+from quorbit.consensus.types import BlockId, ReplicaId, View
+
+
+class Elections(Check):
+    """A view has one leader (Election Safety). It only adds to its log (Leader Append-Only), which holds all that
+    leaders of earlier views have made final (Leader Completeness)."""
+
+    name = "elections"
+    subject = "proposals"
+
+    def __init__(self, honest: frozenset[int], name_of: ViewNames) -> None:
+        super().__init__()
+        self._honest = honest
+        self._name_of = name_of
+        self._known: dict[BlockId, Block] = {GENESIS.id: GENESIS}
+        self._views: dict[ReplicaId, View] = {}
+        self._leaders: dict[View, ReplicaId] = {}
+        self._first: dict[View, Block] = {}
+        self._last: dict[View, Block] = {}
+        self._final: dict[View, Block] = {}
+        """The highest block that the leader of each view made final as such."""
+
+    def entered(self, now_ns: int, replica: ReplicaId, view: View, timed_out: bool) -> None:
+        self._views[replica] = view
+
+    def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
+        if block.id in self._known:
+            return
+        self._known[block.id] = block
+        if replica not in self._honest:
+            return
+        self.seen += 1
+        view, name = block.view, self._name_of(block.view)
+        leader = self._leaders.setdefault(view, replica)
+        if leader != replica:
+            sentence = f"{name} has two leaders, replicas {leader} and {replica}"
+            self.violate(sentence, now_ns, [leader, replica], [self._last[view].id, block.id])
+            return
+        last = self._last.get(view)
+        self._last[view] = block
+        if last is None:
+            self._first[view] = block
+            for earlier, final in self._final.items():
+                self._compare(now_ns, earlier, final, view)
+        elif block.parent != last.id:
+            sentence = f"replica {replica}, the leader of {name}, has dropped height {last.height} of its own log"
+            self.violate(sentence, now_ns, [replica], [last.id, block.id])
+
+    def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
+        view = self._views.get(replica)
+        if view is not None and self._leaders.get(view) == replica:
+            self._final[view] = block
+            for later in self._first:
+                self._compare(now_ns, view, block, later)
+
+    def _compare(self, now_ns: int, earlier: View, final: Block, later: View) -> None:
+        """Look for what was made final in one view in the log with which the leader of a later one began."""
+        if later <= earlier:
+            return
+        block = first = self._first[later]
+        while block.height > final.height:
+            block = self._known.get(block.parent, GENESIS)
+        if block.id != final.id:
+            leader, name = self._leaders[later], self._name_of(later)
+            sentence = (
+                f"replica {leader} leads {name} without height {final.height}, final since {self._name_of(earlier)}"
+            )
+            self.violate(sentence, now_ns, [leader], [final.id, first.id])

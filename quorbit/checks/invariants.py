@@ -1,0 +1,490 @@
+"""Checks that ride along on every run: each watches the trace, knows the rules by itself and trusts no replica.
+
+The properties and their precise forms: agreement by parent links, commit order, validity, no double vote,
+certificate soundness, progress, something happened. A longest chain may replace what it has committed: instead of
+agreement and commit order it promises that blocks are deep enough when they are committed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Annotated
+
+from quorbit.checks.proposers import Entitled
+from quorbit.consensus.messages import GENESIS, Block, Certificate, Message, QuorumCertificate, votes_in
+from quorbit.consensus.replica import NUMBERED, Dag, Lottery, ProtocolFacts, ViewNames
+from quorbit.consensus.types import BlockId, Committee, ReplicaId, View
+from quorbit.measure.network_load import Copies
+from quorbit.measure.report_part import ReportPart, Unit
+from quorbit.network.arrays import IntArray
+from quorbit.network.cache import Cache
+from quorbit.node.keys import Notary
+from quorbit.node.mempool import Pool
+from quorbit.node.trace import Observer
+from quorbit.node.wire import Envelope
+from quorbit.time_units import length_text
+
+_REMEMBERED = 1 << 16
+_SHOWN = 5
+
+
+class Violation(ReportPart, frozen=True, kw_only=True):
+    """What a check found wrong, and where in the run: `quorbit trace` shows what led to it."""
+
+    check: str
+    """Name of the check."""
+    sentence: str
+    """The violation in words."""
+    at_s: Annotated[float | None, Unit("s")]
+    """Time of the violation; null if something did not happen until the end."""
+    replicas: Sequence[int]
+    """Replicas that the violation is about."""
+    blocks: Sequence[str]
+    """Hashes of the blocks that the violation is about; empty if the replicas did too little."""
+
+
+@dataclass(frozen=True)
+class Verdict:
+    """The outcome of one check."""
+
+    name: str
+    ok: bool
+    """True if the check found nothing wrong, also because it does not apply."""
+    detail: str
+    violations: tuple[str, ...] = ()
+    first: Violation | None = None
+    """The first violation, if it has a place in the run."""
+    applies: bool = True
+    """False if the check has nothing to say about the run; `detail` then gives the reason."""
+
+
+def _not_applicable(name: str, why: str) -> Verdict:
+    """The verdict of a check that has nothing to say about the run."""
+    return Verdict(name, True, f"not applicable: {why}", applies=False)
+
+
+class Check(Observer):
+    """Base of the checks: collects violations. A check that saw no data is not applicable."""
+
+    name = ""
+
+    def __init__(self) -> None:
+        self.seen = 0
+        self.violations: list[str] = []
+        self.first: Violation | None = None
+        self.broken = 0
+
+    def violate(self, sentence: str, now_ns: int, replicas: Sequence[ReplicaId], blocks: Iterable[BlockId]) -> None:
+        """Record one violation, when it happened, and what it is about; the first few are kept in words."""
+        self.broken += 1
+        if len(self.violations) < _SHOWN:
+            self.violations.append(sentence)
+        if self.first is None:
+            self.first = _violation(self.name, sentence, now_ns, replicas, blocks)
+
+    def commits_alike(self, commits: int) -> None:
+        """Note that so many commits were not shown, because another replica has done the same in the same order."""
+
+    def verdict(self) -> Verdict:
+        """Return the result, at the end of the run."""
+        if not self.seen and not self.broken:
+            return _not_applicable(self.name, f"the run had no {self.subject}")
+        detail = f"{self.broken:,} violations in {self.seen:,} {self.subject}" if self.broken else ""
+        detail = detail or f"{self.seen:,} {self.subject}"
+        return Verdict(self.name, not self.broken, detail, tuple(self.violations), self.first)
+
+    subject = "events"
+
+
+def _violation(
+    check: str, sentence: str, now_ns: int | None, replicas: Iterable[int], blocks: Iterable[BlockId] = ()
+) -> Violation:
+    names = [block.hex() for block in blocks]
+    at_s = None if now_ns is None else now_ns / 1e9
+    return Violation(check=check, sentence=sentence, at_s=at_s, replicas=[*replicas], blocks=names)
+
+
+Heights = dict[int, tuple[BlockId, ReplicaId]]
+"""The block that was first committed at each height, and by whom."""
+
+
+class Agreement(Check):
+    """No two replicas commit different blocks at one height, and each chain grows by parent links. A group of replicas
+    with a chain of its own is compared with itself, unless a third of it are `faulty`: then it promises nothing."""
+
+    name = "agreement"
+    subject = "commits"
+
+    def __init__(self, faulty: frozenset[int] = frozenset()) -> None:
+        super().__init__()
+        self._faulty = faulty
+        self._at_height: Heights = {0: (GENESIS.id, ReplicaId(0))}
+        self._in_group: Cache[tuple[tuple[ReplicaId, ...], bytes], Heights] = Cache(limit=_REMEMBERED)
+
+    def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
+        self._compare(self._at_height, now_ns, replica, block)
+
+    def settled(
+        self, now_ns: int, replica: ReplicaId, members: tuple[ReplicaId, ...], group: bytes, block: Block
+    ) -> None:
+        if 3 * len(self._faulty.intersection(members)) >= len(members):
+            return
+        at_height = self._in_group.get_or_put((members, group), {0: (GENESIS.id, ReplicaId(0))})
+        self._compare(at_height, now_ns, replica, block, f"in a group of {len(members)}, ")
+
+    def _compare(self, at_height: Heights, now_ns: int, replica: ReplicaId, block: Block, where: str = "") -> None:
+        self.seen += 1
+        first, by = at_height.setdefault(block.height, (block.id, replica))
+        if first != block.id:
+            other, own = first.hex()[:8], block.id.hex()[:8]
+            sentence = f"{where}height {block.height}: replica {by} has {other}, replica {replica} has {own}"
+            self.violate(sentence, now_ns, [by, replica], [first, block.id])
+            return
+        below = at_height.get(block.height - 1)
+        if below is None or below[0] != block.parent:
+            sentence = f"{where}height {block.height}: {block.id.hex()[:8]} does not extend what was committed below it"
+            self.violate(sentence, now_ns, [replica], [*([below[0]] if below else []), block.id])
+
+
+class CommitOrder(Check):
+    """Each replica commits each height once, lowest first, each block on the one before."""
+
+    name = "commit order"
+    subject = "commits"
+
+    def __init__(self, n: int) -> None:
+        super().__init__()
+        self._last: list[Block] = [GENESIS] * n
+
+    def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
+        self.seen += 1
+        last = self._last[replica]
+        self._last[replica] = block
+        if block.parent != last.id or block.height != last.height + 1:
+            sentence = f"replica {replica} committed height {block.height} after height {last.height}"
+            self.violate(sentence, now_ns, [replica], [last.id, block.id])
+
+
+class Confirmations(Check):
+    """Each replica of a longest chain commits a block once it has `deep` confirmations on the replica's chain, and on
+    the block that it has committed below it. A longer branch may replace what was committed."""
+
+    name = "confirmations"
+    subject = "commits"
+
+    def __init__(self, n: int, deep: int) -> None:
+        super().__init__()
+        self._deep = deep
+        self._known: dict[BlockId, Block] = {GENESIS.id: GENESIS}
+        self._far: dict[BlockId, Block] = {GENESIS.id: GENESIS}
+        """An ancestor of each block, as far below it as makes any other one a few steps away (Myers, "An applicative
+        random-access stack", 1983)."""
+        self._tips = [GENESIS] * n
+        self._last = [GENESIS] * n
+        self._confirmed: dict[BlockId, Block] = {}
+        """The highest block with enough confirmations on the chain that ends with each tip."""
+        self.first_reversal: Violation | None = None
+        """The first time that a replica replaced what it had committed. That is allowed, but perhaps not so often."""
+
+    def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
+        if block.id in self._known:
+            return
+        self._known[block.id] = block
+        parent = self._known.get(block.parent)
+        if parent is None or parent.height != block.height - 1:
+            return
+        far = self._far.get(parent.id, parent)
+        farther = self._far.get(far.id, far)
+        alike = parent.height - far.height == far.height - farther.height
+        self._far[block.id] = farther if alike else parent
+
+    def adopted(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
+        self._tips[replica] = block
+
+    def commits_alike(self, commits: int) -> None:
+        self.seen += commits
+
+    def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
+        self.seen += 1
+        last, self._last[replica] = self._last[replica], block
+        if not self._deep_enough(self._tips[replica], block):
+            sentence = f"replica {replica} committed height {block.height} without {self._deep} confirmations"
+            self.violate(sentence, now_ns, [replica], [block.id])
+        elif block.parent != last.id:
+            self._check_reversal(now_ns, replica, last, block)
+
+    def _check_reversal(self, now_ns: int, replica: ReplicaId, last: Block, block: Block) -> None:
+        """Let a block take the place of one that was committed, if they have the same parent."""
+        replaced = self._ancestor(last, block.height)
+        if block.parent != self._ancestor(last, block.height - 1).id or block.id == replaced.id:
+            sentence = f"replica {replica} committed height {block.height} after height {last.height}"
+            self.violate(sentence, now_ns, [replica], [last.id, block.id])
+        elif self.first_reversal is None:
+            old, new = replaced.id.hex()[:8], block.id.hex()[:8]
+            sentence = f"height {block.height}: replica {replica} had {old} and has {new}"
+            self.first_reversal = _violation("reversals", sentence, now_ns, [replica], [replaced.id, block.id])
+
+    def _deep_enough(self, tip: Block, block: Block) -> bool:
+        """True if the block has its confirmations on the chain that ends with `tip`, or if no tip was ever named."""
+        confirmed = self._confirmed.get(tip.id)
+        if confirmed is None:
+            confirmed = self._confirmed[tip.id] = self._ancestor(tip, tip.height - self._deep + 1)
+        return block.id == confirmed.id or tip is GENESIS or block.id == self._ancestor(confirmed, block.height).id
+
+    def _ancestor(self, block: Block, height: int) -> Block:
+        """The ancestor at `height`; the block itself if it is not higher."""
+        height = max(0, height)
+        while block.height > height:
+            far = self._far.get(block.id)
+            block = self._known.get(block.parent, GENESIS) if far is None or far.height < height else far
+        return block
+
+
+class Validity(Check):
+    """A committed block was proposed by the leader of its view, or by another replica that the protocol lets propose
+    then, signed by it, with payload from the workload."""
+
+    name = "validity"
+    subject = "proposals and commits"
+
+    def __init__(
+        self,
+        facts: ProtocolFacts,
+        committee: Committee,
+        notary: Notary,
+        mempool: Pool,
+        entitled: Entitled,
+        name_of: ViewNames = NUMBERED,
+    ) -> None:
+        super().__init__()
+        self._name_of = name_of
+        self._led = not isinstance(facts.shape, Lottery | Dag)
+        self._committee = committee
+        self._entitled = entitled
+        self._notary = notary
+        self._mempool = mempool
+        self._proposed: dict[BlockId, tuple[Block, str]] = {}
+        self._signed: set[BlockId] = set()
+        self._known: dict[BlockId, Block] = {GENESIS.id: GENESIS}
+
+    def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
+        allowed = self._entitled(block, message) if self._led and block.proposer == replica else ()
+        if block.id in self._proposed:
+            return
+        self.seen += 1
+        fault = ""
+        parent = self._known.get(block.parent)
+        if block.proposer != replica:
+            fault = f"names replica {block.proposer} as its proposer but came from replica {replica}"
+        elif self._led and replica not in allowed:
+            why = "does not lead" if len(allowed) == 1 else "may not propose in"
+            fault = f"was proposed by replica {replica}, which {why} {self._name_of(block.view)}"
+        elif parent is None or block.height != parent.height + 1:
+            fault = "has a parent that nobody proposed"
+        elif not self._mempool.valid(block.payload, parent, now_ns):
+            fault = "carries transactions that were not submitted by then or are already in its chain"
+        self._proposed[block.id] = (block, fault)
+        self._known[block.id] = block
+
+    def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
+        message, sender = envelope.message, envelope.sender
+        block = message.proposes()
+        blocks: Sequence[Block] = (block,) if block is not None else getattr(message, "blocks", ())
+        if any(each.proposer == sender for each in blocks) and self._notary.check(envelope):
+            # A replica may have proposed a block to itself alone. It signs for the block when it sends it to others
+            # that have asked for it.
+            self._signed.update(each.id for each in blocks if each.proposer == sender)
+
+    def commits_alike(self, commits: int) -> None:
+        self.seen += commits
+
+    def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
+        self.seen += 1
+        _, fault = self._proposed.get(block.id, (block, "was never proposed"))
+        if not fault and self._committee.n > 1 and block.id not in self._signed:
+            fault = "was never sent with a good signature"
+        if fault:
+            sentence = f"replica {replica} committed height {block.height}, which {fault}"
+            self.violate(sentence, now_ns, [replica], [block.id])
+
+
+class NoDoubleVote(Check):
+    """An honest replica votes for one block only in each phase of a view (of a height of a view in PBFT).
+
+    `Message.votes` says what counts as a vote: also a vote to skip a view, and a vertex of a DAG.
+    """
+
+    name = "no double vote"
+    subject = "votes"
+
+    def __init__(self, facts: ProtocolFacts, honest: frozenset[int], name_of: ViewNames = NUMBERED) -> None:
+        super().__init__()
+        self._name_of = name_of
+        self._honest = honest
+        self._by_height = "height" in facts.one_vote_per
+        self._votes: Cache[tuple[ReplicaId, str, View, int], BlockId] = Cache(limit=_REMEMBERED)
+
+    def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
+        sender = envelope.sender
+        if sender not in self._honest:
+            return
+        for phase, view, height, block in votes_in(envelope.message):
+            self.seen += 1
+            first = self._votes.get_or_put((sender, phase, view, height if self._by_height else 0), block)
+            if first != block:
+                sentence = f"replica {sender} voted twice in {self._name_of(view)} ({phase})"
+                self.violate(sentence, now_ns, [sender], filter(None, (first, block)))
+
+
+class CertificateSoundness(Check):
+    """Every certificate from an honest replica has good signatures of enough distinct members. No certificate, not even
+    from a Byzantine replica, contradicts a quorum for another block in the same phase and view.
+
+    Where fewer votes than a quorum make a certificate, a quorum may be spread over several certificates. Two of them
+    may then name different blocks in one phase and view, as long as neither block has a quorum.
+    """
+
+    name = "certificate soundness"
+    subject = "certificates"
+
+    def __init__(
+        self,
+        facts: ProtocolFacts,
+        committee: Committee,
+        notary: Notary,
+        honest: frozenset[int],
+        name_of: ViewNames = NUMBERED,
+    ) -> None:
+        super().__init__()
+        self._name_of = name_of
+        self._by_height = "height" in facts.one_vote_per
+        self._honest = honest
+        self._committee = committee
+        self._size = facts.certificate_size(committee)
+        self._notary = notary
+        self._checked: Cache[Certificate, None] = Cache(limit=_REMEMBERED >> 6)
+        self._voters: Cache[tuple[str, View, int], dict[BlockId, int]] = Cache(limit=_REMEMBERED)
+        """One bit for each replica that a certificate names, by phase, view, height and block."""
+
+    def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
+        for certificate in envelope.message.certificates():
+            if not certificate.signers or certificate in self._checked:
+                continue
+            self._checked.put(certificate, None)
+            self.seen += 1
+            signers, members = set(certificate.signers), set(range(self._committee.n))
+            place = f"a certificate of {self._name_of(certificate.view)} sent by replica {envelope.sender}"
+            if not signers <= members or self._committee.votes(signers) < self._size:
+                fault = f"has {self._committee.votes(signers & members)} distinct signers' votes, not {self._size}"
+                self._blame(now_ns, envelope.sender, certificate, f"{place} {fault}")
+            elif not self._notary.vouches(certificate.evidence()):
+                fault = "carries a signature that does not verify"
+                self._blame(now_ns, envelope.sender, certificate, f"{place} {fault}")
+            elif isinstance(certificate, QuorumCertificate):
+                self._compare(now_ns, envelope.sender, certificate, place)
+
+    def _blame(self, now_ns: int, sender: ReplicaId, certificate: Certificate, sentence: str) -> None:
+        """Record a worthless certificate as a violation if an honest replica has sent it. Honest replicas do not even
+        pass one on. If another one sends it later, it is checked again."""
+        if sender in self._honest:
+            blocks = [certificate.block] if isinstance(certificate, QuorumCertificate) else []
+            self.violate(sentence, now_ns, [sender], blocks)
+        else:
+            del self._checked[certificate]
+
+    def _votes_in(self, bits: int) -> int:
+        return self._committee.votes([i for i in map(ReplicaId, range(self._committee.n)) if bits >> i & 1])
+
+    def _compare(self, now_ns: int, sender: ReplicaId, certificate: QuorumCertificate, place: str) -> None:
+        height = certificate.height if self._by_height else 0
+        slot = (certificate.phase, certificate.view, height)
+        voters = self._voters.get_or_put(slot, {})
+        for signer in certificate.signers:
+            voters[certificate.block] = voters.get(certificate.block, 0) | 1 << signer
+        if len(voters) > 1 and max(map(self._votes_in, voters.values())) >= self._committee.quorum:
+            self.violate(f"{place} contradicts another one of the same place", now_ns, [sender], voters)
+
+
+def progress_verdict(
+    commits: int, expected: bool, replicas: Iterable[int] = (), *, stopped_early: bool = False
+) -> Verdict:
+    """The verdict that a block was committed, or none if the scenario expects none. It does not apply to a run that was
+    stopped before. `replicas` are those that could have committed."""
+    word = "commits" if commits != 1 else "commit"
+    if expected and not commits and stopped_early:
+        return _not_applicable("progress", "the run was stopped before anything was committed")
+    if expected and not commits:
+        sentence = "nothing was committed"
+        return Verdict("progress", False, "0 commits", (sentence,), _violation("progress", sentence, None, replicas))
+    if expected:
+        return Verdict("progress", True, f"{commits:,} {word}")
+    violations = () if not commits else (f"{commits} {word} where the scenario expects none",)
+    return Verdict("progress", not commits, f"{commits} {word}, none expected", violations)
+
+
+def reversals_verdict(
+    reversed_blocks: int, committed: int, at_most: int | None, first: Violation | None = None
+) -> Verdict:
+    """The verdict that a longest chain reversed at most as many committed blocks as the scenario allows; `first` is the
+    first reversal."""
+    detail = f"{reversed_blocks:,} of {committed:,} committed blocks were reversed"
+    if at_most is None:
+        return _not_applicable("reversals", f"{detail}, and expect.reversals_at_most sets no limit")
+    if not committed:
+        return _not_applicable("reversals", "no block was committed")
+    detail = f"{detail}, {at_most} may be"
+    ok = reversed_blocks <= at_most
+    return Verdict("reversals", ok, detail, () if ok else (detail,), None if ok else first)
+
+
+def recovery_verdict(last_commits_ns: Mapping[int, int], after_ns: int, end_ns: int) -> Verdict:
+    """The verdict that replicas went on after `after_ns`, by the time of each one's last commit, -1 if there is none.
+
+    It does not apply to a run that ends before.
+    """
+    after = length_text(after_ns / 1e9)
+    if after_ns >= end_ns:
+        return _not_applicable("recovery", f"the run ends before {after}")
+    if not last_commits_ns:
+        return _not_applicable("recovery", "no honest replica is up at the end of the run")
+    stuck = sorted(replica for replica, at_ns in last_commits_ns.items() if at_ns < after_ns)
+    violations = tuple(f"replica {replica} has committed nothing after {after}" for replica in stuck[:_SHOWN])
+    detail = f"{len(last_commits_ns) - len(stuck)} of {len(last_commits_ns)} replicas went on after {after}"
+    first = _violation("recovery", violations[0], None, stuck) if stuck else None
+    return Verdict("recovery", not stuck, detail, violations, first)
+
+
+def something_happened_verdict(
+    n: int, deliveries: int, faults: Iterable[tuple[str, str]], *, stopped_early: bool = False
+) -> Verdict:
+    """The verdict that messages arrived, unless the run was stopped before, and that every fault of the scenario can
+    have an effect.
+
+    `faults` are their names, each with what is wrong with it, or an empty text.
+    """
+    faults = list(faults)
+    violations = [f"fault {name} changed nothing: {mistake}" for name, mistake in faults if mistake]
+    if n > 1 and not deliveries and not stopped_early:
+        violations.append("no message was delivered")
+    if not violations and not deliveries and not faults:
+        return _not_applicable("something happened", "the run had no messages and no faults")
+    detail = f"{deliveries:,} deliveries, {len(faults)} fault{'s' * (len(faults) != 1)}"
+    return Verdict("something happened", not violations, detail, tuple(violations))
+
+
+def conservation_verdict(copies: Copies) -> Verdict:
+    """The verdict that each copy of a message was delivered, dropped with a reason, or under way at the end."""
+    missing = copies.sent - copies.delivered - copies.dropped - copies.under_way
+    if not copies.sent and not missing:
+        return _not_applicable("conservation", "no message was sent")
+    fates = f"{copies.delivered:,} delivered, {copies.dropped:,} dropped, {copies.under_way:,} under way"
+    sentence = f"{abs(missing)} copies are {'unaccounted for' if missing > 0 else 'accounted for twice'}"
+    return Verdict("conservation", not missing, f"{copies.sent:,} copies: {fates}", (sentence,) if missing else ())
+
+
+def bound_verdict(ok: bool | None, check: str) -> Verdict:
+    """The verdict that no block was faster than the zero-load bound. `ok` is None if that does not apply; `check` is
+    the outcome in words."""
+    violations = (check.removeprefix("FAILED: "),) if ok is False else ()
+    return Verdict("zero-load bound", ok is not False, check, violations, applies=ok is not None)

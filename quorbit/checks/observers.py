@@ -1,0 +1,222 @@
+"""The observers of a run, the same whichever engine runs it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from quorbit.checks.elections import Elections
+from quorbit.checks.invariants import (
+    Agreement,
+    CertificateSoundness,
+    Check,
+    CommitOrder,
+    Confirmations,
+    NoDoubleVote,
+    Validity,
+)
+from quorbit.checks.proposers import entitled_in
+from quorbit.consensus.messages import Message
+from quorbit.consensus.replica import Dag, Lottery
+from quorbit.consensus.types import Committee, ReplicaId
+from quorbit.measure.digest import Digest
+from quorbit.measure.ledger import Ledger
+from quorbit.measure.one_order import OneOrder
+from quorbit.measure.recorder import ListeningRecorder, Recorder
+from quorbit.network.arrays import IntArray
+from quorbit.network.bus import Directions
+from quorbit.network.delivery.store_and_forward import StoreAndForward
+from quorbit.network.delivery.traffic import Traffic
+from quorbit.node.keys import Notary
+from quorbit.node.mempool import Pool
+from quorbit.node.trace import Observer
+from quorbit.node.wire import Envelope, can_aggregate
+from quorbit.scenario.fault_menu import FAULTS
+from quorbit.world.run_settings import Setup, protocol_parameters
+from quorbit.world.stakes import committee_with, in_stakes
+
+AMPLE: Final = 3.0
+"""Replicas wait long for a leader that is down if Δ is so many times the slowest route."""
+
+
+@dataclass(frozen=True, eq=False)
+class Watch:
+    """The observers of one run."""
+
+    traffic: Traffic
+    ledger: Ledger
+    digest: Digest
+    recorder: Recorder
+    checks: list[Check]
+    in_one_order: bool = False
+    """True if replicas agree on the order of blocks that were proposed side by side."""
+
+    def observers(self) -> list[Observer]:
+        """The observers that every run has, in the order in which they observe."""
+        if self.in_one_order:
+            return [self.digest, OneOrder(self.ledger, [self.recorder, *self.checks])]
+        return [self.digest, self.ledger, self.recorder, *self.checks]
+
+
+class TrafficWatch(Observer):
+    """Counts each message on the links of its routes, as it leaves."""
+
+    def __init__(self, traffic: Traffic, n: int) -> None:
+        self._traffic = traffic
+        self._directions = Directions(n)
+
+    def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
+        targets = self._directions.targets(envelope.sender, envelope.to)
+        self._traffic.count(envelope.sender, targets, due_ns, envelope.size_bytes, now_ns)
+
+    def carried(
+        self, now_ns: int, source: int, target: int | None, kind: str, size_bytes: int, due_ns: IntArray
+    ) -> None:
+        self._traffic.count(source, self._directions.targets(source, target), due_ns, size_bytes, now_ns)
+
+
+class StorageWatch(Observer):
+    """Follows each message from contact to contact, as its sender did when it left: nodes only tell when it arrives."""
+
+    def __init__(self, traffic: Traffic, storing: StoreAndForward, n: int) -> None:
+        self._traffic = traffic
+        self._storing = storing
+        self._directions = Directions(n)
+
+    def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
+        targets = self._directions.targets(envelope.sender, envelope.to)
+        self._traffic.count_drops(envelope.sender, targets, due_ns, envelope.size_bytes, now_ns)
+        self._storing.carry(envelope.sender, targets, envelope.size_bytes, now_ns)
+
+
+def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
+    """The observers for a run; the checks verify signatures with `notary`."""
+    facts, committee, honest = setup.facts, setup.committee, setup.honest
+    n = committee.n
+    order: list[Check] = [Agreement(setup.config.faulty), CommitOrder(n)]
+    ledger, mined = Ledger(n), isinstance(facts.shape, Lottery)
+    if mined:
+        parameters = protocol_parameters(setup.scenario, setup.protocol)
+        order = [Confirmations(n, getattr(parameters, "confirmations", 1))]
+    # Where messages do not know their arrivals when they leave, the recorder notes these itself.
+    recorder = Recorder if setup.messaging.arrivals_known else ListeningRecorder
+    return Watch(
+        traffic=Traffic(setup.world.whole_plan, setup.config.duration_ns),
+        ledger=ledger,
+        digest=Digest(f"{facts.name}/{n}".encode()),
+        recorder=recorder(ledger, mined=mined),
+        checks=[
+            *order,
+            Validity(facts, committee, notary, mempool, entitled_in(setup), setup.view_name),
+            NoDoubleVote(facts, honest, setup.view_name),
+            CertificateSoundness(facts, committee, notary, honest, setup.view_name),
+            *([Elections(honest, setup.view_name)] if facts.elected else []),
+        ],
+        in_one_order=isinstance(facts.shape, Dag),
+    )
+
+
+def setup_warnings(setup: Setup) -> Iterator[str]:
+    """A sentence for each thing in a run's setup that a reader of its result must not overlook."""
+    yield from setup.world.warnings
+    if setup.scenario.program:
+        yield (
+            f"the scenario's programs did not run: this is {setup.scenario.consensus.protocol} at the same places, and "
+            "quorbit emulate runs them"
+        )
+    yield from _quorum_warning(setup)
+    yield from _weights_warning(setup)
+    yield from _too_many_warning(setup)
+    yield from _too_few_warning(setup)
+    yield from _ample_delta_warning(setup)
+    yield from _verification_warning(setup)
+
+
+def _verification_warning(setup: Setup) -> Iterator[str]:
+    """Warn of a kind of verification that none of the protocol's messages can use."""
+    verification, messages, name = setup.scenario.compute.verification, setup.protocol.messages, setup.facts.name
+    if verification == "aggregate" and not can_aggregate(messages):
+        yield f'compute.verification = "aggregate" only makes signatures longer: {name} sends no certificates'
+    elif verification == "batch" and all(
+        kind.evidence is Message.evidence and kind.certificates is Message.certificates for kind in messages
+    ):
+        yield f'compute.verification = "batch" has no effect: each message of {name} has only one signature'
+
+
+def _quorum_warning(setup: Setup) -> Iterator[str]:
+    committee, facts, given = setup.committee, setup.facts, setup.scenario.consensus.quorum
+    safe = committee_with(committee.weights, facts).quorum
+    if given is None or committee.quorum == safe or facts.timeout_deltas is None:
+        return
+    kind = "unsafe" if committee.quorum < safe else "larger than needed"
+    pair = "a quorum and any certificate" if facts.small_certificates else "any two quorums"
+    n, from_votes = in_stakes(committee.total, committee), in_stakes(safe, committee)
+    yield f"consensus.quorum = {given} is {kind} for n = {n}: {pair} share an honest replica from {from_votes}"
+
+
+def _too_many_warning(setup: Setup) -> Iterator[str]:
+    committee, faulty = setup.committee, setup.config.faulty
+    who = f"{len(faulty)} of n = {committee.n} replicas are Byzantine"
+    nothing = "the protocol promises nothing"
+    if len(faulty) == committee.n:  # perhaps one after the other
+        nothing += ", and nobody is left whose commits count"
+    if isinstance(setup.facts.shape, Lottery):
+        power = sum(committee.weights[each] for each in faulty) / sum(committee.weights)
+        if power >= 0.5:
+            yield f"{who} with {power:.0%} of the power, not less than half: {nothing}"
+        return
+    votes, f = committee.votes([ReplicaId(each) for each in faulty]), committee.f
+    if committee.planes:
+        if not committee.bears([ReplicaId(each) for each in faulty]):
+            yield f"{who} and have more than {f} of {len(committee.planes)} planes in their hands: {nothing}"
+    elif votes > f:
+        few, all_, most = (in_stakes(each, committee) for each in (votes, committee.total, f))
+        with_stakes = "" if committee.stakes is None else f" with {few} of {all_} votes"
+        yield f"{who}{with_stakes}, more than f = {most}: {nothing}"
+
+
+def _too_few_warning(setup: Setup) -> Iterator[str]:
+    committee = setup.committee
+    crashed = {replica for replica, windows in enumerate(setup.down) if any(end_ns is None for _, end_ns in windows)}
+    cut_off = _cut_off_for_good(setup) - crashed
+    gone = [ReplicaId(replica) for replica in sorted(crashed | cut_off)]
+    left = committee.total - committee.votes(committee.silenced(gone, most=lambda size: Committee.of(size).spare))
+    if gone and left < committee.quorum and not isinstance(setup.facts.shape, Lottery):
+        some, all_, quorum = (in_stakes(votes, committee) for votes in (left, committee.total, committee.quorum))
+        few = f"only {some} of {all_} votes are left, fewer than the quorum of {quorum}"
+        how = " or ".join([*(["crash"] if crashed else []), *(["are cut off"] if cut_off else [])])
+        yield f"too many replicas {how} for good: {few}, and nothing becomes final after that"
+
+
+def _ample_delta_warning(setup: Setup) -> Iterator[str]:
+    """Timeouts are multiples of Δ. One that nobody has chosen decides how protocols compare where leaders are down."""
+    scenario, consensus = setup.scenario, setup.scenario.consensus
+    chosen = consensus.model_fields_set & {"delta_ms", "timeout_ms"} or setup.facts.timeout_deltas is None
+    if chosen or not scenario.fault or not scenario.shell:
+        return
+    start = setup.world.plan.at(0)
+    slowest_ms = start.delay_ns.max(initial=0, where=start.reachable) / 1e6
+    if consensus.delta_ms > AMPLE * slowest_ms > 0:
+        yield (
+            f"consensus.delta_ms was left out and is {consensus.delta_ms:g}, but the slowest route takes"
+            f" {slowest_ms:.3g} ms: with a smaller one, replicas give up sooner on leaders that are down"
+        )
+
+
+def _cut_off_for_good(setup: Setup) -> set[int]:
+    """The replicas at places that an outage takes away and never gives back. They do not even hear each other."""
+    return {
+        replica
+        for fault, episodes in zip(setup.scenario.fault, setup.world.episodes, strict=True)
+        if FAULTS[fault.kind].harms == "places"
+        for episode in episodes
+        if episode.window.end_ns is None
+        for replica in episode.target.replicas
+    }
+
+
+def _weights_warning(setup: Setup) -> Iterator[str]:
+    counts = setup.facts.by_stake or isinstance(setup.facts.shape, Lottery)
+    if not counts and len(set(setup.committee.weights)) > 1:
+        yield f"weights change nothing: {setup.facts.name} gives every replica one vote"

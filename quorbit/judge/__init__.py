@@ -1,1 +1,0 @@
-"""The judgement of a run: checks that ride along, and the least time that light allows."""

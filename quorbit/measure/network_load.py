@@ -1,0 +1,433 @@
+"""The load of the network: what links carried, what became of copies, and how much each member sent."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass
+from typing import Annotated
+
+import msgspec
+import numpy as np
+
+from quorbit.measure.ledger import Ledger
+from quorbit.measure.report_part import GERVAIS16, NEITHER, AtMost, Beside, ReportPart, Source, Unit
+from quorbit.measure.statistics import MS, Summary, summary
+from quorbit.network.delivery.in_flight import Delays
+from quorbit.network.delivery.relay_buffers import Waiting
+from quorbit.network.delivery.store_and_forward import StoreAndForward
+from quorbit.network.delivery.traffic import NO_LOADS, Loads, Traffic
+from quorbit.network.routes.handover import Turn
+from quorbit.network.routes.mesh import LinkClass
+from quorbit.network.spreading.gossip import GossipAccount
+from quorbit.scenario.places import ORBIT, place_of
+
+_BUSIEST = 10
+
+
+@dataclass(frozen=True)
+class LinkUse:
+    """The use of a directed link; beyond messages and bytes only links with queues know."""
+
+    messages: int
+    bytes: int
+    kind: str | None = None
+    utilisation: float | None = None
+    """Share of the run in which the link was transmitting."""
+    waited_ns: int = 0
+    longest_wait_ns: int = 0
+    propagated_ns: int = 0
+    dropped: int = 0
+
+
+class Copies(ReportPart, frozen=True):
+    """The copies of messages that were sent, by what became of them."""
+
+    sent: Annotated[int, NEITHER]
+    """Number of copies that members, or relays of a flood, sent each other."""
+    delivered: Annotated[int, NEITHER]
+    """Number of copies that arrived, at replicas that are down as well."""
+    dropped: int
+    """Number of copies that were lost."""
+    under_way: Annotated[int, NEITHER]
+    """Number of copies still under way when the run ends."""
+
+
+@dataclass(frozen=True)
+class Carried:
+    """Everything an engine says of its network when a run is over."""
+
+    links: Mapping[tuple[str, str], LinkUse]
+    drops: Mapping[str, int]
+    copies: Copies | None = None
+    """Copies by what became of them; None over real nodes, where nobody can count them."""
+    delays: Delays | None = None
+    """The parts of one-way delay; only in the `links` model."""
+    gossip: GossipAccount | None = None
+    sent_bytes: Sequence[int] = ()
+    received_bytes: Sequence[int] = ()
+    total_sent_bytes: int | None = None
+    """Bytes that all members sent, clients among them; None over real nodes, which do not count them."""
+    peak_bytes: Sequence[int] = ()
+    """Bytes that each member sent in its busiest second."""
+    egress_bytes: Sequence[int] = ()
+    """Bytes that the proposer itself sent at once, for each proposal."""
+    loads: Loads = NO_LOADS
+    """What the links carried, second by second."""
+    digest: bytes = b""
+    """State of the queues that enters the run's digest."""
+    waiting: Mapping[str, Waiting] | None = None
+    """The messages that waited for a contact, by place; None where none does."""
+
+
+def carried_by_routes(traffic: Traffic) -> Carried:
+    """The load of the links where only routes are known."""
+    loads = traffic.loads()
+    return Carried({link: LinkUse(*use) for link, use in loads.per_link().items()}, traffic.drops, loads=loads)
+
+
+def carried_by_contacts(traffic: Traffic, storing: StoreAndForward) -> Carried:
+    """The load of the links where messages wait for contacts, and how long they did."""
+    loads, waiting = storing.loads(), storing.waiting()
+    links = {link: LinkUse(*use) for link, use in loads.per_link().items()}
+    return Carried(links, traffic.drops, loads=loads, waiting=waiting)
+
+
+class KindTraffic(ReportPart, frozen=True, kw_only=True):
+    """The messages of one kind."""
+
+    messages: int
+    """Number of messages of this kind, one for each receiver."""
+    bytes: Annotated[int, Unit("B")]
+    """Size of all messages of this kind, with their transactions."""
+
+
+class BusyLink(ReportPart, frozen=True, kw_only=True):
+    """The load of one directed link."""
+
+    source: str = msgspec.field(name="from")
+    """Endpoint at which the link begins."""
+    target: str = msgspec.field(name="to")
+    """Endpoint at which the link ends."""
+    messages: int
+    """Number of transmissions over the link."""
+    bytes: Annotated[int, Unit("B")]
+    """Number of bytes transmitted over the link."""
+    utilisation: Annotated[float | None, AtMost(1.0)] = None
+    """Share of the run in which the link was transmitting; only for links with queues."""
+    queueing_ms: Annotated[float | None, Unit("ms"), Beside("utilisation")] = None
+    """Mean time that a message waited for the link; only for links with queues."""
+    longest_queueing_ms: Annotated[float | None, Unit("ms")] = None
+    """Longest time that a message waited for the link; only for links with queues."""
+
+
+class DelayParts(ReportPart, frozen=True, kw_only=True):
+    """The parts of one-way delay, as means over the copies that arrived."""
+
+    propagation: float | None
+    """Time that signals took along the links."""
+    transmission: float | None
+    """Time that it took to put the messages on the links."""
+    queueing: float | None
+    """Time that messages waited for busy links."""
+    processing: float | None
+    """Time that forwarding took at the hops."""
+    one_way: float | None
+    """Time from sending to arrival: the sum of propagation, transmission, queueing and processing."""
+    longest_queueing: float
+    """Longest time that one copy waited for links."""
+
+
+class LinkUtilisation(ReportPart, frozen=True, kw_only=True):
+    """Utilisation of the links of a class."""
+
+    mean: Annotated[float, AtMost(1.0)]
+    """Mean utilisation over the links."""
+    max: Annotated[float, AtMost(1.0)]
+    """Utilisation of the busiest link."""
+
+
+class LinkQueueing(ReportPart, frozen=True, kw_only=True):
+    """Time that messages waited for the links of a class."""
+
+    mean: float | None
+    """Mean wait of a message for a link."""
+    max: float
+    """Longest wait of a message for a link."""
+
+
+class LinkPropagation(ReportPart, frozen=True, kw_only=True):
+    """Percentiles of links' propagation delays over messages; empty if none crossed a link."""
+
+    p50: float | None = None
+    """Median propagation delay of a message on a link."""
+    p90: float | None = None
+    """Delay that 90 % of the messages did not exceed."""
+    p99: float | None = None
+    """Delay that 99 % of the messages did not exceed."""
+    max: float | None = None
+    """Longest propagation delay."""
+
+
+class LinkClassLoad(ReportPart, frozen=True, kw_only=True):
+    """The load of one class of directed links, over those that carried anything."""
+
+    links: Annotated[int, NEITHER]
+    """Number of links of this class that carried or dropped anything."""
+    messages: int
+    """Number of transmissions over links of this class."""
+    bytes: Annotated[int, Unit("B")]
+    """Number of bytes transmitted over links of this class."""
+    dropped: int
+    """Number of messages that links of this class dropped."""
+    utilisation: LinkUtilisation
+    """Share of the run in which a link was transmitting."""
+    queueing_ms: Annotated[LinkQueueing, Unit("ms")]
+    """Time that a message waited for a link."""
+    propagation_ms: Annotated[LinkPropagation, Unit("ms")]
+    """Propagation delay of a link, over the messages that crossed it."""
+    busiest: BusyLink
+    """The link that was transmitting for the longest time."""
+
+
+class GossipLoad(ReportPart, frozen=True, kw_only=True):
+    """The messages that gossip sent between peers."""
+
+    rumours: Annotated[int, NEITHER]
+    """Number of messages that members broadcast."""
+    bodies: int
+    """Number of whole copies of broadcast messages that peers sent each other."""
+    duplicates: int
+    """Number of whole copies whose receiver had the message already."""
+    announcements: int
+    """Number of announcements of a message."""
+    requests: int
+    """Number of requests for an announced message."""
+    redundancy: float | None
+    """Number of whole copies for each broadcast message and receiver; 1 if no receiver gets a message twice."""
+
+
+class PlaceStorage(ReportPart, frozen=True, kw_only=True):
+    """The messages that waited at one place for a contact."""
+
+    messages: int
+    """Number of messages that waited there, or have waited until the end of the run."""
+    mean_ms: Annotated[float, Unit("ms")]
+    """Mean time that they waited there."""
+    longest_ms: Annotated[float, Unit("ms")]
+    """Longest time that a message waited there."""
+    most_bytes: Annotated[int, Unit("B")]
+    """Greatest size of all messages that waited there at once."""
+
+
+class NetworkMetrics(ReportPart, frozen=True, kw_only=True):
+    """The `network` part of a result."""
+
+    messages: int
+    """Number of messages, each counted once for every receiver, whether it arrived or not and however it spread."""
+    bytes: Annotated[int, Unit("B")]
+    """Encoded size of all messages with their transactions. Every receiver counts as a whole copy, even if the message
+    spread over a tree or as a compact block."""
+    by_kind: Mapping[str, KindTraffic]
+    """Messages and bytes of each kind of message."""
+    link_transmissions: int
+    """Number of transmissions over links: a copy counts once for each link that it crossed, and a packet where packets
+    travel alone."""
+    link_bytes: Annotated[int, Unit("B")]
+    """Number of bytes transmitted over links, counted once for each link that they crossed."""
+    busiest_links: Sequence[BusyLink]
+    """The ten directed links that carried the most bytes."""
+    busiest_lasers_share: Annotated[float | None, AtMost(1.0)] = None
+    """Share of all bytes on lasers that the busiest tenth of the lasers carried; 0.1 if all carried the same. The two
+    directions of a laser count as two lasers, and idle lasers count as well; only with satellites."""
+    drops: Mapping[str, int]
+    """Number of copies that never arrived, by reason."""
+    copies: Annotated[Copies | None, Source("conservation of copies")] = None
+    """Copies of messages and what became of them. Each number is counted on its own, and the check `conservation` adds
+    them up. Not over MQTT."""
+    egress_mbps: Annotated[Summary | None, Unit("Mbit/s"), GERVAIS16, Beside("copies")] = None
+    """Mean rate at which a replica sends, over replicas; what it passes on for others is included. Not over MQTT."""
+    egress_peak_mbps: Annotated[Summary | None, Unit("Mbit/s"), GERVAIS16, Beside("copies")] = None
+    """Rate at which a replica sends in its busiest second, over replicas. Seconds begin with the run. Not over MQTT."""
+    ingress_mbps: Annotated[Summary | None, Unit("Mbit/s"), GERVAIS16, Beside("copies")] = None
+    """Mean rate at which a replica receives, over replicas; duplicates are included. Not over MQTT."""
+    leader_egress_kb: Annotated[
+        Summary | None, Unit("kB"), Source("Biely et al., S-Paxos, SRDS 2012"), Beside("copies")
+    ] = None
+    """Bytes that a proposer itself sends at once of a proposal, over proposals; what others request later is not
+    included. Not over MQTT."""
+    delays_ms: Annotated[DelayParts | None, Unit("ms"), Source("Kurose and Ross, Computer Networking, section 1.4")] = (
+        None
+    )
+    """Parts of one-way delay; only in the `links` model."""
+    by_link_class: Annotated[
+        Mapping[str, LinkClassLoad] | None, Source("Little 1961; Kleinrock, Queueing Systems I, 1975, chapter 2")
+    ] = None
+    """Load of each class of links that carried anything; only in the `links` model."""
+    gossip: Annotated[GossipLoad | None, Source("Vyzovitis et al., arXiv 2007.02754")] = None
+    """Messages of gossip by what they were for; only where broadcasts spread by gossip."""
+    storage: Annotated[Mapping[str, PlaceStorage] | None, Source("contact graph routing, CCSDS 734.3-B-1")] = None
+    """Messages that waited for a contact, by place; only with `store_and_forward`."""
+    handovers: int | None
+    """Number of ground-satellite links chosen at a reconfiguration that were not there before; null without satellites.
+    """
+    acquisitions: int | None
+    """Number of laser links that had to be acquired after the start; null without satellites."""
+    rejected: Mapping[str, int]
+    """Number of messages that arrived and were rejected, by reason."""
+
+
+def network_metrics(
+    carried: Carried,
+    ledger: Ledger,
+    seconds: float,
+    turns: Mapping[int, Turn] | None,
+    receiver_down: int = 0,
+    lasers: int | None = None,
+) -> NetworkMetrics:
+    """The `network` part of a result, after `seconds` in which `receiver_down` messages found their receiver down, and
+    with that many `lasers` between satellites. `turns` are the choices of links after the start."""
+    links = carried.links
+    busiest = sorted(links.items(), key=lambda entry: (-entry[1].bytes, entry[0]))[:_BUSIEST]
+    drops = dict(sorted(carried.drops.items()))
+    if receiver_down:
+        drops["receiver_down"] = receiver_down
+    counted, metered = carried.copies is not None, carried.copies is not None and seconds > 0
+    return NetworkMetrics(
+        messages=ledger.messages.total(),
+        bytes=ledger.bytes.total(),
+        by_kind={
+            kind: KindTraffic(messages=count, bytes=ledger.bytes[kind])
+            for kind, count in sorted(ledger.messages.items())
+        },
+        link_transmissions=sum(use.messages for use in links.values()),
+        link_bytes=sum(use.bytes for use in links.values()),
+        busiest_links=[_busy_link(link, use) for link, use in busiest],
+        busiest_lasers_share=_busiest_lasers_share(links, lasers),
+        drops=drops,
+        copies=carried.copies,
+        egress_mbps=summary(np.array(carried.sent_bytes) * 8e-6 / seconds) if metered else None,
+        egress_peak_mbps=summary(np.array(carried.peak_bytes) * 8e-6) if counted else None,
+        ingress_mbps=summary(np.array(carried.received_bytes) * 8e-6 / seconds) if metered else None,
+        leader_egress_kb=summary(np.array(carried.egress_bytes) / 1e3) if counted else None,
+        delays_ms=_delay_parts(carried),
+        by_link_class=None if carried.delays is None else _by_class(links),
+        gossip=None if carried.gossip is None else _gossip(carried.gossip, len(carried.sent_bytes)),
+        storage=None if carried.waiting is None else _storage(carried.waiting),
+        handovers=None if turns is None else sum(turn.handovers for turn in turns.values()),
+        acquisitions=None if turns is None else sum(turn.acquisitions for turn in turns.values()),
+        rejected=dict(sorted(ledger.rejections.items())),
+    )
+
+
+def _storage(waiting: Mapping[str, Waiting]) -> Mapping[str, PlaceStorage]:
+    return {
+        place: PlaceStorage(
+            messages=waits.messages,
+            mean_ms=waits.total_ns / waits.messages / MS,
+            longest_ms=waits.longest_ns / MS,
+            most_bytes=waits.most_bytes,
+        )
+        for place, waits in waiting.items()
+        if waits.messages
+    }
+
+
+def _busiest_lasers_share(links: Mapping[tuple[str, str], LinkUse], lasers: int | None) -> float | None:
+    """The share of the busiest tenth of the directed links between satellites; None if there are none, or nothing went
+    over them."""
+    if not lasers:
+        return None
+    in_orbit = (use.bytes for ends, use in links.items() if all(place_of(end) == ORBIT for end in ends))
+    carried = sorted(in_orbit, reverse=True)
+    if not sum(carried):
+        return None
+    return round(sum(carried[: math.ceil(2 * lasers / 10)]) / sum(carried), 6)
+
+
+def _busy_link(link: tuple[str, str], use: LinkUse) -> BusyLink:
+    queues = use.utilisation is not None
+    return BusyLink(
+        source=link[0],
+        target=link[1],
+        messages=use.messages,
+        bytes=use.bytes,
+        utilisation=None if use.utilisation is None else round(use.utilisation, 6),
+        queueing_ms=_mean_ms(use.waited_ns, use.messages) if queues else None,
+        longest_queueing_ms=use.longest_wait_ns / MS if queues else None,
+    )
+
+
+def _delay_parts(carried: Carried) -> DelayParts | None:
+    """Means over the copies that arrived; None where nobody knows them."""
+    delays, copies = carried.delays, carried.copies
+    if delays is None or copies is None:
+        return None
+    total_ns = delays.propagation_ns + delays.transmission_ns + delays.queueing_ns + delays.processing_ns
+    return DelayParts(
+        propagation=_mean_ms(delays.propagation_ns, copies.delivered),
+        transmission=_mean_ms(delays.transmission_ns, copies.delivered),
+        queueing=_mean_ms(delays.queueing_ns, copies.delivered),
+        processing=_mean_ms(delays.processing_ns, copies.delivered),
+        one_way=_mean_ms(total_ns, copies.delivered),
+        longest_queueing=delays.longest_queueing_ns / MS,
+    )
+
+
+def _by_class(links: Mapping[tuple[str, str], LinkUse]) -> dict[str, LinkClassLoad]:
+    """The load of each class of links, over those that carried something."""
+    found = {}
+    for kind in [each.name.lower() for each in LinkClass]:
+        named = {link: use for link, use in links.items() if use.kind == kind}
+        if named:
+            found[kind] = _class_load(named)
+    return found
+
+
+def _class_load(links: Mapping[tuple[str, str], LinkUse]) -> LinkClassLoad:
+    uses = list(links.values())
+    messages = sum(use.messages for use in uses)
+    busy = [use.utilisation or 0.0 for use in uses]
+    return LinkClassLoad(
+        links=len(uses),
+        messages=messages,
+        bytes=sum(use.bytes for use in uses),
+        dropped=sum(use.dropped for use in uses),
+        utilisation=LinkUtilisation(mean=round(sum(busy) / len(busy), 6), max=round(max(busy), 6)),
+        queueing_ms=LinkQueueing(
+            mean=_mean_ms(sum(use.waited_ns for use in uses), messages),
+            max=max(use.longest_wait_ns for use in uses) / MS,
+        ),
+        propagation_ms=_propagation(uses),
+        busiest=_busy_link(*max(links.items(), key=_how_busy)),
+    )
+
+
+def _how_busy(entry: tuple[tuple[str, str], LinkUse]) -> tuple[float, int, tuple[str, str]]:
+    link, use = entry
+    return use.utilisation or 0.0, use.bytes, link
+
+
+def _gossip(account: GossipAccount, members: int) -> GossipLoad:
+    needed = account.rumours * (members - 1)
+    return GossipLoad(**asdict(account), redundancy=round(account.bodies / needed, 6) if needed else None)
+
+
+def _propagation(uses: Sequence[LinkUse]) -> LinkPropagation:
+    """Percentiles over messages; those that crossed one link count with the mean delay that it had for them."""
+    carrying = [use for use in uses if use.messages]
+    if not carrying:
+        return LinkPropagation()
+    means = np.array([use.propagated_ns / use.messages for use in carrying]) / MS
+    order = np.argsort(means)
+    passed = np.cumsum(np.array([use.messages for use in carrying])[order])
+
+    def at(share: float) -> float:
+        place = np.searchsorted(passed, np.ceil(share * passed[-1] - 1e-9))
+        return round(float(means[order][place]), 6)
+
+    return LinkPropagation(p50=at(0.5), p90=at(0.9), p99=at(0.99), max=at(1.0))
+
+
+def _mean_ms(total_ns: int, count: int) -> float | None:
+    return round(total_ns / count / MS, 6) if count else None

@@ -1,0 +1,62 @@
+"""The CPUs of lazy miners: when they get to their timers, and when they have done with each block."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+import numpy as np
+
+from quorbit.consensus.types import ReplicaId
+from quorbit.network.arrays import IntArray
+from quorbit.node.cpu import Cpu
+from quorbit.virtual.assemble import Machine
+from quorbit.virtual.batched_mining.arrival_table import Known, NeedsEventsError
+from quorbit.virtual.batched_mining.mined_blocks import Letter
+
+_QUEUE: Final = 64
+"""Number of messages that may wait for a CPU. Where more do, that shows later, and events are needed."""
+
+
+def free_ns(cpu: Cpu, known: Known, me: ReplicaId, due_ns: int) -> int:
+    """When a miner's CPU has done with all that came before its timer. Raises `NeedsEventsError` where only events can
+    tell what came before: CPUs that do the same from the same time on wait for each other in no certain order."""
+    busy_ns = 0
+    if not cpu.takes_time:
+        return due_ns
+    since_ns = due_ns - _QUEUE * (cpu.verify_ns + cpu.sign_ns)
+    jobs = []
+    for row in range(len(known.blocks) - 1, -1, -1):
+        if known.last_ns[row] < since_ns:
+            break
+        came_ns, miner = int(known.came_ns[row][me]), known.blocks[row].proposer
+        if miner != me and due_ns in (came_ns, known.came_ns[row][miner]):
+            raise NeedsEventsError("busy CPUs get to two things in the same instant")
+        if since_ns <= came_ns <= due_ns:
+            jobs.append((came_ns, row, cpu.sign_ns if miner == me else cpu.verify_ns))
+    for came_ns, _, takes_ns in sorted(jobs):
+        busy_ns = max(busy_ns, came_ns) + takes_ns
+    return max(due_ns, busy_ns)
+
+
+def work(machine: Machine, known: Known, letters: Sequence[Letter], end_ns: int) -> IntArray:
+    """Let each miner's CPU check and sign; returns when it has done with each block, int64[blocks, miners]."""
+    done_ns, cpu = np.stack(known.came_ns), machine.setup.config.cpu
+    if not cpu.takes_time:
+        return done_ns
+    turns, miner = np.stack(known.turns), np.array([letter.envelope.sender for letter in letters])
+    for host in machine.hosts:
+        me, processor = host.me, host.processor
+        come = np.flatnonzero(done_ns[:, me] <= end_ns)
+        come = come[np.lexsort((turns[come, me], done_ns[come, me]))]
+        for some in np.split(come, np.flatnonzero(miner[come] == me)):
+            if len(some) and miner[some[0]] == me:
+                row, some = int(some[0]), some[1:]
+                now_ns = max(processor.busy_until_ns, int(done_ns[row, me]))
+                if now_ns != letters[row].proposed_ns:
+                    raise NeedsEventsError("a miner's CPU is busier than was thought")
+                done_ns[row, me] = processor.seal(letters[row].envelope, now_ns)
+            if len(some):
+                nothing = np.zeros(len(some), np.int64)
+                done_ns[some, me] = processor.check_many(done_ns[some, me], nothing + cpu.verify_ns, nothing)
+    return done_ns

@@ -1,0 +1,127 @@
+"""Lazy miners: a longest chain without an event for each arrival of a block.
+
+An honest miner who hears of a block does nothing but know it, and what it knows matters only when it mines next. When
+that is does not depend on what it knows. So blocks are mined one after the other, and what each miner builds on is
+looked up in the times at which earlier ones reached it (`arrival_table.py`).
+
+- Where each copy's arrival is known when it leaves, the network itself is asked for it, block by block.
+- By gossip, and over links with queues, many blocks spread at once, and what miners build on is guessed until all fits
+  (`fixed_point.py`).
+
+What happened then follows (`replay.py`). A run has the same digest and the same result as with events.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+import numpy as np
+
+from quorbit.consensus.messages import GENESIS
+from quorbit.consensus.protocols.longest_chain import LongestChain
+from quorbit.measure.recorder import MOST_HELD, MOST_LANES
+from quorbit.network.spreading.gossip import GossipRules
+from quorbit.virtual.assemble import Machine
+from quorbit.virtual.batched_mining.arrival_table import LATER, Known, NeedsEventsError
+from quorbit.virtual.batched_mining.cpu_times import free_ns, work
+from quorbit.virtual.batched_mining.fixed_point import Guessed, Tell
+from quorbit.virtual.batched_mining.flood import Flooded
+from quorbit.virtual.batched_mining.gossip import Gossiped
+from quorbit.virtual.batched_mining.mined_blocks import Letter, Timers, write
+from quorbit.virtual.batched_mining.replay import Hindsight
+from quorbit.world.features import Feature
+from quorbit.world.run_settings import Setup, protocol_parameters
+
+LAZY_FROM: Final = 2
+"""Number of miners from which on they are lazy."""
+FEW: Final = 5_000
+"""Number of arrivals below which events are faster than waves."""
+TOO_MANY_MESSAGES: Final = "the run has more messages than the recorder keeps"
+
+SUPPORTS_UNICAST: Final = frozenset(
+    {Feature.ROUTED_DELAYS, Feature.RANDOM_DELAYS, Feature.INTERNET, Feature.ACCESS_JITTER, Feature.SIGNATURE_TIME}
+)
+SUPPORTS_FLOODING: Final = frozenset({Feature.FLOODING, Feature.QUEUED_LINKS, Feature.SIGNATURE_TIME})
+SUPPORTS_GOSSIP: Final = frozenset({Feature.GOSSIP, Feature.INTERNET, Feature.COMPACT_BLOCKS, Feature.SIGNATURE_TIME})
+SUPPORTED_PARAMETERS: Final = frozenset({"block_interval_s", "confirmations"})
+"""The protocol's parameters that may differ from their defaults."""
+
+
+def why_mining_needs_events(setup: Setup) -> str | None:
+    """Return the reason why a run of `LongestChain` needs an event for each arrival, or None if it does not."""
+    features, n = setup.features, setup.committee.n
+    floods, gossips = Feature.FLOODING in features, Feature.GOSSIP in features
+    supported = SUPPORTS_FLOODING if floods else SUPPORTS_GOSSIP if gossips else SUPPORTS_UNICAST
+    if unsupported := features.outside(supported):
+        return f"batched mining does not support {unsupported[0]}"
+    parameters = protocol_parameters(setup.scenario, LongestChain)
+    for field in msgspec.structs.fields(parameters):
+        if field.name not in SUPPORTED_PARAMETERS and getattr(parameters, field.name) != field.default:
+            return f"batched mining does not support consensus.parameters.{field.name}"
+    blocks = setup.scenario.duration_s / parameters.block_interval_s
+    reasons = {
+        "there is only one miner": n < LAZY_FROM,
+        "events are faster for so few arrivals": (floods or gossips) and blocks * n < FEW,
+        TOO_MANY_MESSAGES: blocks * min(n, MOST_LANES) > 0.8 * MOST_HELD,
+        "batched gossip needs small announcements to all peers on the Internet": gossips and not _announces(setup),
+    }
+    return next((reason for reason, holds in reasons.items() if holds), None)
+
+
+def _announces(setup: Setup) -> bool:
+    """Return True if gossip announces blocks to all peers, in small messages, on an Internet that connects all."""
+    rules, internet = setup.messaging, setup.config.conditions.internet
+    gossip = rules.spreading
+    if not isinstance(gossip, GossipRules) or internet is None:
+        return False
+    peers = setup.committee.n - 1 if gossip.peers_file else min(setup.committee.n - 1, gossip.peers + 1)
+    requests = [gossip.request_bytes, gossip.announcement_bytes]
+    if rules.compact is not None:
+        requests += [each.request_bytes for each in rules.compact.receivers if each is not None]
+    return gossip.lazy >= peers and max(requests) < internet.small_below_bytes and not rules.counts_traffic
+
+
+def mine(machine: Machine, tell: Tell) -> None:
+    """Run a machine to its end, or until its clock is stopped. Raises `NeedsEventsError` where only events can show
+    what happens: the machine is then of no further use."""
+    end_ns = machine.setup.config.duration_ns
+    timers = Timers(machine)
+    if not machine.setup.messaging.arrivals_known:
+        due = timers.until(end_ns)
+        flooded = machine.messaging.fabric is not None
+        spreading = Flooded(machine) if flooded else Gossiped(machine, len(due))
+        guessed = Guessed(machine, spreading, due, end_ns)
+        guessed.settle(tell)
+        known, letters, end_ns = guessed.known, guessed.letters, guessed.end_ns
+    else:
+        known, letters, end_ns = _ask_network(machine, timers, end_ns, tell)
+    if len(letters) * min(machine.setup.committee.n, MOST_LANES) > MOST_HELD:
+        raise NeedsEventsError(TOO_MANY_MESSAGES)
+    if letters:
+        done_ns = work(machine, known, letters, end_ns)
+        parameters = protocol_parameters(machine.setup.scenario, LongestChain)
+        Hindsight(known, done_ns, parameters.confirmations, end_ns).tell(machine.watch, letters)
+    machine.clock.pass_over(end_ns)
+
+
+def _ask_network(machine: Machine, timers: Timers, end_ns: int, tell: Tell) -> tuple[Known, list[Letter], int]:
+    """Mine block after block, each sent as its miner's host would; returns when the last event was."""
+    config, letters = machine.setup.config, list[Letter]()
+    known = Known(config.delta_ns, end_ns)
+    while (timer := timers.next)[0] <= end_ns:
+        due_ns, me, instant = timer
+        if machine.clock.stopped:
+            return known, letters, due_ns - 1
+        now_ns = free_ns(config.cpu, known, me, due_ns)
+        tip = known.tip(me, due_ns)
+        letter = write(machine, known.blocks[tip] if tip >= 0 else GENESIS, me, instant, now_ns)
+        letter.due_ns = machine.messaging.bus.broadcast(me, letter.envelope.size_bytes, letter.envelope, letter.sent_ns)
+        came_ns = np.insert(np.where(letter.due_ns < 0, LATER, letter.due_ns), me, due_ns)
+        turns = np.full(len(came_ns), 2 * len(letters) + 1)
+        turns[me] -= 1  # even without any delay it comes after it has left
+        known.add(letter.block, tip, came_ns, turns)
+        letters.append(letter)
+        timers.go_on(now_ns)
+        tell(due_ns, len(letters))
+    return known, letters, end_ns

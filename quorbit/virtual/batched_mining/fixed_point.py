@@ -1,0 +1,146 @@
+"""Miners whose blocks spread in waves: what they build on and how blocks spread depend on each other.
+
+How long a block travels depends on its size, that on its parent, and that on what had reached its miner. So the chain
+is first mined as if everybody knew each block at once, then spread, and mined again. Blocks whose size was wrong, and
+those that share uplinks or links with them, are spread again until nothing changes. What is before the first mistake is
+right for good.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+import numpy as np
+
+from quorbit.consensus.messages import GENESIS
+from quorbit.consensus.types import ReplicaId
+from quorbit.network.arrays import BoolArray
+from quorbit.virtual.assemble import Machine
+from quorbit.virtual.batched_mining.arrival_table import Known, NeedsEventsError
+from quorbit.virtual.batched_mining.batch import Spreading, ToSpread
+from quorbit.virtual.batched_mining.cpu_times import free_ns
+from quorbit.virtual.batched_mining.mined_blocks import Letter, write
+
+Tell = Callable[[int, int], None]
+"""Is told now and then how far the run has come: the time in ns, and the number of blocks by then."""
+ROOM: Final = 400_000
+"""Number of arrivals that are spread together: more do not fit a processor's cache."""
+ROUND: Final = 20
+"""Number of arrivals that take as long with events as a round of waves does."""
+_GUESSES: Final = 40
+"""Number of guesses after which a run is left to events."""
+
+
+class Guessed:
+    """All blocks of a run, and when they reach everybody."""
+
+    def __init__(
+        self, machine: Machine, spreading: Spreading, timers: list[tuple[int, ReplicaId, int]], end_ns: int
+    ) -> None:
+        """`timers` says when who mines, where no CPU is busy then."""
+        self._machine = machine
+        self._spreading = spreading
+        self._timers = timers
+        self.end_ns = end_ns
+        """When the run ends: earlier than planned if somebody stops it."""
+        count, n = len(timers), machine.setup.committee.n
+        self._at_ns = np.array([at_ns for at_ns, _, _ in timers], np.int64)
+        self._miner = np.array([me for _, me, _ in timers], np.int64)
+        # The first guess: everybody has each block at once.
+        self._came_ns = np.repeat(self._at_ns[:, None], n, axis=1)
+        self._turns = np.zeros((count, n), np.int64)
+        self._over_ns = self._at_ns.copy()
+        """See `Reached.over_ns`."""
+        self._left = np.zeros((count, 3), np.int64)
+        """How each block left its miner when it was last spread: when, its size, and what compact copies leave out."""
+        self._group = np.full(count, -1)
+        self._right = 0
+        """Number of blocks that need not be looked at again."""
+        self._reached = 0
+        """The last block that has been spread at least once."""
+        self.letters: list[Letter] = []
+        self.known = Known(machine.setup.config.delta_ns, end_ns)
+
+    def settle(self, tell: Tell) -> None:
+        """Guess, spread and look again until all fits, and account for what was sent."""
+        for _ in range(_GUESSES):
+            self._mine()
+            if not self.letters:
+                return
+            again = self._to_spread()
+            if not again.any():
+                self._check_timers()
+                self._spreading.account(self.known, self.letters, self.end_ns)
+                return
+            self._right = int(again.argmax())
+            self._spread(again, tell)
+        raise NeedsEventsError("too many blocks depend on when others arrive")
+
+    def _mine(self) -> None:
+        """Let each miner build on what has reached it."""
+        before, self.letters = self.letters, self.letters[: self._right]
+        if self._right:
+            self.known.forget_from(self._right)
+        else:
+            self.known = Known(self._machine.setup.config.delta_ns, self.end_ns)
+        cpu = self._machine.setup.config.cpu
+        for row, (at_ns, me, instant) in enumerate(self._timers[self._right :], self._right):
+            tip, now_ns = self.known.tip(me, at_ns), free_ns(cpu, self.known, me, at_ns)
+            parent = self.known.blocks[tip] if tip >= 0 else GENESIS
+            letter = before[row] if row < len(before) else None
+            if letter is None or letter.block.parent != parent.id or letter.proposed_ns != now_ns:
+                letter = write(self._machine, parent, me, instant, now_ns)
+            self.letters.append(letter)
+            self.known.add(letter.block, tip, self._came_ns[row], self._turns[row])
+
+    def _to_spread(self) -> BoolArray:
+        """The blocks that leave otherwise than before or in other company, with all that share links with them."""
+        news = [(letter.sent_ns, *self._spreading.sizes(letter.envelope)) for letter in self.letters[self._right :]]
+        left = np.concatenate([self._left[: self._right], np.array(news, np.int64).reshape(-1, 3)])
+        over_ns = np.maximum.accumulate(self._over_ns)
+        alone = np.append(True, self._at_ns[1:] > over_ns[:-1])[: len(left)]
+        group = np.maximum.accumulate(np.where(alone, np.arange(len(left)), 0))
+        changed = (group != self._group) | (left != self._left).any(axis=1)
+        lengths_ns = np.array([0, *np.maximum.reduceat(over_ns, np.flatnonzero(alone)) - self._at_ns[alone]])
+        if lengths_ns.max() // self._spreading.least_ns * ROUND > self._came_ns.size:
+            raise NeedsEventsError("blocks come so fast that few arrivals can be handled together")
+        self._group, self._left = group, left
+        return np.isin(group, group[changed])
+
+    def _spread(self, again: BoolArray, tell: Tell) -> None:
+        """Spread some blocks anew, in parts."""
+        self._spreading.forget(again)
+        heads = np.unique(self._group[again])
+        parts = -(-int(again.sum()) * self._came_ns.shape[1] // ROOM)
+        for some in np.array_split(heads, min(parts, len(heads))):
+            rows = np.flatnonzero(again & np.isin(self._group, some))
+            if self._machine.clock.stopped and self.end_ns == self._machine.setup.config.duration_ns:
+                self._cut(int(rows[0]))
+                return
+            group = np.searchsorted(some, self._group[rows])
+            sent_ns, whole_bytes, left_out_bytes = self._left[rows].T
+            mined = ToSpread(rows, self._miner[rows], self._at_ns[rows], sent_ns, whole_bytes, left_out_bytes, group)
+            reached = self._spreading.spread(mined)
+            self._came_ns[rows], self._turns[rows], self._over_ns[rows] = reached
+            self._came_ns[rows, self._miner[rows]] = self._at_ns[rows]
+            self._reached = max(self._reached, int(rows[-1]))
+            tell(int(self._at_ns[self._reached]), self._reached + 1)
+
+    def _cut(self, count: int) -> None:
+        """End the run before the first block that has not been spread."""
+        self.end_ns, self._right, self._reached = int(self._at_ns[count]) - 1, 0, 0
+        self._spreading.forget(np.arange(len(self._timers)) >= count)
+        self._timers = self._timers[:count]
+        self._at_ns, self._miner, self._over_ns = self._at_ns[:count], self._miner[:count], self._over_ns[:count]
+        self._came_ns, self._turns = self._came_ns[:count], self._turns[:count]
+        self._left, self._group = self._left[:count], self._group[:count]
+
+    def _check_timers(self) -> None:
+        """A miner sets its next timer when it has got to the one before. That changes nothing unless its CPU is so busy
+        that the next one would be due by then."""
+        sign_ns, reached_ns = self._machine.setup.config.cpu.sign_ns, dict[int, int]()
+        for (at_ns, me, _), letter in zip(self._timers, self.letters, strict=True):
+            if reached_ns.get(me, at_ns - sign_ns) > at_ns - sign_ns:
+                raise NeedsEventsError("a miner finds its next block while its CPU is busy")
+            reached_ns[me] = letter.proposed_ns

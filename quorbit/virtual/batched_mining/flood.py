@@ -1,0 +1,66 @@
+"""Floods in waves: spreads blocks over links, where each node passes on what it has not seen."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import numpy as np
+
+from quorbit.network.arrays import BoolArray
+from quorbit.node.wire import Envelope
+from quorbit.virtual.assemble import Machine
+from quorbit.virtual.batched_mining.arrival_table import LATER, Known
+from quorbit.virtual.batched_mining.batch import Reached, ToSpread
+from quorbit.virtual.batched_mining.flood_arrays import FIRST_TURN, Crossed, Flooding
+from quorbit.virtual.batched_mining.flood_counters import FloodBooks
+from quorbit.virtual.batched_mining.link_arrays import LinkLives
+from quorbit.virtual.batched_mining.mined_blocks import Letter
+
+
+class Flooded:
+    """Spreads a run's blocks over all links; see `Spreading`."""
+
+    def __init__(self, machine: Machine) -> None:
+        fabric = machine.messaging.fabric
+        assert fabric is not None, "a flood goes over links"
+        self._machine = machine
+        self._validation_ns = machine.setup.messaging.validation_ns
+        self._links = LinkLives(fabric.wiring, machine.setup.config.duration_ns)
+        self._senders, self._receivers = (np.array(each) for each in (fabric.wiring.senders, fabric.wiring.receivers))
+        self._within_ns = np.array([fabric.wiring.within_ns(me) for me in range(len(machine.hosts))], np.int64)
+        self._crossed: list[Crossed] = []
+
+    @property
+    def least_ns(self) -> int:
+        """See `Spreading.least_ns`."""
+        return max(1, int(self._links.least_ns(np.zeros(1, np.int64))[0]) + self._validation_ns)
+
+    def sizes(self, envelope: Envelope) -> tuple[int, int]:
+        """See `Spreading.sizes`: a flood has no compact copies."""
+        return envelope.size_bytes, 0
+
+    def spread(self, mined: ToSpread) -> Reached:
+        """See `Spreading.spread`."""
+        flooding = Flooding(self._links, self._validation_ns, mined, self._senders[mined.miner])
+        crossed = flooding.spread()
+        self._crossed.append(crossed._replace(block=mined.row[crossed.block].astype(np.int32)))
+        shape = len(mined.row), self._links.nodes
+        came_ns = flooding.passed_ns.reshape(shape)[:, self._receivers]
+        turns = flooding.turns.reshape(shape)[:, self._receivers]
+        for block, (me, at_ns) in enumerate(zip(mined.miner.tolist(), mined.at_ns.tolist(), strict=True)):
+            # Who is beside the miner has it from there, and who is cut off when it leaves gets none later.
+            beside = np.flatnonzero(self._senders == self._senders[me])
+            came_ns[block, beside], turns[block, beside] = at_ns + self._within_ns[me], FIRST_TURN - 1
+            came_ns[block, self._links.cut_off(at_ns, int(self._senders[me]))] = LATER
+            turns[block, me] = 0
+        return Reached(came_ns, turns, flooding.over_ns)
+
+    def forget(self, rows: BoolArray) -> None:
+        """See `Spreading.forget`."""
+        self._crossed = [some.only(~rows[some.block]) for some in self._crossed]
+
+    def account(self, known: Known, letters: Sequence[Letter], end_ns: int) -> None:
+        """See `Spreading.account`."""
+        crossed = Crossed.together([some.only(some.now_ns <= end_ns) for some in self._crossed])
+        books = FloodBooks(self._machine, self._links, known, letters, crossed, end_ns)
+        books.enter()

@@ -1,0 +1,171 @@
+"""Many blocks that flood links at once, without an event for each copy.
+
+A node passes a block on once: when it has found the first copy of it valid. So there is one event for each block and
+node, and all of them stand in arrays. They are handled in rounds. What is due before a wave's earliest event plus the
+least time in which a copy is across a link and valid is handled together, as none of it can cause another; only links
+serve what comes to them in its order. Waves that overlap in time share links: they are one group and have one earliest
+event.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+import numpy as np
+import numpy.typing as npt
+
+from quorbit.network.arrays import NOWHERE, BoolArray, FloatArray, IntArray
+from quorbit.network.delivery.channel import Drop
+from quorbit.virtual.batched_mining.arrival_table import LATER, NeedsEventsError
+from quorbit.virtual.batched_mining.batch import ToSpread
+from quorbit.virtual.batched_mining.link_arrays import LinkLives
+
+FIRST_TURN: Final = 2
+"""The turn of the first copy that crosses a link: before it come a miner's own block and those beside the miner."""
+
+
+class Crossed(NamedTuple):
+    """Copies that came to a link. There are millions, so columns are as narrow as they can be."""
+
+    block: npt.NDArray[np.int32]
+    life: npt.NDArray[np.int32]
+    """The link that each of them crossed; see `LinkLives`."""
+    now_ns: IntArray
+    wait_ns: IntArray
+    """How long it waited for others of the run."""
+    free_ns: FloatArray
+    """When the link had sent it."""
+    due_ns: IntArray
+    """When it was across, or would have been on a link that goes away before; or `Drop.BUFFER_FULL`."""
+
+    def only(self, some: BoolArray) -> Crossed:
+        """Some of them."""
+        return self if some.all() else Crossed._make(column[some] for column in self)
+
+    @staticmethod
+    def together(parts: Sequence[Crossed]) -> Crossed:
+        """The copies of several parts."""
+        return Crossed._make(np.concatenate(column) for column in zip(*parts, strict=True))
+
+
+class Flooding:
+    """The state of some blocks' waves. A cell is a block and a node: block * nodes + node."""
+
+    def __init__(self, links: LinkLives, validation_ns: int, mined: ToSpread, source: IntArray) -> None:
+        """`source` is the node at which each block begins, int64[blocks]."""
+        self._links = links
+        self._validation_ns = validation_ns
+        self._mined = mined
+        blocks, self._nodes = len(source), links.nodes
+        self.passed_ns = np.full(blocks * self._nodes, LATER)
+        """When each node passes each block on."""
+        self.turns = np.zeros(blocks * self._nodes, np.int64)
+        """The place among all copies of the one by which a node has each block."""
+        self._next_ns = np.full(blocks * self._nodes, LATER)
+        """When each node will pass each block on, by the copies that are on their way; `LATER` once it has."""
+        self._from = np.full(blocks * self._nodes, NOWHERE)
+        """The node that sent the first copy."""
+        self._next_ns[np.arange(blocks) * self._nodes + source] = mined.at_ns
+        self._live = np.arange(blocks)
+        """The blocks that still spread."""
+        lives = (int(mined.group[-1]) + 1) * len(links.links)
+        self._free_ns, self._clear_ns = np.zeros(lives), np.zeros(lives, np.int64)
+        """See `Link`, for each group and life."""
+        self._fastest_ns = int(mined.whole_bytes.min() * links.ns_per_byte.min(initial=0))
+        """Less than any link takes to send a block."""
+        self._count = FIRST_TURN
+        self._crossed: list[Crossed] = []
+        self.over_ns = mined.at_ns.copy()
+        """When the last copy of each block is across."""
+
+    def spread(self) -> Crossed:
+        """Let all blocks spread to their end."""
+        while len(cells := self._due()):
+            self._pass_on(cells)
+        return Crossed.together(self._crossed)
+
+    def _due(self) -> IntArray:
+        """The cells whose events are due and cannot cause one another."""
+        next_ns = self._next_ns.reshape(-1, self._nodes)
+        if len(self._live) < len(next_ns):
+            next_ns = next_ns[self._live]
+        soonest_ns, group = next_ns.min(axis=1), self._mined.group[self._live]
+        until_ns = np.full(int(self._mined.group[-1]) + 1, LATER)
+        np.minimum.at(until_ns, group, soonest_ns)
+        going = until_ns < LATER
+        step = self._links.step(until_ns[going])
+        ahead_ns = self._links.least_ns(step) + self._validation_ns + self._fastest_ns
+        if not ahead_ns.all():
+            raise NeedsEventsError("blocks cross links in no time")
+        # Delays change with the step.
+        until_ns[going] = np.minimum(until_ns[going] + ahead_ns, self._links.steps_ns[step + 1])
+        some, node = np.divmod(np.flatnonzero(next_ns < until_ns[group][:, None]), self._nodes)
+        cells = self._live[some] * self._nodes + node
+        self._live = self._live[soonest_ns < LATER]
+        return cells
+
+    def _pass_on(self, cells: IntArray) -> None:
+        """Let nodes pass blocks on over all their links but the one by which they came."""
+        links, now_ns = self._links, self._next_ns[cells]
+        self.passed_ns[cells], self._next_ns[cells] = now_ns, LATER
+        order = np.lexsort((self.turns[cells], now_ns))
+        cells, now_ns = cells[order], now_ns[order]
+        block, node = np.divmod(cells, self._nodes)
+        step = links.step(now_ns)
+        which, edge = links.leaving(step, node)
+        life = links.life(step[which], edge)
+        onwards = np.flatnonzero(links.head[life] != self._from[cells][which])
+        which, edge, life = which[onwards], edge[onwards], life[onwards]
+        block, now_ns = block[which], now_ns[which]
+        crossed = self._cross(block, life, links.delay_ns(step[which], edge), now_ns)
+        self._crossed.append(crossed)
+        np.maximum.at(self.over_ns, block, crossed.due_ns)
+        self._bring(crossed, np.arange(self._count, self._count + len(block)))
+        self._count += len(block)
+
+    def _cross(self, block: IntArray, life: IntArray, delay_ns: IntArray, now_ns: IntArray) -> Crossed:
+        """Let links send copies, each link one after the other; see `Fabric`."""
+        links, size_bytes = self._links, self._mined.whole_bytes[block]
+        takes_ns = size_bytes * links.ns_per_byte[life]
+        wait_ns, due_ns, free_ns = np.zeros_like(now_ns), np.empty_like(now_ns), np.empty(len(now_ns))
+        server = self._mined.group[block] * len(links.links) + life
+        for some in _in_turn(server):
+            at_ns, by = now_ns[some], server[some]
+            start_ns = np.maximum(self._free_ns[by], at_ns)
+            sent_ns = start_ns + takes_ns[some]
+            there_ns = np.rint(sent_ns).astype(np.int64) + delay_ns[some]
+            full = there_ns - delay_ns[some] - at_ns > links.buffer_ns[life[some]]
+            # Nothing overtakes, though delays fall.
+            there_ns = np.where(there_ns < self._clear_ns[by], self._clear_ns[by] + 1, there_ns)
+            wait_ns[some] = np.rint(start_ns).astype(np.int64) - at_ns
+            free_ns[some], due_ns[some] = sent_ns, np.where(full, int(Drop.BUFFER_FULL), there_ns)
+            sends = ~full
+            self._free_ns[by[sends]], self._clear_ns[by[sends]] = sent_ns[sends], there_ns[sends]
+        return Crossed(block.astype(np.int32), life.astype(np.int32), now_ns, wait_ns, free_ns, due_ns)
+
+    def _bring(self, crossed: Crossed, turns: IntArray) -> None:
+        """Have copies arrive, of which the first at each node counts."""
+        come = (crossed.due_ns >= 0) & (crossed.due_ns < self._links.ends_ns[crossed.life])
+        goals = crossed.block.astype(np.int64) * self._nodes + self._links.head[crossed.life]
+        come &= self.passed_ns[goals] == LATER
+        valid_ns = crossed.due_ns + self._validation_ns
+        sooner = np.flatnonzero(come & (valid_ns < self._next_ns[goals]))
+        goals, valid_ns = goals[sooner], valid_ns[sooner]
+        np.minimum.at(self._next_ns, goals, valid_ns)
+        # Of several that come at once the first sent counts: it is written last.
+        first = np.flatnonzero(self._next_ns[goals] == valid_ns)[::-1]
+        self._from[goals[first]] = self._links.tail[crossed.life[sooner[first]]]
+        self.turns[goals[first]] = turns[sooner[first]]
+
+
+def _in_turn(server: IntArray) -> list[IntArray]:
+    """The jobs that servers take on first, those that they take on next, and so on, given in the order in which they
+    come."""
+    order = np.argsort(server, kind="stable")
+    begins = np.diff(server[order], prepend=-1) != 0
+    if begins.all():
+        return [np.arange(len(server))]
+    place = np.arange(len(order))
+    rank = place - np.maximum.accumulate(np.where(begins, place, 0))
+    return [order[rank == turn] for turn in range(int(rank.max()) + 1)]

@@ -1,0 +1,130 @@
+"""The books of blocks that flooded in waves: what members, fabric and links would have counted, copy by copy."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+
+import numpy as np
+
+from quorbit.network.arrays import NOWHERE, IntArray
+from quorbit.network.delivery.channel import Drop
+from quorbit.network.delivery.fabric import Fabric
+from quorbit.virtual.assemble import Machine
+from quorbit.virtual.batched_mining.arrival_table import Known
+from quorbit.virtual.batched_mining.flood_arrays import Crossed
+from quorbit.virtual.batched_mining.link_arrays import LinkLives
+from quorbit.virtual.batched_mining.mined_blocks import Letter
+
+
+class FloodBooks:
+    """Everything that links were given until the end of a run, and what became of it."""
+
+    def __init__(
+        self,
+        machine: Machine,
+        links: LinkLives,
+        known: Known,
+        letters: Sequence[Letter],
+        crossed: Crossed,
+        end_ns: int,
+    ) -> None:
+        """`crossed` are the copies that came to a link by `end_ns`."""
+        fabric = machine.messaging.fabric
+        assert fabric is not None, "a flood goes over links"
+        self._machine = machine
+        self._fabric: Fabric = fabric
+        self._links = links
+        self._known = known
+        self._letters = letters
+        self._crossed = crossed
+        self._end_ns = end_ns
+        self._size_bytes = np.array([letter.envelope.size_bytes for letter in letters], np.int64)[crossed.block]
+        self._sent_ns = np.where(links.ns_per_byte[crossed.life] > 0, np.rint(crossed.free_ns), crossed.now_ns)
+        self._full = crossed.due_ns < 0
+        self._lost = ~self._full & (links.ends_ns[crossed.life] <= np.minimum(crossed.due_ns, end_ns))
+        self._come = ~(self._full | self._lost) & (crossed.due_ns <= end_ns)
+        # What is neither transmission, processing nor waiting was propagation.
+        others_ns, hop_ns = links.others_ns[crossed.life], fabric.processing_ns_per_hop
+        self._propagated_ns = crossed.due_ns - self._sent_ns.astype(np.int64) - others_ns - hop_ns
+        self._waited_ns = crossed.wait_ns + others_ns
+
+    def enter(self) -> None:
+        """Enter all of it in the books of the run."""
+        self._enter_copies()
+        self._enter_members()
+        self._enter_delays()
+        self._enter_links()
+
+    def _enter_copies(self) -> None:
+        """Enter what became of each copy. Who is cut off when a block leaves counts as a copy without a route."""
+        account, clock, links = self._fabric.account, self._machine.clock, self._links
+        drops = Counter({Drop.BUFFER_FULL: int(self._full.sum()), Drop.LINK_LOST: int(self._lost.sum())})
+        for row, letter in enumerate(self._letters):
+            me = letter.envelope.sender
+            node = self._fabric.wiring.senders[me]
+            egress_bytes = letter.envelope.size_bytes * links.degree(int(self._known.came_ns[row][me]), node)
+            self._machine.messaging.bus.per_proposal.append(egress_bytes)
+            if letter.sent_ns <= self._end_ns:
+                drops[Drop.NO_ROUTE] += len(links.cut_off(letter.sent_ns, node))
+        delivered = int(self._come.sum())
+        account.entered += len(self._come) + drops[Drop.NO_ROUTE]
+        account.delivered += delivered
+        account.drops.update({reason.name.lower(): count for reason, count in drops.items() if count})
+        clock.delivered += delivered
+        self._fabric.aside = len(self._come) + drops[Drop.NO_ROUTE] - drops.total() - delivered
+
+    def _enter_members(self) -> None:
+        """Enter what members send and what comes for them: on a satellite, for the first of them."""
+        links, crossed, meter = self._links, self._crossed, self._machine.messaging.meter
+        senders, receivers = (np.array(each) for each in (self._fabric.wiring.senders, self._fabric.wiring.receivers))
+        first = np.full(links.nodes, NOWHERE)
+        first[receivers[::-1]] = np.arange(len(receivers))[::-1]
+        tail, head = links.tail[crossed.life], links.head[crossed.life]
+        miner = np.array([letter.envelope.sender for letter in self._letters], np.int64)[crossed.block]
+        sender = np.where(tail == senders[miner], miner, first[tail])
+        sent, heard = sender != NOWHERE, self._come & (first[head] != NOWHERE)
+        meter.send_many(sender[sent], self._size_bytes[sent], crossed.now_ns[sent])
+        meter.came_together += _sums(first[head[heard]], self._size_bytes[heard], len(receivers))
+
+    def _enter_delays(self) -> None:
+        """Enter the parts of the delays of all copies that have come."""
+        delays, come, crossed = self._fabric.account.delays, self._come, self._crossed
+        delays.propagation_ns += int(self._propagated_ns[come].sum())
+        delays.queueing_ns += int(self._waited_ns[come].sum())
+        delays.processing_ns += int(come.sum()) * self._fabric.processing_ns_per_hop
+        delays.transmission_ns += int((self._sent_ns - crossed.now_ns - crossed.wait_ns)[come].sum())
+        delays.longest_queueing_ns = max(delays.longest_queueing_ns, int(self._waited_ns[come].max(initial=0)))
+
+    def _enter_links(self) -> None:
+        """Enter what each link has carried, lost and cut off."""
+        known = self._fabric.wiring.links
+        places = {link: place for place, link in enumerate(known)}
+        place = np.array([places[link] for link in self._links.links], np.int64)[self._crossed.life]
+        sent, count = ~self._full, len(known)
+        waited_ns, longest_ns = self._waited_ns[sent], np.zeros(count, np.int64)
+        np.maximum.at(longest_ns, place[sent], waited_ns)
+        columns = (
+            np.bincount(place[sent], minlength=count),
+            _sums(place[sent], self._size_bytes[sent], count),
+            _sums(place[sent], waited_ns, count),
+            longest_ns,
+            _sums(place[sent], self._propagated_ns[sent], count),
+            np.bincount(place[self._full], minlength=count),
+        )
+        for link, *numbers in zip(known, *(column.tolist() for column in columns), strict=True):
+            link.messages, link.bytes, link.waited_ns, link.longest_wait_ns, link.propagated_ns, link.dropped = numbers
+        self._fabric.link_loads.add(place[sent], self._size_bytes[sent], self._crossed.now_ns[sent])
+        free_ns = np.zeros(len(self._links.links))
+        np.maximum.at(free_ns, self._crossed.life[sent], self._crossed.free_ns[sent])
+        for link, free_at_ns, ends_ns in zip(
+            self._links.links, free_ns.tolist(), self._links.ends_ns.tolist(), strict=True
+        ):
+            link.free_ns = free_at_ns
+            if ends_ns <= self._end_ns:
+                link.cut(ends_ns)
+
+
+def _sums(place: IntArray, numbers: IntArray, count: int) -> IntArray:
+    """The sum of the numbers that belong to each place."""
+    return np.bincount(place, numbers, count).astype(np.int64)

@@ -1,0 +1,130 @@
+"""Gossip in waves: spreads blocks that are announced to all peers, and keeps the books of it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import numpy as np
+
+from quorbit.network.arrays import BoolArray, IntArray
+from quorbit.network.bus import Directions
+from quorbit.network.delivery.forwarding import Direct
+from quorbit.network.delivery.internet import Internet
+from quorbit.network.spreading.gossip import Gossip, GossipRules
+from quorbit.node.wire import Envelope
+from quorbit.virtual.assemble import Machine
+from quorbit.virtual.batched_mining.arrival_table import LATER, Known, NeedsEventsError
+from quorbit.virtual.batched_mining.batch import Reached, ToSpread
+from quorbit.virtual.batched_mining.gossip_arrays import HEADER, REQUESTED, TOLD, Dispatched, GossipWaves, Numbers
+from quorbit.virtual.batched_mining.mined_blocks import Letter
+
+
+class Gossiped:
+    """Spreads a run's blocks by gossip; see `Spreading`."""
+
+    def __init__(self, machine: Machine, count: int) -> None:
+        """`count` blocks are mined at most."""
+        messaging, rules = machine.messaging, machine.setup.messaging.spreading
+        assert isinstance(messaging.dissemination, Gossip), "see why_mining_needs_events"
+        assert isinstance(rules, GossipRules), "gossip has rules"
+        assert isinstance(messaging.channel, Internet), "see why_mining_needs_events"
+        self._machine = machine
+        self._gossip = messaging.dissemination
+        self._internet = messaging.channel
+        cpu, validation_ns = machine.setup.config.cpu, machine.setup.messaging.validation_ns
+        self._waves = GossipWaves(messaging.channel, rules, self._gossip.peers, messaging.compact, cpu, validation_ns)
+        self._told_ns = np.full((count, len(machine.hosts)), LATER)
+        """See `WaveOfBlocks.told_ns`."""
+        self._left_out_bytes = np.zeros(count, np.int64)
+        self._sent: list[Dispatched] = []
+
+    @property
+    def least_ns(self) -> int:
+        """See `Spreading.least_ns`."""
+        return self._internet.least_ns
+
+    def sizes(self, envelope: Envelope) -> tuple[int, int]:
+        """See `Spreading.sizes`."""
+        compact, size_bytes = self._machine.messaging.compact, envelope.size_bytes
+        return size_bytes, 0 if compact is None else compact.sizes(envelope, size_bytes)[1]
+
+    def spread(self, mined: ToSpread) -> Reached:
+        """See `Spreading.spread`."""
+        wave = self._waves.spread(mined)
+        self._left_out_bytes[mined.row] = mined.left_out_bytes
+        self._told_ns[mined.row] = wave.told_ns
+        sent = wave.sent
+        self._sent.append(sent._replace(block=mined.row[sent.block]).narrow())
+        return wave.reached
+
+    def forget(self, rows: BoolArray) -> None:
+        """See `Spreading.forget`."""
+        kept = [some.only(~rows[some.block]) for some in self._sent]
+        self._sent = [some for some in kept if len(some.block)]
+
+    def account(self, known: Known, letters: Sequence[Letter], end_ns: int) -> None:
+        """See `Spreading.account`: these are the books of gossip, transport, meter and clock."""
+        messaging, clock, account = self._machine.messaging, self._machine.clock, self._gossip.account
+        transport, n = messaging.transport, len(self._waves.degree)
+        assert isinstance(transport, Direct), "gossip between members needs no links"
+        directions = Directions(n)
+        if not self._machine.setup.config.cpu.sign_ns:
+            self._check_busy(known, letters)
+        for letter in letters:
+            me, size_bytes = letter.envelope.sender, letter.envelope.size_bytes
+            egress_bytes = self._gossip.egress_bytes(me, directions.targets(me, None), size_bytes)
+            messaging.bus.per_proposal.append(egress_bytes)
+        sent = Dispatched.together([some.only(some.now_ns <= end_ns) for some in self._sent])
+        told_ns = self._told_ns[: len(letters)]
+        tells = told_ns <= end_ns
+        # What a miner says of its own block is on its way from when it gets to it.
+        tells[np.arange(len(letters)), [letter.envelope.sender for letter in letters]] = True
+        row, teller = np.nonzero(tells)
+        news_bytes, told = self._waves.rules.announcement_bytes, self._waves.degree[teller]
+        messaging.meter.send_many(
+            np.append(sent.source, teller),
+            np.append(sent.size_bytes, told * news_bytes),
+            np.append(sent.now_ns, told_ns[row, teller]),
+        )
+        tellers = np.bincount(teller, minlength=n)
+        heard = np.array([tellers[list(peers)].sum() for peers in self._gossip.peers], np.int64)
+        messaging.meter.came_together += heard * news_bytes + _sums(sent.target, sent.size_bytes, n)
+        if messaging.compact is not None:
+            messaging.compact.spared_bytes += int(self._left_out_bytes[sent.block[sent.causes == HEADER]].sum())
+        account.rumours += len(letters)
+        account.announcements += int(told.sum())
+        account.requests += int((sent.after == TOLD).sum())
+        account.bodies += int((sent.after == REQUESTED).sum())
+        copies = int(told.sum()) + len(sent.block)
+        clock.aside = int((sent.due_ns > end_ns).sum()) + self._flying_news(tells, end_ns)
+        clock.delivered = copies - clock.aside
+        transport.copies += copies
+
+    def _check_busy(self, known: Known, letters: Sequence[Letter]) -> None:
+        """A miner that has checked a block, and need not sign its own, tells of both at once. Messages of one size take
+        the same time then, and come in the order in which they were sent."""
+        for came_ns, letter in zip(known.came_ns, letters, strict=True):
+            if letter.proposed_ns > came_ns[letter.envelope.sender]:
+                raise NeedsEventsError("a miner tells of two blocks in the same instant")
+
+    def _flying_news(self, tells: BoolArray, end_ns: int) -> int:
+        """The number of announcements under way at the end, without those that nobody waited for when they left."""
+        flying, news_bytes = 0, self._waves.rules.announcement_bytes
+        lasts_ns = self._told_ns[: len(tells)].max(axis=1) + self._internet.longest_ns
+        for row in np.flatnonzero(lasts_ns > end_ns).tolist():
+            tellers, told_ns = np.flatnonzero(tells[row]), self._told_ns[row]
+            tellers = tellers[np.argsort(told_ns[tellers], kind="stable")]
+            first_ns: dict[int, int] = {int(tellers[0]): 0}
+            for member in tellers.tolist():
+                peers = self._gossip.peers[member]
+                dues_ns = self._internet.carry_few(member, peers, news_bytes, int(told_ns[member]))
+                for peer, due_ns in zip(peers, dues_ns, strict=True):
+                    if due_ns < first_ns.get(peer, LATER):
+                        first_ns[peer] = due_ns
+                        flying += due_ns > end_ns
+        return flying
+
+
+def _sums(places: Numbers, numbers: Numbers, count: int) -> IntArray:
+    """The sum of the numbers that belong to each place."""
+    return np.bincount(places, numbers, count).astype(np.int64)

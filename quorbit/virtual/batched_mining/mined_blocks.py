@@ -1,0 +1,95 @@
+"""What miners send, and when they do: as their hosts would, but without events."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+from heapq import heapify, heapreplace
+
+import msgspec
+import numpy as np
+
+from quorbit.consensus.messages import Block, Message
+from quorbit.consensus.protocols.longest_chain import LongestChain, mined
+from quorbit.consensus.types import ReplicaId
+from quorbit.network.arrays import IntArray
+from quorbit.network.delivery.forwarding import UNDER_WAY
+from quorbit.node.trace import Observer
+from quorbit.node.wire import Envelope
+from quorbit.virtual.assemble import Machine
+
+
+class Timers:
+    """Says who mines next, and when its host's timer is due."""
+
+    def __init__(self, machine: Machine) -> None:
+        config = machine.setup.config
+        self._sign_ns = config.cpu.sign_ns
+        self._miners: list[LongestChain] = []
+        self._drawn = [1] * config.committee.n
+        self._due: list[tuple[int, int]] = []
+        for me in map(ReplicaId, range(config.committee.n)):
+            miner = config.spawner(LongestChain, me, machine.mempool.payloads(me), Counter())()
+            assert isinstance(miner, LongestChain), "nobody is Byzantine"
+            self._miners.append(miner)
+            instant_ns = miner.draw_instant()
+            if instant_ns is not None:
+                self._due.append((instant_ns, me))
+        heapify(self._due)
+
+    @property
+    def next(self) -> tuple[int, ReplicaId, int]:
+        """When the next timer is due, whose it is, and the number of its instant."""
+        due_ns, me = self._due[0]
+        return due_ns, ReplicaId(me), self._drawn[me]
+
+    def go_on(self, now_ns: int) -> None:
+        """Set the next timer of the miner whose turn it was, and who got to it at `now_ns`. It does so when it has
+        signed its block."""
+        _, me = self._due[0]
+        instant_ns = self._miners[me].draw_instant()
+        assert instant_ns is not None, "who has mined has a share"
+        self._drawn[me] += 1
+        heapreplace(self._due, (max(instant_ns, now_ns) + self._sign_ns, me))
+
+    def until(self, end_ns: int) -> list[tuple[int, ReplicaId, int]]:
+        """All that are due by then, where computing takes no time."""
+        found = []
+        while self.next[0] <= end_ns:
+            found.append(self.next)
+            self.go_on(self.next[0])
+        return found
+
+
+@dataclass(eq=False)
+class Letter:
+    """A block on its way from its miner to all others."""
+
+    block: Block
+    proposed_ns: int
+    """When its miner got to it, and began to sign it."""
+    unsigned: Message
+    envelope: Envelope
+    sent_ns: int
+    due_ns: IntArray
+    """See `Observer.sent`."""
+
+    def tell(self, observers: Sequence[Observer]) -> None:
+        """Tell observers that the block was proposed and sent."""
+        for observer in observers:
+            observer.proposed(self.proposed_ns, self.envelope.sender, self.block, self.unsigned)
+        for observer in observers:
+            observer.sent(self.sent_ns, self.envelope, self.due_ns, self.proposed_ns)
+
+
+def write(machine: Machine, parent: Block, me: ReplicaId, instant: int, now_ns: int) -> Letter:
+    """Let a miner find a block at one of its instants, and sign it."""
+    config = machine.setup.config
+    payload = machine.mempool.payloads(me)(now_ns, config.block_max_bytes, parent)
+    message = mined(parent, me, instant, payload)
+    signed = msgspec.structs.replace(message, signature=machine.notary.sign(me, message))
+    aggregated = config.committee.n if config.cpu.verification == "aggregate" else 0
+    envelope = Envelope(me, signed, aggregated=aggregated)
+    unknown_ns = np.full(config.committee.n - 1, UNDER_WAY, np.int64)
+    return Letter(message.block, now_ns, message, envelope, now_ns + config.cpu.sign_ns, unknown_ns)

@@ -1,0 +1,225 @@
+"""What miners did with their blocks, worked out when all arrivals are known, and told to those who watch the run.
+
+Observers learn what they would have learned from events, in the same order. But held blocks enter the ledger and the
+digest as arrays, and of replicas that adopted the same blocks in the same order one stands for all before the checks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+import numpy as np
+import numpy.typing as npt
+
+from quorbit.checks.observers import Watch
+from quorbit.consensus.protocols.longest_chain import PRUNE_EVERY
+from quorbit.consensus.types import ReplicaId
+from quorbit.measure.digest import of_blocks
+from quorbit.measure.ledger import NOT_YET
+from quorbit.measure.recorder import ListeningRecorder
+from quorbit.network.arrays import IntArray
+from quorbit.virtual.batched_mining.arrival_table import LATER, Known, NeedsEventsError
+from quorbit.virtual.batched_mining.mined_blocks import Letter
+
+_TOGETHER: Final = 50_000
+"""Number of arrivals whose part of the digest is written at once."""
+_FORGOTTEN: Final = "a block comes that extends a branch which others have forgotten"
+
+
+class Commits(NamedTuple):
+    """Commits, each int64[commits], in the order in which each replica makes them."""
+
+    by: IntArray
+    """The place, among all arrivals, of the one that brings about the commit."""
+    row: IntArray
+    replica: IntArray
+
+
+class Hindsight:
+    """A run of miners in which all is known."""
+
+    def __init__(self, known: Known, done_ns: IntArray, confirmations: int, end_ns: int) -> None:
+        """`done_ns`, int64[blocks, miners], is when each miner's CPU has done with each block."""
+        self._known = known
+        self._n = done_ns.shape[1]
+        self._height = np.array([block.height for block in known.blocks], np.int64)
+        self._parent = np.array(known.parents, np.int64)
+        self._confirmations = confirmations
+        self._end_ns = end_ns
+        joined_ns, by = np.stack(known.joined_ns), np.stack(known.by)
+        self.held_ns = np.where(joined_ns <= end_ns, np.take_along_axis(done_ns, by, axis=0), LATER)
+        cells = np.flatnonzero(joined_ns <= end_ns)
+        self._row, self._replica = self._in_order(cells, joined_ns, by)
+        """The block and the replica of each arrival, in the order in which they happen."""
+        self._place = np.full(joined_ns.shape, LATER)
+        """The place of each arrival among all, int64[blocks, replicas]."""
+        self._place[self._row, self._replica] = np.arange(len(cells))
+        self._ids = np.frombuffer(b"".join(block.id for block in known.blocks), "V32")
+        self._check_pruned(joined_ns, end_ns)
+        self._adopted = self._adopt()
+        self._commits, self._undone = self._commit()
+
+    def _in_order(self, cells: IntArray, joined_ns: IntArray, by: IntArray) -> tuple[IntArray, IntArray]:
+        cells = cells[np.argsort(joined_ns.ravel()[cells], kind="stable")]
+        row, replica = np.divmod(cells, self._n)
+        at_ns = joined_ns[row, replica]
+        if (at_ns[1:] == at_ns[:-1]).any():
+            turns = np.stack(self._known.turns)[by[row, replica], replica]
+            order = np.lexsort((self._height[row], replica, turns, at_ns))
+            row, replica = row[order], replica[order]
+            self._sort_orphans(row, replica, by)
+        return row, replica
+
+    def _sort_orphans(self, row: IntArray, replica: IntArray, by: IntArray) -> None:
+        """Put blocks of one height that one arrival lets a replica hold into the order in which it does."""
+        cause, height = by[row, replica], self._height[row]
+        follows = (cause[1:] == cause[:-1]) & (replica[1:] == replica[:-1]) & (height[1:] == height[:-1])
+        alike = np.split(np.arange(len(row)), np.flatnonzero(~follows) + 1) if follows.any() else []
+        for places in alike:
+            if len(places) > 1:
+                miner = int(replica[places[0]])
+                row[places] = sorted(row[places].tolist(), key=lambda each: self._known.order(each, miner))
+
+    def _check_pruned(self, joined_ns: IntArray, end_ns: int) -> None:
+        """Replicas forget branches that lost. Who then hears of a block on one of them asks for its parent."""
+        mined_ns = np.stack(self._known.came_ns).min(axis=1)
+        last_ns = np.where(joined_ns <= end_ns, joined_ns, 0).max(axis=1)
+        for row in np.flatnonzero(np.bincount(self._height)[np.maximum(self._height - 1, 0)] > 1).tolist():
+            pruned = -(-(int(self._height[row]) - 1) // PRUNE_EVERY) * PRUNE_EVERY
+            deep_enough = mined_ns[self._height == pruned + self._confirmations - 1]
+            if len(deep_enough) and deep_enough.min() <= last_ns[row]:
+                raise NeedsEventsError(_FORGOTTEN)
+        for pruned in range(PRUNE_EVERY, int(self._height.max()), PRUNE_EVERY):
+            if (self._height == pruned).sum() > 1:
+                self._check_descendants(pruned, mined_ns, last_ns)
+
+    def _check_descendants(self, pruned: int, mined_ns: IntArray, last_ns: IntArray) -> None:
+        """Where branches go on from a height at which replicas forget, they forget all of one that lost."""
+        deep = pruned + self._confirmations - 1
+        branch, finals = dict[int, int](), list[tuple[int, int]]()
+        highest = max(deep, pruned + PRUNE_EVERY)
+        for row in np.flatnonzero((self._height >= pruned) & (self._height <= highest)).tolist():
+            branch[row] = row if self._height[row] == pruned else branch[int(self._parent[row])]
+            if self._height[row] == deep:
+                finals.append((branch[row], int(mined_ns[row])))
+        for row, root in branch.items():
+            if self._height[row] > pruned + 1 and any(
+                root != other and at_ns <= last_ns[row] for other, at_ns in finals
+            ):
+                raise NeedsEventsError(_FORGOTTEN)
+
+    def _adopt(self) -> IntArray:
+        """The block that each replica adopts at each height, int64[heights + 1, replicas]; -1 for none."""
+        by_height = np.split(np.argsort(self._height, kind="stable"), np.cumsum(np.bincount(self._height))[:-1])
+        adopted = np.full((len(by_height), self._n), -1)
+        for height, rows in enumerate(by_height[1:], 1):
+            places = self._place[rows]
+            adopted[height] = np.where(places.min(axis=0) < LATER, rows[places.argmin(axis=0)], -1)
+        return adopted
+
+    def _commit(self) -> tuple[Commits, set[int]]:
+        """All commits, and the replicas that replaced one."""
+        deep = np.arange(len(self._parent))
+        for _ in range(self._confirmations - 1):
+            deep = np.where(deep >= 0, self._parent[deep], -1)
+        final, replicas = np.full(self._n, -1), np.arange(self._n)
+        found: list[tuple[IntArray, IntArray, IntArray]] = []
+        undone: set[int] = set()
+        for tips in self._adopted[self._confirmations :]:
+            ready = replicas[tips >= 0]
+            fresh, by = deep[tips[ready]], self._place[tips[ready], ready]
+            straight = self._parent[fresh] == final[ready]
+            for replica, row, place in zip(*(each[~straight].tolist() for each in (ready, fresh, by)), strict=True):
+                path = self._path(row, int(final[replica]))
+                found.append((np.full(len(path), place), np.array(path), np.full(len(path), replica)))
+                undone.add(replica)
+            found.append((by[straight], fresh[straight], ready[straight]))
+            final[ready] = fresh
+        by, row, replica = (np.concatenate(each) for each in zip(*found, strict=True)) if found else [deep[:0]] * 3
+        order = np.argsort(by, kind="stable")
+        return Commits(by[order], row[order], replica[order]), undone
+
+    def _path(self, row: int, final: int) -> list[int]:
+        """The blocks up to `row` that are not on the chain up to `final`, lowest first."""
+        path = []
+        while row != final:
+            if final < 0 or (row >= 0 and self._height[row] >= self._height[final]):
+                path.append(row)
+                row = int(self._parent[row])
+            else:
+                final = int(self._parent[final])
+        return path[::-1]
+
+    # What observers are told
+
+    def tell(self, watch: Watch, letters: Sequence[Letter]) -> None:
+        """Tell all observers of a run."""
+        self._tell_in_order(watch, letters)
+        committed_ns = np.full_like(self.held_ns, LATER)
+        commits = self._commits
+        at_ns = self.held_ns[self._row[commits.by], commits.replica]
+        np.minimum.at(committed_ns, (commits.row, commits.replica), at_ns)
+        held_ns = self.held_ns.copy()
+        for row, letter in enumerate(letters):  # a proposer has a block before it has signed it
+            held_ns[row, letter.envelope.sender] = letter.proposed_ns
+        watch.ledger.know_all(*(np.where(each < LATER, each, NOT_YET) for each in (held_ns, committed_ns)))
+        self._show_checks(watch)
+        if isinstance(watch.recorder, ListeningRecorder):
+            for came_ns, letter in zip(self._known.came_ns, letters, strict=True):
+                watch.recorder.received_by_all(letter.envelope, np.where(came_ns <= self._end_ns, came_ns, NOT_YET))
+
+    def _tell_in_order(self, watch: Watch, letters: Sequence[Letter]) -> None:
+        observers = watch.observers()
+        own = [int(self._place[row, letter.envelope.sender]) for row, letter in enumerate(letters)]
+        mined = iter([*zip(own, letters, strict=True), (LATER, None)])
+        next_place, letter = next(mined)
+        for begin in range(0, len(self._row), _TOGETHER):
+            end = min(begin + _TOGETHER, len(self._row))
+            records, first = self._records(begin, end)
+            written = 0
+            while next_place < end and letter is not None:
+                before = int(first[next_place - begin])
+                watch.digest.add(records[written:before].tobytes())
+                written = before
+                letter.tell(observers)
+                next_place, letter = next(mined)
+            watch.digest.add(records[written:].tobytes())
+
+    def _records(self, begin: int, end: int) -> tuple[npt.NDArray[np.void], IntArray]:
+        """What the digest gets of some arrivals, and the place of each arrival's first record."""
+        row, replica, commits = self._row[begin:end], self._replica[begin:end], self._commits
+        some = slice(*np.searchsorted(commits.by, (begin, end)).tolist())
+        by = commits.by[some] - begin
+        adopts = self._adopted[self._height[row], replica] == row
+        count = 1 + adopts + np.bincount(by, minlength=len(row))
+        first = np.cumsum(count) - count
+        events = np.full(int(count.sum()), b"h")
+        blocks, which = np.repeat(row, count), np.repeat(np.arange(len(row)), count)
+        events[first[adopts] + 1] = b"a"
+        places = first[by] + 2 + np.arange(len(by)) - np.searchsorted(by, by)
+        events[places], blocks[places] = b"c", commits.row[some]
+        at_ns = self.held_ns[row, replica]
+        return of_blocks(events, at_ns[which], replica[which], self._ids[blocks]), first
+
+    def _show_checks(self, watch: Watch) -> None:
+        """Show the checks one replica of each kind, and those that replaced a commit: the first of them counts."""
+        _, ones = np.unique(self._adopted, axis=1, return_index=True)
+        shown = np.zeros(self._n, np.bool_)
+        shown[[*ones.tolist(), *self._undone]] = True
+        places, commits = np.flatnonzero(shown[self._replica]), self._commits
+        first, last = (np.searchsorted(commits.by, places, side=side) for side in ("left", "right"))
+        count = 0
+        for place, begin, end in zip(places.tolist(), first.tolist(), last.tolist(), strict=True):
+            row, replica = int(self._row[place]), ReplicaId(int(self._replica[place]))
+            if self._adopted[self._height[row], replica] != row:
+                continue
+            at_ns = int(self.held_ns[row, replica])
+            for observer in (watch.ledger, *watch.checks):
+                observer.adopted(at_ns, replica, self._known.blocks[row])
+            for committed in commits.row[begin:end].tolist():
+                for check in watch.checks:
+                    check.committed(at_ns, replica, self._known.blocks[committed])
+            count += end - begin
+        for check in watch.checks:
+            check.commits_alike(len(commits.by) - count)

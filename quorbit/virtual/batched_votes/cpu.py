@@ -1,0 +1,166 @@
+"""The CPU of a replica whose votes are mostly counted in tables: it verifies all of them before whatever came later."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Protocol
+
+import numpy as np
+
+from quorbit.network.arrays import IntArray
+from quorbit.node.cpu import Cpu, Processor, Work
+from quorbit.node.wire import Envelope
+from quorbit.virtual.batched_votes.poll import Moment, Poll
+
+
+class CountedVotes(Protocol):
+    """What a CPU asks the ballots of its run."""
+
+    cpu: Cpu
+    open: list[Poll]
+    """The polls with votes under way, or whose signatures somebody may remember."""
+    bringing: bool
+    """True while a host gets a vote of the table."""
+
+    @property
+    def now(self) -> Moment:
+        """The moment of the event at hand."""
+
+    def counted_in(self, envelope: Envelope) -> Sequence[tuple[Poll, IntArray]]:
+        """The counted votes whose signatures a message carries, as numbers in their polls."""
+
+
+class CatchingUp(Processor):
+    """A CPU that verifies the votes which were only counted before anything that came after them.
+
+    Their signatures are not in `_seen`: which of them it remembers follows from when they came.
+    """
+
+    __slots__ = ("_ballots", "_early", "_me", "_since", "_since_before", "_until")
+
+    def __init__(self, ballots: CountedVotes, me: int) -> None:
+        super().__init__(ballots.cpu)
+        self._ballots = ballots
+        self._me = me
+        self._until: Moment = (-1, 0)
+        """The moment until which, itself included, all votes have been verified."""
+        self._since = self._since_before = self._until
+        """The moments after which signatures belong into `_seen`, and into that or `_seen_before`."""
+        self._early: dict[Poll, dict[int, bytes]] = {}
+        """Signatures of votes, by number, that had come otherwise before: `_seen` and `_seen_before` have them, or they
+        are forgotten."""
+
+    def check(self, envelope: Envelope, due_ns: int, now_ns: int) -> int:
+        """See `Processor.check`."""
+        self._catch_up()
+        counted = self._ballots.counted_in(envelope) if self._verifies and not self._ballots.bringing else ()
+        for poll, numbers in counted:
+            self._recall(poll, numbers)
+        self._until = self._ballots.now
+        now_ns = super().check(envelope, due_ns, max(now_ns, self.busy_until_ns))
+        for poll, numbers in counted:
+            for number in numbers[~poll.come(self._me, self._until)[numbers]].tolist():
+                self._early.setdefault(poll, {})[number] = poll.envelopes[number].message.signature
+        return now_ns
+
+    def take(self, size_bytes: int, due_ns: int, now_ns: int) -> int:
+        """See `Processor.take`."""
+        self._catch_up()
+        return super().take(size_bytes, due_ns, max(now_ns, self.busy_until_ns))
+
+    def ready_ns(self, now_ns: int) -> int:
+        """See `Processor.ready_ns`."""
+        self._catch_up()
+        return max(now_ns, self.busy_until_ns)
+
+    def work(self, by_ns: int) -> Work:
+        """See `Processor.work`."""
+        self._catch_up()
+        return super().work(by_ns)
+
+    def needs(self, poll: Poll) -> bool:
+        """True if some of these votes are not verified yet, or may be remembered."""
+        return (self._since_before if self._verifies else self._until)[0] <= poll.last_ns
+
+    def part_with(self, poll: Poll) -> None:
+        """Keep for itself what it remembers of a poll that ends."""
+        self._catch_up()
+        if self._verifies:
+            self._recall(poll, np.arange(len(poll.places)))
+            self._early.pop(poll, None)
+
+    def _recall(self, poll: Poll, numbers: IntArray) -> None:
+        """Put those of these signatures that it remembers where `Processor.check` looks for them."""
+        come = poll.come(self._me, self._until)
+        if early := self._early.get(poll):
+            come[list(early)] = False
+        new = come & ~poll.come(self._me, self._since)
+        old = come & ~new & ~poll.come(self._me, self._since_before)
+        for seen, which in ((self._seen, new), (self._seen_before, old)):
+            seen.update(poll.envelopes[number].message.signature for number in numbers[which[numbers]].tolist())
+
+    def _catch_up(self) -> None:
+        """Verify all votes that came after the last event and before the one at hand."""
+        after, (now_ns, turn) = self._until, self._ballots.now
+        by = now_ns, turn - 1
+        if by > after:
+            if polls := [poll for poll in self._ballots.open if poll.places and poll.last_ns >= after[0]]:
+                self._verify(polls, after, by)
+            self._until = by
+
+    def _verify(self, polls: Sequence[Poll], after: Moment, by: Moment) -> None:
+        begin_ns, first = min(poll.begin_ns for poll in polls), min(int(poll.serials[0]) for poll in polls)
+        bits = (max(int(poll.serials[len(poll.places) - 1]) for poll in polls) - first).bit_length()
+        early: dict[int, tuple[Poll, int]] = {}
+        found, sizes = [], []
+        for poll in polls:
+            come = poll.come(self._me, by)
+            if after[0] >= poll.begin_ns:
+                come ^= poll.come(self._me, after)
+            due_ns = poll.due_ns[self._me, : len(come)][come].astype(np.int64) + (poll.begin_ns - begin_ns)
+            found.append(due_ns << bits | poll.serials[: len(come)][come] - first)
+            sizes.append(poll.sizes[: len(come)][come])
+            if self._early:
+                numbers = [number for number in self._early.get(poll, ()) if come[number]]
+                early |= {int(poll.serials[number]): (poll, number) for number in numbers}
+        # One number for each vote, by which they sort as they came: the time, and below it the order at one instant.
+        votes = np.concatenate(found)
+        hash_ns = np.zeros_like(votes)
+        if self.hashes:
+            order = votes.argsort()
+            votes, hash_ns = votes[order], self._ballots.cpu.hashing_ns(np.concatenate(sizes)[order])
+        else:
+            votes.sort()
+        due_ns, serials = (votes >> bits) + begin_ns, (votes & (1 << bits) - 1) + first
+        verify_ns = np.full(len(votes), self._ballots.cpu.verify_ns if self._verifies else 0)
+        begin = 0
+        while begin < len(votes):
+            end = min(len(votes), begin + self.room)
+            new = end - begin
+            for vote in [vote for vote in range(begin, end) if serials[vote] in early] if early else ():
+                poll, number = early[int(serials[vote])]
+                signature = self._early[poll][number]
+                if signature in self._seen or signature in self._seen_before:
+                    verify_ns[vote], new = 0, new - 1
+                else:
+                    del self._early[poll][number]
+            self.check_many(due_ns[begin:end], verify_ns[begin:end], hash_ns[begin:end])
+            if self._verifies:
+                if new == self.room:
+                    self._until = int(due_ns[end - 1]), self._place(polls, int(serials[end - 1]))
+                self._remember(new)
+            begin = end
+
+    def _place(self, polls: Sequence[Poll], serial: int) -> int:
+        """The place of a vote's copy among the clock's events."""
+        for poll in polls:
+            number = int(np.searchsorted(poll.serials[: len(poll.places)], serial))
+            if number < len(poll.places) and poll.serials[number] == serial:
+                return poll.places[number] + self._me
+        raise LookupError(f"no vote has the number {serial}")
+
+    def _remember(self, verified: int) -> None:
+        before = self._seen
+        super()._remember(verified)
+        if self._seen is not before:
+            self._since_before, self._since = self._since, self._until

@@ -1,0 +1,246 @@
+"""A run that makes little progress names the cause, in its warnings and in its answer."""
+
+from __future__ import annotations
+
+from io import StringIO
+
+import pytest
+from rich.console import Console
+
+from quorbit import simulate
+from quorbit.consensus.replica import Lottery
+from quorbit.node.protocol_menu import load_protocol, protocol_names
+from quorbit.report.answer import answer
+from quorbit.report.page.run_page import report_page
+from quorbit.report.table import render
+from quorbit.result.model import Result
+from quorbit.scenario import make_scenario
+from tests.few_satellites import START, five_satellites
+from tests.laboratory import constant, run_matrix
+from tests.simulation.client_runs import run
+
+LOAD = "cannot keep up with the load"
+WITH_VIEWS = [name for name in protocol_names() if not isinstance(load_protocol(name).facts.shape, Lottery)]
+
+
+def client(at, per_s=100, **keys):
+    return {"at": at, "transactions_per_s": per_s, **keys}
+
+
+def fault(kind, target, *window_s, **keys):
+    return {"kind": kind, "target": target, "window_s": list(window_s), **keys}
+
+
+def warnings(result):
+    return "\n".join(result.warnings)
+
+
+def printed(result):
+    text = StringIO()
+    Console(file=text, width=250).print(render(result))
+    return text.getvalue()
+
+
+# Timeouts
+
+
+def with_timeout(protocol, timeout_ms, **tables):
+    """Six replicas with a round trip of 20 ms."""
+    return run_matrix(protocol, constant(6, 10), 0.3, consensus={"delta_ms": 20, "timeout_ms": timeout_ms}, **tables)
+
+
+@pytest.mark.parametrize("protocol", WITH_VIEWS)
+def test_a_timeout_below_the_round_trip_is_named_and_the_advice_works(protocol):
+    short, advised = with_timeout(protocol, 5), with_timeout(protocol, 40)
+    assert advised.consensus.committed_blocks > advised.consensus.view_changes == 0
+    assert not advised.warnings
+    unharmed = short.consensus.committed_blocks == advised.consensus.committed_blocks
+    assert unharmed == (protocol == "mysticeti")  # whose leaders' blocks arrive together with all others
+    assert unharmed != (
+        "consensus.timeout_ms = 5 does not cover the round trip of up to 20 ms between a leader and a quorum; try a"
+        " timeout of 40 ms or more" in short.warnings
+    )
+
+
+def test_a_timeout_that_covers_one_round_trip_but_not_three_phases_is_named():
+    assert "consensus.timeout_ms = 22 is too short: " in warnings(with_timeout("pbft", 22))
+
+
+def test_a_timeout_is_named_where_it_prevents_finality_without_a_view_change():
+    result = with_timeout("simplex", 21, compute={"signatures": "modelled", "sign_us": 1500, "verify_us": 0})
+    assert (result.consensus.committed_blocks, result.consensus.view_changes) == (0, 0)
+    assert "consensus.timeout_ms = 21 may be why no block became final" in warnings(result)
+
+
+def test_a_timeout_that_follows_from_delta_names_delta():
+    slow = {"signatures": "modelled", "sign_us": 100_000, "verify_us": 0}
+    result = run_matrix("hotstuff", constant(4, 10), 3, consensus={"delta_ms": 11}, compute=slow)
+    assert "the timeout of 88 ms that follows from consensus.delta_ms = 11 is too short" in warnings(result)
+
+
+def test_view_changes_after_a_crash_are_not_blamed_on_the_timeout():
+    result = with_timeout("hotstuff", 40, fault=[fault("crash", "replica/1", 0)])
+    assert result.consensus.view_changes >= 2
+    assert "timeout" not in warnings(result)
+
+
+# Clients and backlogs
+
+
+@pytest.mark.parametrize(
+    ("to", "tables", "cause"),
+    [
+        ("replica/2", {"fault": [fault("outage", "lab/1", 0.2)]}, "it had no route because of the outage of lab/1"),
+        ("replica/2", {"fault": [fault("outage", "lab/2", 0.2)]}, "the outage of lab/2 may be the cause"),
+        ("replica/2", {"fault": [fault("partition", "lab/1", 0.2)]}, "a partition cut it off"),
+        ("replica/2", {"fault": [fault("crash", "replica/2", 0.2)]}, "the replica to which it sent them was down"),
+        (
+            "replica/2",
+            {"protocol": "raft", "network": {"model": "fixed", "delay_ms": 10, "loss": 0.2}},
+            "network.loss dropped them",
+        ),
+    ],
+)
+def test_a_client_whose_transactions_are_lost_is_named_with_the_cause(to, tables, cause):
+    result, _ = run([client("lab/1", to=to)], duration_s=1, **tables)
+    (told,) = (each for each in result.warnings if "client[0] at lab/1 reached no replica" in each)
+    assert told.endswith(cause)
+    assert LOAD not in warnings(result)
+    dropped = sum(result.workload.dropped.values()) / result.workload.submitted
+    assert f"{100 * dropped:.3g} % were dropped." in answer(result).text
+
+
+@pytest.mark.parametrize(
+    ("at", "cause"),
+    [
+        ("net/pole", "fibre and satellites are joined only with network.hybrid = true"),
+        ("gs/pole", "at the start no satellite is above the elevation_mask_deg of gs/pole"),
+    ],
+)
+def test_a_client_that_the_network_does_not_connect_is_told_the_key(at, cause):
+    ring = {"planes": 1, "satellites_per_plane": 12, "altitude_km": 1200, "inclination_deg": 0}
+    tables = {
+        "start": START,
+        "duration_s": 2,
+        "consensus": {"protocol": "pbft"},
+        "committee": [{"on": "s1", "count": 4}],
+        "shell": [ring],
+        "ground_station": [{"name": "pole", "latitude_deg": 89, "longitude_deg": 0}],
+        "client": [client(at, 10)],
+    }
+    result = simulate(make_scenario(tables))
+    sent = result.workload.submitted
+    assert f"{sent} of {sent} transactions of client[0] at {at} reached no replica: " in result.warnings[-1]
+    assert result.warnings[-1].endswith(cause)
+    assert answer(result).text.startswith(f"In 2 s no transaction became final, of {sent} that clients sent; a block")
+    assert f"{sent} no_route" in printed(result).partition("transactions dropped")[2]
+
+
+@pytest.mark.validate
+def test_transactions_that_wait_for_a_route_for_ever_are_not_blamed_on_the_load():
+    result = simulate(five_satellites(workload={}, client=[client("net/svalbard", 0.002)]))
+    assert result.workload.stable is False
+    assert "client[0] at net/svalbard" in warnings(result)
+    assert "network.hybrid" in warnings(result)
+    assert LOAD not in warnings(result)
+    assert answer(result).figure == "no transaction"
+
+
+@pytest.mark.parametrize(
+    ("tables", "cause"),
+    [
+        ({"workload": {"share": "none"}}, 'with workload.share = "all" they would be passed on'),
+        ({"fault": [fault("partition", "replica/1", 0.2)]}, "they stay at replicas such as replica 1"),
+        ({"fault": [fault("partition", ["replica/1", "replica/2"], 0.4)]}, "no block became final for 0.5 s"),
+        (
+            {"fault": [fault("byzantine", "replica/0", 0, behaviour="censor", victims="lab/1")]},
+            "censors leave out the transactions of client[0]",
+        ),
+        ({"workload": {"block_max_bytes": 500}}, LOAD),
+    ],
+)
+def test_a_growing_backlog_is_blamed_on_the_load_only_if_that_is_its_cause(tables, cause):
+    result, _ = run([client("lab/1", 300)], duration_s=1, **tables)
+    assert cause in result.warnings[-1]
+    assert (LOAD in warnings(result)) == (cause == LOAD)
+    pending = result.workload.backlog / result.workload.submitted
+    text = answer(result).text
+    assert f"{100 * pending:.3g} % were still pending when the run ended." in text or "no transaction" in text
+
+
+def test_transactions_under_way_at_the_end_of_a_healthy_run_are_no_alarm():
+    short, _ = run([client("lab/1", 300)], duration_s=0.5)
+    assert not short.warnings
+    assert "(99 % of the final ones within" in answer(short).text
+    assert answer(short).text.endswith("were still pending when the run ended (as expected at this latency).")
+    long, _ = run([client("lab/1", 100)], duration_s=3, consensus={"protocol": "raft"})
+    without_clients = run_matrix("pbft", constant(4, 10), 0.2, workload={"transactions_per_s": 1000})
+    for result in (long, without_clients):
+        assert result.workload.backlog
+        assert "pending" not in answer(result).text
+
+
+def test_without_clients_the_answer_also_states_an_overload():
+    result = run_matrix("pbft", constant(4, 10), 1, workload={"transactions_per_s": 1000, "block_max_bytes": 2500})
+    assert f"{100 * (1 - result.workload.final_share):.3g} % were still pending" in answer(result).text
+
+
+# The bound under faults
+
+
+def test_the_bound_is_called_that_of_the_intact_network_where_it_ignores_a_fault(tmp_path):
+    result = run_matrix("pbft", constant(4, 10), 0.3, fault=[fault("partition", "replica/3", 0.1)])
+    result.write(tmp_path / "run")
+    stored = Result.read(tmp_path / "run")
+    assert list(stored.bound.ignored_faults) == ["partition of replica/3"]
+    assert "the least that the intact network's delays allow" in answer(stored).text
+    assert "the bound is that of the intact network, without: partition of replica/3" in printed(stored)
+
+
+def test_the_bound_follows_routes_around_an_outage():
+    result, _ = run([], duration_s=0.3, fault=[fault("outage", "lab/3", 0)])
+    assert result.bound.blocks
+    assert result.bound.ignored_faults is None
+    assert "intact" not in printed(result)
+
+
+@pytest.mark.validate
+def test_the_page_shows_the_same_caveats(tmp_path):
+    result, _ = run([client("lab/1", to="replica/2")], duration_s=0.5, fault=[fault("partition", "lab/1", 0.2)])
+    page = report_page(result, tmp_path).replace("\xa0", " ")
+    for caveat in ("were dropped.", "reached no replica: a partition cut it off", "without: partition of lab/1"):
+        assert caveat in page
+
+
+@pytest.mark.validate
+def test_bound_and_delta_are_those_of_the_intact_network_while_a_station_is_out():
+    result = simulate(five_satellites(fault=[fault("outage", "gs/troll", 0)]))
+    assert list(result.bound.ignored_faults) == ["outage of gs/troll"]
+    told = "the bound and Δ = 2.77 h are those of the intact network"
+    assert told in warnings(result)
+    assert "intact network" in answer(result).text
+
+
+# Contacts
+
+
+def test_a_timeout_below_the_wait_for_a_contact_is_named():
+    result = simulate(five_satellites(duration_s=600, consensus={"timeout_ms": 60_000}))
+    assert "consensus.timeout_ms = 60000 is too short for this network: a message may wait for" in warnings(result)
+
+
+@pytest.mark.parametrize(
+    ("block_max_bytes", "fits"), [(1_000_000, False), pytest.param(100_000, True, marks=pytest.mark.validate)]
+)
+def test_a_block_that_fits_into_no_pass_names_the_key(block_max_bytes, fits):
+    """The longest pass lasts 540 s, which carries 648,000 bytes at 9,600 bit/s."""
+    result = simulate(
+        five_satellites(
+            network={"gsl_rate_mbps": {"up": 0.0096, "down": 100}},
+            workload={"transactions_per_s": 0.1, "transaction_bytes": 2500, "block_max_bytes": block_max_bytes},
+        )
+    )
+    assert (
+        "carries 648,000 bytes, and messages are not split; set workload.block_max_bytes" in warnings(result)
+    ) != fits
+    assert (LOAD in warnings(result)) == fits
