@@ -6,7 +6,7 @@ from time import process_time
 import numpy as np
 
 from quorbit.network.arrays import UNREACHABLE, FloatArray
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.ground import GroundStation
@@ -46,13 +46,13 @@ def _conditions(constellation: Constellation) -> dict[str, float]:
     return {"conditions": 1e3 * timed(position_km, 100), "million-conditions": timed(many_km, 3)}
 
 
-def _plan() -> OrbitPlan:
+def _plan() -> OrbitDelays:
     shell = WalkerShell("s1", "walker_delta", 72, 22, phasing=39, altitude_km=550, inclination_deg=53)
     constellation = Constellation([shell], datetime(2026, 11, 22, tzinfo=UTC))
     rules = LinkRules(isl={"s1": IslPolicy()}, isl_limits=IslLimits(max_range_km=5016))
     stations = _stations()
     endpoints = [f"gs/{station.name}" for station in stations]
-    return OrbitPlan(endpoints, Topology(constellation, stations, rules), reconfiguration_interval_ns=SECOND_NS)
+    return OrbitDelays(endpoints, Topology(constellation, stations, rules), reconfiguration_interval_ns=SECOND_NS)
 
 
 def _stations() -> list[GroundStation]:
@@ -63,13 +63,13 @@ def _stations() -> list[GroundStation]:
     return [GroundStation(f"g{number}", *place) for number, place in enumerate(places)]
 
 
-def _timed(plan: OrbitPlan, seconds: range | list[int]) -> float:
+def _timed(plan: OrbitDelays, seconds: range | list[int]) -> float:
     begin = process_time()
     for second in seconds:
         _step(plan, second)
     return process_time() - begin
 
 
-def _step(plan: OrbitPlan, second: int) -> None:
+def _step(plan: OrbitDelays, second: int) -> None:
     if (plan.at(second * SECOND_NS).delay_ns == UNREACHABLE).any():
         raise AssertionError("the benchmark's stations must all reach each other")

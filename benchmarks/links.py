@@ -13,7 +13,7 @@ from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel import Entrance
 from quorbit.network.delivery.fabric import Fabric
 from quorbit.network.delivery.forwarding import HopByHop
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.spreading.dissemination import Flood, Medium
 from quorbit.scenario import make_scenario
@@ -72,7 +72,7 @@ def measure() -> dict[str, float]:
     }
 
 
-def _plan() -> OrbitPlan:
+def _plan() -> OrbitDelays:
     """All satellites of Starlink's first shell are members; 1 Gbit/s makes queues."""
     tables = {
         "committee": [{"on": "s1", "select": "all"}],
@@ -80,11 +80,11 @@ def _plan() -> OrbitPlan:
         "network": {"model": "links", "isl_rate_gbps": 1.0},
     }
     plan = build_world(make_scenario(tables)).plan
-    assert isinstance(plan, OrbitPlan)
+    assert isinstance(plan, OrbitDelays)
     return plan
 
 
-def _flood_s(plan: OrbitPlan) -> float:
+def _flood_s(plan: OrbitDelays) -> float:
     """CPU seconds of one flood of nothing to everybody, the best of some."""
     clock = VirtualClock()
     count, reached = len(plan.endpoints), [0]
@@ -107,7 +107,7 @@ def _flood_s(plan: OrbitPlan) -> float:
     return best_s
 
 
-def _crossings_per_s(plan: OrbitPlan) -> float:
+def _crossings_per_s(plan: OrbitDelays) -> float:
     """Link crossings per CPU second of messages between random pairs, some waiting for others."""
     clock, rng = VirtualClock(), random.Random(1)
     fabric = Fabric(clock, plan, 0, mtu_bytes=9_000)

@@ -8,7 +8,7 @@ from typing import Protocol, TypeVar
 import numpy as np
 
 from quorbit.network.arrays import IntArray
-from quorbit.network.delivery.forwarding import Transport
+from quorbit.network.delivery.forwarding import Forwarding
 from quorbit.network.spreading.dissemination import Dissemination, Receiver
 
 Spoken = TypeVar("Spoken", contravariant=True)
@@ -19,7 +19,7 @@ class Bus(Protocol[Spoken]):
     """Carries parcels between members, whatever brings them."""
 
     def broadcast(self, source: int, size_bytes: int, parcel: Spoken, now_ns: int) -> IntArray:
-        """Send to every other member; returns int64[n-1] in member order: see `Transport.carry`."""
+        """Send to every other member; returns int64[n-1] in member order: see `Forwarding.carry`."""
 
     def send(self, source: int, target: int, size_bytes: int, parcel: Spoken, now_ns: int) -> IntArray:
         """Send to one other member; returns int64[1]. The bus refuses messages to oneself."""
@@ -51,7 +51,7 @@ class VirtualBus:
     """
 
     def __init__(
-        self, transport: Transport, receivers: Sequence[Receiver], dissemination: Dissemination | None = None
+        self, transport: Forwarding, receivers: Sequence[Receiver], dissemination: Dissemination | None = None
     ) -> None:
         self._transport = transport
         self._receivers = list(receivers)

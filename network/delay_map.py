@@ -1,7 +1,7 @@
-"""The plan: how long from here to there, now, along which links.
+"""Delay maps: the delay and the route between any two members at any time.
 
 Everything outside the geometry sees the network through these types. Kilometres and degrees stop here:
-a plan answers in integer nanoseconds.
+a delay map answers in integer nanoseconds.
 """
 
 from __future__ import annotations
@@ -136,7 +136,7 @@ def _linked(delay_ns: IntArray) -> BoolArray:
     return linked
 
 
-class Plan(Protocol):
+class DelayMap(Protocol):
     """Answers delay questions for the members of a committee, and for clients who send to them."""
 
     @property
@@ -211,7 +211,7 @@ class DirectRoutes:
 _NONE: Final = frozenset[int]()
 
 
-class MatrixPlan:
+class MatrixDelays:
     """A plan from a fixed matrix of one-way delays: laboratory networks and fibre.
 
     Every pair has a link of its own and members do not relay, so an outage of an endpoint cuts its pairs, an
@@ -253,7 +253,7 @@ class MatrixPlan:
         return not self._outages
 
     def at(self, now_ns: int) -> Snapshot:
-        """See `Plan.at`."""
+        """See `DelayMap.at`."""
         active = _NONE
         if self._outages:
             active = frozenset(index for index, outage in enumerate(self._outages) if outage.active(now_ns))
@@ -262,7 +262,7 @@ class MatrixPlan:
         return self._snapshots[active]
 
     def changes_ns(self, until_ns: int) -> list[int]:
-        """See `Plan.changes_ns`."""
+        """See `DelayMap.changes_ns`."""
         return boundaries_ns(self._outages, until_ns)
 
     def forget(self) -> None:
@@ -295,20 +295,21 @@ class MatrixPlan:
 
 
 class Among:
-    """The first `count` members of a plan, by themselves: see `Plan`. The committee, where clients come after it."""
+    """The first `count` members of a plan, by themselves: see `DelayMap`. The committee, where clients come after
+    it."""
 
-    def __init__(self, plan: Plan, count: int) -> None:
+    def __init__(self, plan: DelayMap, count: int) -> None:
         self.endpoints = plan.endpoints[:count]
         self._plan = plan
         self._snapshots: WeakKeyDictionary[Snapshot, Snapshot] = WeakKeyDictionary()
 
     @property
     def constant(self) -> bool:
-        """See `Plan.constant`."""
+        """See `DelayMap.constant`."""
         return self._plan.constant
 
     def at(self, now_ns: int) -> Snapshot:
-        """See `Plan.at`."""
+        """See `DelayMap.at`."""
         whole = self._plan.at(now_ns)
         snapshot = self._snapshots.get(whole)
         if snapshot is None:
@@ -316,7 +317,7 @@ class Among:
         return snapshot
 
     def changes_ns(self, until_ns: int) -> list[int]:
-        """See `Plan.changes_ns`."""
+        """See `DelayMap.changes_ns`."""
         return self._plan.changes_ns(until_ns)
 
 

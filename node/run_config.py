@@ -20,7 +20,7 @@ from quorbit.consensus.replica import Dag, Payloads, ProtocolFacts, Replica, Sea
 from quorbit.consensus.tally import MakeBallots, MakeTally, Tally, brought_one_by_one
 from quorbit.consensus.types import Committee, Leaders, ReplicaId
 from quorbit.network.arrays import NEVER_NS, IntArray
-from quorbit.network.delivery.stack import Conditions
+from quorbit.network.delivery.stack import ChannelConfig
 from quorbit.node.chance import numpy_random, python_random
 from quorbit.node.cpu import Cpu
 from quorbit.node.mempool import DealtMempool, Gaps, Mempool
@@ -55,7 +55,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
     signatures: Literal["ed25519", "modelled"]
     cpu: Cpu
     """Costs of signing, verifying, hashing and executing on the modelled CPU."""
-    conditions: Conditions
+    conditions: ChannelConfig
     """The network model's parameters and its faults."""
     adversaries: tuple[Adversary, ...] = ()
     """Behaviours of Byzantine replicas."""

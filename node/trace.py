@@ -21,7 +21,7 @@ class Observer:
     """One method for each kind of event; each does nothing unless it is overridden.
 
     Times are integer nanoseconds since the start. `due_ns` holds the times at which a message is due at its targets,
-    int64[targets], with a negative number where there is none (see `Transport.carry`).
+    int64[targets], with a negative number where there is none (see `Forwarding.carry`).
     """
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:

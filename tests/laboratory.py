@@ -10,7 +10,7 @@ from typing import Any
 import numpy as np
 
 from quorbit.network.arrays import IntArray
-from quorbit.network.delay_map import MatrixPlan, Plan, Snapshot
+from quorbit.network.delay_map import DelayMap, MatrixDelays, Snapshot
 from quorbit.result.model import Result
 from quorbit.scenario import Scenario, make_scenario
 from quorbit.virtual.simulation import simulate
@@ -39,7 +39,7 @@ class Stepping:
     def __init__(self, begins_ns: Sequence[int], matrices_ns: Sequence[IntArray]) -> None:
         self.endpoints = tuple(f"lab/{i}" for i in range(len(matrices_ns[0])))
         self._begins_ns = begins_ns
-        self._snapshots = [MatrixPlan(self.endpoints, delay_ns).at(0) for delay_ns in matrices_ns]
+        self._snapshots = [MatrixDelays(self.endpoints, delay_ns).at(0) for delay_ns in matrices_ns]
 
     def at(self, now_ns: int) -> Snapshot:
         return self._snapshots[bisect_right(self._begins_ns, now_ns) - 1]
@@ -48,7 +48,7 @@ class Stepping:
         return [at_ns for at_ns in self._begins_ns if 0 < at_ns <= until_ns]
 
 
-def world_over(plan: Plan, scenario: Scenario) -> Any:
+def world_over(plan: DelayMap, scenario: Scenario) -> Any:
     """A world around any plan, whose members are named by replica numbers in faults."""
 
     directory = Directory(plan.endpoints)
@@ -79,6 +79,6 @@ def run_matrix(
         **tables,
     }
     scenario["consensus"] = {"protocol": protocol, **tables.get("consensus", {})}
-    plan = MatrixPlan([f"lab/{i}" for i in range(n)], delay_ns)
+    plan = MatrixDelays([f"lab/{i}" for i in range(n)], delay_ns)
     made = make_scenario(scenario)
     return simulate(made, sky=world_over(plan, made), protocol=protocol_class)

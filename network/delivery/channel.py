@@ -13,7 +13,7 @@ from enum import IntEnum
 import numpy as np
 
 from quorbit.network.arrays import AFTER_ANY_RUN_NS, FloatArray, IntArray
-from quorbit.network.delay_map import Plan
+from quorbit.network.delay_map import DelayMap
 
 
 class Drop(IntEnum):
@@ -57,7 +57,7 @@ class Entrance(Channel):
 class Propagation(Channel):
     """Adds the plan's delay: propagation along the route, with processing and the access delay of ground links."""
 
-    def __init__(self, plan: Plan) -> None:
+    def __init__(self, plan: DelayMap) -> None:
         self._plan = plan
 
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
@@ -81,7 +81,7 @@ class RandomDelay(Channel):
     reached: an outage cuts random links as well.
     """
 
-    def __init__(self, plan: Plan, draw: Callable[[int], FloatArray]) -> None:
+    def __init__(self, plan: DelayMap, draw: Callable[[int], FloatArray]) -> None:
         self._plan = plan
         self._draw = draw
 
@@ -98,7 +98,7 @@ class RouteJitter(Channel):
     The plan's delay is the least possible one, so a bound that follows from the plan holds whatever is drawn here.
     """
 
-    def __init__(self, inner: Channel, plan: Plan, rng: np.random.Generator) -> None:
+    def __init__(self, inner: Channel, plan: DelayMap, rng: np.random.Generator) -> None:
         self._inner = inner
         self._plan = plan
         self._rng = rng
@@ -117,7 +117,7 @@ class RouteJitter(Channel):
 class Transmission(Channel):
     """Adds the time to put the message on the slowest link of its route."""
 
-    def __init__(self, inner: Channel, plan: Plan) -> None:
+    def __init__(self, inner: Channel, plan: DelayMap) -> None:
         self._inner = inner
         self._plan = plan
 

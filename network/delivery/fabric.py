@@ -36,10 +36,10 @@ from quorbit.network.clock import Action, Actions, Cargo, VirtualClock
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.in_flight import FabricAccount, Link, MessageInFlight, Packets, endless, unheard
 from quorbit.network.delivery.link_loads import LinkLoads
-from quorbit.network.delivery.link_table import Wiring
+from quorbit.network.delivery.link_table import LinkTable
 from quorbit.network.delivery.meter import Meter
 from quorbit.network.delivery.traffic import Loads
-from quorbit.network.routes.mesh import LinkClass, MeshPlan
+from quorbit.network.routes.mesh import LinkClass, MeshSource
 
 
 class Fabric:
@@ -48,7 +48,7 @@ class Fabric:
     def __init__(
         self,
         clock: VirtualClock,
-        plan: MeshPlan,
+        plan: MeshSource,
         until_ns: int,
         *,
         mtu_bytes: int = 9000,
@@ -67,7 +67,7 @@ class Fabric:
         """
         self._lost = lost
         self.account = FabricAccount()
-        self.wiring = Wiring(plan, buffer_bytes)
+        self.wiring = LinkTable(plan, buffer_bytes)
         self._meter = meter
         self._clock = clock
         self._mtu = mtu_bytes

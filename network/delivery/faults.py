@@ -18,7 +18,7 @@ import numpy as np
 from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
 from quorbit.network.clock import Actions, Cargo
 from quorbit.network.delivery.channel import Channel, Drop
-from quorbit.network.delivery.forwarding import UNDER_WAY, Transport
+from quorbit.network.delivery.forwarding import UNDER_WAY, Forwarding
 from quorbit.network.menu import Key
 
 Chance = Callable[[str], np.random.Generator]
@@ -430,17 +430,17 @@ class Faulty(Channel):
         return self._on
 
 
-class Doubling(Transport):
+class Doubling(Forwarding):
     """Carries what another transport does, and for each fault some of it once more."""
 
-    def __init__(self, inner: Transport, faults: Sequence[Duplicate]) -> None:
+    def __init__(self, inner: Forwarding, faults: Sequence[Duplicate]) -> None:
         self._inner = inner
         self._faults = faults
 
     def carry(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
-        """See `Transport.carry`; the due times are those of the first copies."""
+        """See `Forwarding.carry`; the due times are those of the first copies."""
         due_ns = self._inner.carry(source, targets, size_bytes, parcel, actions, now_ns)
         # Clients come after those who receive. Their transactions have no names by which replicas could tell a second
         # copy.

@@ -28,7 +28,7 @@ Count = Callable[[int, Any, Any, int, int], None]
 of one to a few others as two ints, target by target."""
 
 
-class Transport(ABC):
+class Forwarding(ABC):
     """Takes messages from members to members."""
 
     @abstractmethod
@@ -75,7 +75,7 @@ class Transport(ABC):
         self.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
 
 
-class Direct(Transport):
+class Direct(Forwarding):
     """Carries copies that arrive when the channel says so."""
 
     def __init__(
@@ -106,7 +106,7 @@ class Direct(Transport):
     def carry(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
-        """See `Transport.carry`."""
+        """See `Forwarding.carry`."""
         due_ns = self._channel.carry(source, targets, size_bytes, now_ns)
         self.copies += len(targets)
         meter = self._meter
@@ -130,7 +130,7 @@ class Direct(Transport):
     def carry_few(
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
-        """See `Transport.carry_few`."""
+        """See `Forwarding.carry_few`."""
         due_ns = self._due_ns_of_few(source, targets, size_bytes, now_ns)
         for target, at_ns in zip(targets, due_ns, strict=True):
             self._bring_one(source, target, at_ns, size_bytes, parcel, actions, now_ns)
@@ -139,7 +139,7 @@ class Direct(Transport):
     def carry_one(
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> int:
-        """See `Transport.carry_one`."""
+        """See `Forwarding.carry_one`."""
         due_ns = self._due_ns_of_one(source, target, size_bytes, now_ns)
         self._bring_one(source, target, due_ns, size_bytes, parcel, actions, now_ns)
         return due_ns
@@ -177,7 +177,7 @@ class Direct(Transport):
         deaf: Sequence[bool],
         first_ns: list[int] | None,
     ) -> None:
-        """See `Transport.announce`. Most of what gossip announces is heeded by nobody, so all copies are counted
+        """See `Forwarding.announce`. Most of what gossip announces is heeded by nobody, so all copies are counted
         together."""
         if size_bytes >= self._idle_below_bytes:
             self.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
@@ -200,7 +200,7 @@ class Direct(Transport):
         clock.delivered += idle
 
 
-class HopByHop(Transport):
+class HopByHop(Forwarding):
     """Carries each copy alone through the fabric, link by link. The channel says which copies enter it, and when."""
 
     def __init__(self, fabric: Fabric, channel: Channel, meter: Meter | None = None) -> None:
@@ -211,7 +211,7 @@ class HopByHop(Transport):
     def carry(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
-        """See `Transport.carry`."""
+        """See `Forwarding.carry`."""
         enters_ns = self._channel.carry(source, targets, size_bytes, now_ns)
         if self._meter is not None:
             self._meter.send(source, size_bytes * len(targets), now_ns)

@@ -17,9 +17,9 @@ from typing import Final
 import numpy as np
 
 from quorbit.network.arrays import FloatArray, IntArray
-from quorbit.network.delay_map import Plan
+from quorbit.network.delay_map import DelayMap
 from quorbit.network.delivery.channel import Channel, Drop
-from quorbit.network.delivery.message_rng import Lots
+from quorbit.network.delivery.message_rng import MessageRng
 
 MS_OFF_THE_MEAN: Final = 5
 """The least latency between two regions is this many ms below its mean, so that every mean must be above it."""
@@ -65,12 +65,12 @@ class InternetRules:
 class Internet(Channel):
     """Decides when messages between members in regions arrive; see `Channel`."""
 
-    def __init__(self, plan: Plan, rules: InternetRules, rng: np.random.Generator) -> None:
+    def __init__(self, plan: DelayMap, rules: InternetRules, rng: np.random.Generator) -> None:
         """The plan only says who can be reached: outages cut members off here too."""
         self._plan = plan
         self._outages = not plan.constant
         self._uniform = rng.random
-        self._lots = Lots(int.from_bytes(rng.bytes(8), "little"))
+        self._lots = MessageRng(int.from_bytes(rng.bytes(8), "little"))
         self._until_arrival = rules.until_arrival
         self._small_below_bytes = rules.small_below_bytes
         self._small_ns = rules.small_message_ns + rules.processing_ns

@@ -8,14 +8,14 @@ import numpy as np
 
 from quorbit.network.arrays import IntArray
 from quorbit.network.clock import VirtualClock
-from quorbit.network.delivery.link_table import Wiring
+from quorbit.network.delivery.link_table import LinkTable
 from quorbit.network.delivery.traffic import Loads, window_ns
 
 
 class LinkLoads:
     """Counts what links have carried in each window until `until_ns`."""
 
-    def __init__(self, clock: VirtualClock, wiring: Wiring, until_ns: int) -> None:
+    def __init__(self, clock: VirtualClock, wiring: LinkTable, until_ns: int) -> None:
         self._clock = clock
         self._wiring = wiring
         self._until_ns = until_ns

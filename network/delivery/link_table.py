@@ -8,26 +8,26 @@ from typing import Final
 from quorbit.network.arrays import NOWHERE, IntArray
 from quorbit.network.cache import Cache
 from quorbit.network.delivery.in_flight import Branches, Link
-from quorbit.network.routes.mesh import LinkClass, MeshPlan
+from quorbit.network.routes.mesh import LinkClass, MeshSource
 
-Ways = list[Link | None]
+NextHops = list[Link | None]
 
 TREES_KEPT: Final = 256
 """Number of trees, each from one root to one set of members, that are remembered: to 1,584 members, each takes 0.4 MB.
 Where the channel loses copies, no tree may ever be asked for again."""
 
 
-class Wiring:
+class LinkTable:
     """The links of a plan's mesh at one time. A link that comes back is the same link, with an empty queue."""
 
-    def __init__(self, plan: MeshPlan, buffer_bytes: Callable[[LinkClass], float]) -> None:
+    def __init__(self, plan: MeshSource, buffer_bytes: Callable[[LinkClass], float]) -> None:
         """`buffer_bytes` says how much a link of each class can hold."""
         self.plan = plan
         self._buffer_bytes = buffer_bytes
         self._links: dict[tuple[int, int], Link] = {}
         self._present: list[Link] = []
         """The present links, in the order of the mesh's edges."""
-        self._towards: dict[int, Ways] = {}
+        self._towards: dict[int, NextHops] = {}
         self._trees: Cache[tuple[int, bytes], tuple[Branches, list[int]]] = Cache(limit=TREES_KEPT)
         self._out_of_reach: dict[int, list[int]] = {}
         self.node_names = plan.node_names
@@ -57,7 +57,7 @@ class Wiring:
         first = self._mesh.graph.first_edge
         return self._present[first[node] : first[node + 1]]
 
-    def towards(self, target: int) -> Ways:
+    def towards(self, target: int) -> NextHops:
         """The link to take from each node to get to one, by node; None where there is no way."""
         ways = self._towards.get(target)
         if ways is None:

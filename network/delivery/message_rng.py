@@ -23,7 +23,7 @@ _SECOND: Final = 0x94D049BB133111EB
 _UNIT: Final = 2.0**-53
 
 
-class Lots:
+class MessageRng:
     """Uniform numbers from 0 to 1, 1 excluded."""
 
     def __init__(self, seed: int) -> None:

@@ -1,4 +1,4 @@
-"""Storage: what waits at the places of a network, how much there is room for, and how long it stayed."""
+"""Relay buffers: what waits at the places of a network, how much there is room for, and how long it stayed."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class Waiting:
     """The most that it has kept at once."""
 
 
-class Storage:
+class RelayBuffer:
     """The room of one place. Who is sent first has its room first, also where it comes later."""
 
     def __init__(self, room_bytes: float) -> None:

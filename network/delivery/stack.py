@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from quorbit.network.delay_map import Plan
+from quorbit.network.delay_map import DelayMap
 from quorbit.network.delivery.channel import (
     Channel,
     Entrance,
@@ -21,11 +21,11 @@ from quorbit.network.delivery.channel import (
 from quorbit.network.delivery.delay_models import Draws
 from quorbit.network.delivery.faults import Chance, FaultSpec, Faulty, NetworkFault
 from quorbit.network.delivery.internet import Internet, InternetRules
-from quorbit.network.delivery.store_and_forward import StoreAndForward, StoreRules
+from quorbit.network.delivery.store_and_forward import StoreAndForward, StoreAndForwardRules
 
 
 @dataclass(frozen=True)
-class Conditions:
+class ChannelConfig:
     """Everything that happens to a passage beside its route's delay."""
 
     draws: Draws | None = None
@@ -36,7 +36,7 @@ class Conditions:
     and queues are up to the links."""
     loss: float = 0.0
     faults: tuple[FaultSpec, ...] = ()
-    storage: StoreRules | None = None
+    storage: StoreAndForwardRules | None = None
     """The rules by which messages wait for a contact; None where they need a route at once."""
 
 
@@ -54,7 +54,7 @@ class ChannelStack(NamedTuple):
         return self.channel if isinstance(self.channel, StoreAndForward) else None
 
 
-def channels(conditions: Conditions, plan: Plan, chance: Chance) -> ChannelStack:
+def channels(conditions: ChannelConfig, plan: DelayMap, chance: Chance) -> ChannelStack:
     """Build the channels that a description stands for, between the members of a plan."""
     if conditions.storage is not None:
         faults = {spec.number: spec.fault(len(plan.endpoints), chance) for spec in conditions.faults}

@@ -26,7 +26,7 @@ from quorbit.network.arrays import NEVER_NS, IntArray
 from quorbit.network.delay_map import Outage
 from quorbit.network.delivery.channel import Channel, Drop
 from quorbit.network.delivery.faults import FaultSpec, NetworkFault
-from quorbit.network.delivery.relay_buffers import Stay, Storage, Waiting
+from quorbit.network.delivery.relay_buffers import RelayBuffer, Stay, Waiting
 from quorbit.network.delivery.traffic import Loads
 from quorbit.network.routes.contact_graph import ContactGraph, Edge, Leg
 from quorbit.network.routes.contacts import ContactPlan
@@ -36,7 +36,7 @@ LATER_NS: Final = NEVER_NS // 2
 
 
 @dataclass(frozen=True)
-class StoreRules:
+class StoreAndForwardRules:
     """The rules by which messages wait, in plain numbers, which can travel."""
 
     plan: ContactPlan
@@ -53,7 +53,7 @@ class StoreRules:
 class _Outages:
     """The links that are out, from one change to the next."""
 
-    def __init__(self, rules: StoreRules, faults: Sequence[FaultSpec]) -> None:
+    def __init__(self, rules: StoreAndForwardRules, faults: Sequence[FaultSpec]) -> None:
         edges = {time for outage in rules.outages for time in outage.boundaries_ns}
         for fault in faults:
             for strike in fault.strikes:
@@ -94,7 +94,7 @@ class StoreAndForward(Channel):
 
     def __init__(
         self,
-        rules: StoreRules,
+        rules: StoreAndForwardRules,
         faults: Sequence[tuple[FaultSpec, NetworkFault]] = (),
         loss: float = 0.0,
         dice: np.random.Generator | None = None,
@@ -107,7 +107,7 @@ class StoreAndForward(Channel):
         self.outages = _Outages(rules, [spec for spec, _ in faults])
         self.parting = [fault for _, fault in faults if fault.divides]
         self.striking = [fault for _, fault in faults if not fault.divides]
-        self.stores: dict[int, Storage] = {}
+        self.stores: dict[int, RelayBuffer] = {}
         """What has waited at each node."""
         self.late_bytes = [0] * len(rules.plan.members)
         """Bytes for each member that are still under way when the run ends."""
@@ -246,6 +246,6 @@ class _Journey:
         if end_ns <= self._since_ns:
             return None
         if self._node not in self._channel.stores:
-            self._channel.stores[self._node] = Storage(self._rules.storage_bytes)
+            self._channel.stores[self._node] = RelayBuffer(self._rules.storage_bytes)
         stay = Stay(self._since_ns, end_ns, self._size_bytes)
         return None if self._channel.stores[self._node].keeps(stay, self._sent_ns) else Drop.STORAGE_FULL

@@ -11,7 +11,7 @@ from typing import Final
 import numpy as np
 
 from quorbit.network.arrays import FloatArray, IntArray
-from quorbit.network.delay_map import Plan, Routes
+from quorbit.network.delay_map import DelayMap, Routes
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.space.constants import SECOND_NS
 
@@ -78,7 +78,7 @@ class Traffic:
     Counted per pair of members within a window, and laid over the links when later ones have begun.
     """
 
-    def __init__(self, plan: Plan, duration_ns: int = SECOND_NS) -> None:
+    def __init__(self, plan: DelayMap, duration_ns: int = SECOND_NS) -> None:
         self._plan = plan
         self._window_ns = window_ns(duration_ns, len(plan.endpoints))
         self._open: dict[tuple[int, int], tuple[Routes, FloatArray, FloatArray]] = {}

@@ -13,8 +13,8 @@ from typing import Protocol
 import numpy as np
 
 from quorbit.network.arrays import UNREACHABLE, FloatArray, IntArray
-from quorbit.network.delay_map import MatrixPlan, Snapshot
-from quorbit.network.routes.routing import Graph, Ways
+from quorbit.network.delay_map import MatrixDelays, Snapshot
+from quorbit.network.routes.routing import Graph, ShortestPaths
 
 
 class LinkClass(IntEnum):
@@ -43,7 +43,7 @@ class Mesh:
                    there is none
     """
 
-    ways: Ways
+    ways: ShortestPaths
     delay_ns: IntArray
     ns_per_byte: FloatArray
     link_class: IntArray
@@ -57,7 +57,7 @@ class Mesh:
         return self.ways.graph
 
 
-class MeshPlan(Protocol):
+class MeshSource(Protocol):
     """Knows the mesh at every time. Nodes keep their numbers; a member sends at one and receives at one."""
 
     @property
@@ -83,7 +83,7 @@ class PrivateLinks:
     """A matrix of delays as a mesh: every member has a link of its own to each one that receives, and members do not
     relay."""
 
-    def __init__(self, plan: MatrixPlan) -> None:
+    def __init__(self, plan: MatrixDelays) -> None:
         self._plan = plan
         count = len(plan.endpoints)
         members = np.arange(count, dtype=np.int64)
@@ -93,7 +93,7 @@ class PrivateLinks:
         self._meshes: dict[int, Mesh] = {}
 
     def mesh(self, now_ns: int) -> Mesh:
-        """See `MeshPlan.mesh`."""
+        """See `MeshSource.mesh`."""
         snapshot = self._plan.at(now_ns)
         mesh = self._meshes.get(id(snapshot))
         if mesh is None:
@@ -102,7 +102,7 @@ class PrivateLinks:
         return mesh
 
     def changes_ns(self, until_ns: int) -> list[int]:
-        """See `MeshPlan.changes_ns`."""
+        """See `MeshSource.changes_ns`."""
         return self._plan.changes_ns(until_ns)
 
     def _mesh(self, snapshot: Snapshot) -> Mesh:
@@ -112,7 +112,7 @@ class PrivateLinks:
         graph = Graph(2 * count, source, target + count)
         link_ns = delay_ns[source, target][graph.order]
         return Mesh(
-            ways=Ways(graph, link_ns),
+            ways=ShortestPaths(graph, link_ns),
             delay_ns=link_ns,
             ns_per_byte=snapshot.ns_per_byte[source, target][graph.order],
             link_class=np.full(len(link_ns), LinkClass.TERRESTRIAL, dtype=np.int64),

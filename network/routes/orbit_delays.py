@@ -34,8 +34,8 @@ from quorbit.network.space.isl import crosses_planes
 from quorbit.network.space.links import LinkRates, Links, Topology
 
 
-class OrbitPlan:
-    """See `Plan`. With None for an interval, links or delays stay as they were at the start."""
+class OrbitDelays:
+    """See `DelayMap`. With None for an interval, links or delays stay as they were at the start."""
 
     def __init__(
         self,
@@ -102,7 +102,7 @@ class OrbitPlan:
         return not moves and not self._outages
 
     def at(self, now_ns: int) -> Snapshot:
-        """See `Plan.at`."""
+        """See `DelayMap.at`."""
         begin_ns, instant_ns = self._step(now_ns)
         snapshot = self._snapshots.get(instant_ns)
         if snapshot is None:
@@ -133,7 +133,7 @@ class OrbitPlan:
         return self._struck[begin_ns]
 
     def mesh(self, now_ns: int) -> Mesh:
-        """See `MeshPlan.mesh`."""
+        """See `MeshSource.mesh`."""
         begin_ns, instant_ns = self._step(now_ns)
         mesh = self._meshes.get(instant_ns)
         if mesh is None:
@@ -164,7 +164,7 @@ class OrbitPlan:
 
     def detour_ns(self) -> int | None:
         """A time in ns within which all members reach each other at the start; None if only routes can tell, which cost
-        much more (see `Ways.detour_ns`)."""
+        much more (see `ShortestPaths.detour_ns`)."""
         mesh = self.mesh(0)
         detour_ns = mesh.ways.detour_ns(self.senders, self.receivers)
         if detour_ns is None or (mesh.within_ns == UNREACHABLE).any():
@@ -172,7 +172,7 @@ class OrbitPlan:
         return max(detour_ns, int(mesh.within_ns.max()))
 
     def changes_ns(self, until_ns: int) -> list[int]:
-        """See `Plan.changes_ns`."""
+        """See `DelayMap.changes_ns`."""
         times_ns = sorted(self.handover.changes_ns(until_ns))
         if self._update_interval_ns is None:
             return times_ns

@@ -14,7 +14,7 @@ import numpy as np
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 from quorbit.network.delay_map import Jitter
 from quorbit.network.routes.mesh import Mesh
-from quorbit.network.routes.routing import Graph, RouteTrees, Ways, find_routes
+from quorbit.network.routes.routing import Graph, RouteTrees, ShortestPaths, find_routes
 from quorbit.network.space.links import Links
 
 
@@ -74,9 +74,9 @@ class OrbitInterval:
     receivers: IntArray
 
     @cached_property
-    def ways(self) -> Ways:
+    def ways(self) -> ShortestPaths:
         """The ways through the graph, link by link."""
-        return Ways(self.graph, self.delay_ns)
+        return ShortestPaths(self.graph, self.delay_ns)
 
     @cached_property
     def trees(self) -> RouteTrees:

@@ -197,7 +197,7 @@ class RouteTrees:
         return list(pairwise(bounds))[1:]
 
 
-class Ways:
+class ShortestPaths:
     """Least-delay ways over one graph, found when somebody asks: for whoever goes hop by hop.
 
     They are the routes of `find_routes`, chosen by the delays int64[edge] given here.

@@ -14,14 +14,14 @@ from typing import Final
 import numpy as np
 
 from quorbit.network.arrays import FloatArray, IntArray
-from quorbit.network.delay_map import Jitter, Plan, Snapshot
+from quorbit.network.delay_map import DelayMap, Jitter, Snapshot
 
 EVERYBODY: Final = slice(None)
 
 
 @dataclass(frozen=True, eq=False)
 class Timetable:
-    """See `Plan`; knows the routes of one member only, or those of all.
+    """See `DelayMap`; knows the routes of one member only, or those of all.
 
     `times_ns` is int64[steps], ascending from 0: from each of them the same row of `delay_ns` and `hops`, both
     int64[steps, n], of `ns_per_byte`, float64[steps, n], and of the arrays in `jitter`, if there is any, is in force.
@@ -42,7 +42,7 @@ class Timetable:
         return self.times_ns.tolist()  # type: ignore[no-any-return]
 
     @classmethod
-    def of(cls, plan: Plan, source: int | slice, until_ns: int) -> Timetable:
+    def of(cls, plan: DelayMap, source: int | slice, until_ns: int) -> Timetable:
         """Write down what the plan says to member `source`, or to all with `EVERYBODY`, from 0 to `until_ns`."""
         times_ns = [0, *plan.changes_ns(until_ns)]
         rows = [plan.at(time_ns) for time_ns in times_ns]
@@ -56,22 +56,22 @@ class Timetable:
         )
 
     @classmethod
-    def without_routes(cls, plan: Plan) -> Timetable:
+    def without_routes(cls, plan: DelayMap) -> Timetable:
         """The members alone, for a network in which messages need no routes."""
         none = np.zeros((1, len(plan.endpoints)), dtype=np.int64)
         return cls(plan.endpoints, np.zeros(1, dtype=np.int64), none, none, none.astype(np.float64))
 
     @property
     def constant(self) -> bool:
-        """See `Plan.constant`."""
+        """See `DelayMap.constant`."""
         return len(self.times_ns) == 1
 
     def changes_ns(self, until_ns: int) -> list[int]:
-        """See `Plan.changes_ns`."""
+        """See `DelayMap.changes_ns`."""
         return [time_ns for time_ns in self.times_ns.tolist() if 0 < time_ns <= until_ns]
 
     def at(self, now_ns: int) -> Snapshot:
-        """See `Plan.at`."""
+        """See `DelayMap.at`."""
         step = max(0, bisect_right(self._times_ns, now_ns) - 1)
         if step not in self._snapshots:
             self._snapshots.clear()

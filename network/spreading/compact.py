@@ -16,8 +16,8 @@ import numpy as np
 
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 from quorbit.network.clock import Actions, Cargo
-from quorbit.network.delivery.forwarding import UNDER_WAY, Transport
-from quorbit.network.delivery.message_rng import Lots
+from quorbit.network.delivery.forwarding import UNDER_WAY, Forwarding
+from quorbit.network.delivery.message_rng import MessageRng
 
 Sizes = Callable[..., tuple[int, int]]
 """`sizes(parcel, size_bytes)`: bytes of the compact message, and of all that it leaves out."""
@@ -41,12 +41,12 @@ class CompactRules:
     request_bytes: int = 64
 
 
-class Compact(Transport):
-    """Carries messages compactly over another transport; see `Transport`."""
+class Compact(Forwarding):
+    """Carries messages compactly over another transport; see `Forwarding`."""
 
     def __init__(
         self,
-        transport: Transport,
+        transport: Forwarding,
         sizes: Sizes,
         rules: Sequence[CompactRules | None],
         rng: random.Random,
@@ -62,7 +62,7 @@ class Compact(Transport):
         self._transport = transport
         self.sizes = sizes
         self.rules = rules
-        self._lots = Lots(rng.getrandbits(64))
+        self._lots = MessageRng(rng.getrandbits(64))
         members = range(len(rules))
         self._take_header = [partial(self._on_header, member) for member in members]
         self._take_request = [partial(self._on_request, member) for member in members]
@@ -70,14 +70,14 @@ class Compact(Transport):
     def carry(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
-        """See `Transport.carry`; what arrives compactly can still lack something, so only losses are known at once."""
+        """See `Forwarding.carry`; what arrives compactly can still lack something, so only losses are known at once."""
         some = targets.tolist()
         return np.array(self.carry_few(source, some, size_bytes, parcel, actions, now_ns), dtype=np.int64)
 
     def carry_few(
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
-        """See `Transport.carry_few`."""
+        """See `Forwarding.carry_few`."""
         if self.rules[source] is None or not self.sizes(parcel, size_bytes)[1]:
             return self._transport.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
         return [self.carry_one(source, target, size_bytes, parcel, actions, now_ns) for target in targets]
@@ -85,7 +85,7 @@ class Compact(Transport):
     def carry_one(
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> int:
-        """See `Transport.carry_one`."""
+        """See `Forwarding.carry_one`."""
         compact_bytes, left_out_bytes = self.sizes(parcel, size_bytes)
         if not left_out_bytes or self.rules[source] is None or self.rules[target] is None:
             return self._transport.carry_one(source, target, size_bytes, parcel, actions, now_ns)

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, ClassVar
 from quorbit.network.arrays import NOWHERE, UNREACHABLE, IntArray
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel import Channel, Drop
-from quorbit.network.delivery.forwarding import Transport, entered
+from quorbit.network.delivery.forwarding import Forwarding, entered
 from quorbit.network.delivery.meter import Meter
 
 if TYPE_CHECKING:
@@ -40,11 +40,11 @@ class Medium:
     """The transports, links and members over which broadcasts spread in one run."""
 
     clock: VirtualClock
-    transport: Transport
+    transport: Forwarding
     """Takes messages from member to member."""
     receivers: Sequence[Receiver]
     """The receiver of what arrives at each member."""
-    compact: Transport | None = None
+    compact: Forwarding | None = None
     """Takes whole messages in the place of `transport`, where they travel compactly."""
     links: tuple[Fabric, Channel] | None = None
     """The single links, and the channel that says which copies enter them; None where delays are all there is."""
@@ -58,7 +58,7 @@ class Medium:
     """Makes the graph of peers, who pass on to each other; None for everybody to everybody."""
 
     @property
-    def bodies(self) -> Transport:
+    def bodies(self) -> Forwarding:
         """The transport for whole messages."""
         return self.transport if self.compact is None else self.compact
 
@@ -95,7 +95,7 @@ class Dissemination(ABC):
 
     @abstractmethod
     def spread(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
-        """See `Transport.carry`; who receives is known already."""
+        """See `Forwarding.carry`; who receives is known already."""
 
     @abstractmethod
     def egress_bytes(self, source: int, targets: IntArray, size_bytes: int) -> int:

@@ -130,7 +130,7 @@ class Rumour:
         self.asked = [False] * members
         self.announced_by: dict[int, list[int]] = {}
         self.told_ns = [NEVER_NS] * members
-        """Time at which each member gets the first announcement; see `Transport.announce`."""
+        """Time at which each member gets the first announcement; see `Forwarding.announce`."""
 
 
 @dataclass

@@ -19,8 +19,8 @@ from quorbit.consensus.replica import Lottery
 from quorbit.consensus.types import Committee
 from quorbit.network.arrays import NOWHERE, BoolArray, FloatArray, IntArray
 from quorbit.network.delay_map import Outage
-from quorbit.network.routes.mesh import MeshPlan
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.routes.mesh import MeshSource
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.walker import WalkerShell
@@ -57,20 +57,20 @@ class Domains:
         """The names by which faults know what is in some of them."""
         return [name for domain in domains for name in self.targets[domain]]
 
-    def of_places(self, plan: OrbitPlan) -> IntArray:
+    def of_places(self, plan: OrbitDelays) -> IntArray:
         """The domain of each node of a plan, int64[node]."""
         on_ground = islice(plan.node_names, len(self.satellites), None)
         stations = [self.stations.get(name.partition("/")[2], NOWHERE) for name in on_ground]
         return np.concatenate((self.satellites, np.array(stations, dtype=np.int64)))
 
 
-def _planes(plan: OrbitPlan, scenario: Scenario) -> Domains:
+def _planes(plan: OrbitDelays, scenario: Scenario) -> Domains:
     constellation = plan.topology.constellation
     orbits, orbit_of = orbits_of(constellation)
     return Domains([(f"plane/{constellation.shells[shell].name}/{plane}",) for shell, plane in orbits], orbit_of)
 
 
-def _altitudes(plan: OrbitPlan, scenario: Scenario) -> Domains:
+def _altitudes(plan: OrbitDelays, scenario: Scenario) -> Domains:
     constellation = plan.topology.constellation
     orbits, orbit_of = orbits_of(constellation)
     flying = orbit_of != NOWHERE
@@ -109,12 +109,12 @@ def _in_short(constellation: Constellation, orbits: IntArray, chosen: BoolArray)
     return tuple(names)
 
 
-def _shells(plan: OrbitPlan, scenario: Scenario) -> Domains:
+def _shells(plan: OrbitDelays, scenario: Scenario) -> Domains:
     constellation = plan.topology.constellation
     return Domains([(f"shell/{shell.name}",) for shell in constellation.shells], constellation.shell_of)
 
 
-def _operators(plan: OrbitPlan, scenario: Scenario) -> Domains:
+def _operators(plan: OrbitDelays, scenario: Scenario) -> Domains:
     """Shells and stations by who runs them; those for which the scenario does not say so have one operator."""
     stations = _speaking(plan, scenario)
     names = {f"shell/{table.name}": table.operator for table in scenario.shell}
@@ -128,19 +128,19 @@ def _operators(plan: OrbitPlan, scenario: Scenario) -> Domains:
     )
 
 
-def _stations(plan: OrbitPlan, scenario: Scenario) -> Domains:
+def _stations(plan: OrbitDelays, scenario: Scenario) -> Domains:
     names = [table.name for table in _speaking(plan, scenario)]
     nowhere = np.full(len(plan.topology.constellation), NOWHERE, dtype=np.int64)
     return Domains([(f"gs/{name}",) for name in names], nowhere, {name: place for place, name in enumerate(names)})
 
 
-def _speaking(plan: OrbitPlan, scenario: Scenario) -> list[GroundStationTable]:
+def _speaking(plan: OrbitDelays, scenario: Scenario) -> list[GroundStationTable]:
     """The ground stations that vote or relay."""
     speaking = {station.name for station in plan.topology.stations}
     return [table for table in scenario.ground_station if table.name in speaking]
 
 
-DOMAINS: Final[dict[str, Callable[[OrbitPlan, Scenario], Domains]]] = {
+DOMAINS: Final[dict[str, Callable[[OrbitDelays, Scenario], Domains]]] = {
     "planes": _planes,
     "altitudes": _altitudes,
     "shells": _shells,
@@ -167,7 +167,7 @@ def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatch
     """
     # Clients have places in the world's own plan, and no votes.
     plan, scenario = world.plan_between(world.plan.endpoints), world.scenario
-    if not isinstance(plan, OrbitPlan) or not plan.endpoints:
+    if not isinstance(plan, OrbitDelays) or not plan.endpoints:
         raise ValueError("needs a committee that speaks through satellites")
     protocol = protocol_of(scenario.consensus.protocol, scenario.consensus.protocol_folder)
     committee = committee_of(world, protocol)
@@ -229,11 +229,11 @@ def _halted_until_s(world: World, committee: Committee, down: BoolArray, at_s: f
     have chosen their links anew: that time itself if they halt nobody, None if it is not before the end of the run."""
     scenario, at_ns = world.scenario, round(at_s * SECOND_NS)
     members = world.plan_between(world.plan.endpoints)
-    assert isinstance(members, OrbitPlan), "members speak through satellites"
+    assert isinstance(members, OrbitDelays), "members speak through satellites"
     outage = Outage(at_ns, None, frozenset(members.node_names[place] for place in np.flatnonzero(down).tolist()))
     outages = [*outages_of(scenario, world.episodes), outage]
     without = plan_of(scenario, members.endpoints, world.topology, outages)
-    assert isinstance(without, OrbitPlan), "an outage leaves a plan what it is"
+    assert isinstance(without, OrbitDelays), "an outage leaves a plan what it is"
     lost = down[without.senders]
     if int(_stakes(committee)[~lost].sum()) < committee.quorum:
         return None
@@ -257,7 +257,7 @@ def _held(domain_of: IntArray, count: int, amount: IntArray | int = 1) -> IntArr
     return held[:count]
 
 
-def voting_graph(plan: MeshPlan, votes: IntArray, quorum: int, at_s: float) -> VotingGraph:
+def voting_graph(plan: MeshSource, votes: IntArray, quorum: int, at_s: float) -> VotingGraph:
     """The nodes of a network with the votes there, out of int64[replica], and the links between them at a time."""
     held = np.zeros(len(plan.node_names), dtype=np.int64)
     np.add.at(held, plan.senders, votes)
@@ -266,7 +266,7 @@ def voting_graph(plan: MeshPlan, votes: IntArray, quorum: int, at_s: float) -> V
     return VotingGraph(_links(plan, at_s), relays, held, quorum)
 
 
-def _links(plan: MeshPlan, at_s: float) -> IntArray:
+def _links(plan: MeshSource, at_s: float) -> IntArray:
     """The links that carry at a time, int64[k, 2]. A place that does not relay has a node that sends and one that
     receives: here it is the first alone."""
     graph = plan.mesh(round(at_s * SECOND_NS)).graph

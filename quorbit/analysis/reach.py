@@ -10,7 +10,7 @@ import numpy as np
 
 from quorbit.analysis.survey import Steps, unwatched
 from quorbit.network.arrays import UNREACHABLE, FloatArray, IntArray
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM, SECOND_NS, propagation_ns
 from quorbit.network.space.ground import positions_itrs_km
 from quorbit.network.space.terrestrial import MILLISECOND_NS
@@ -39,11 +39,11 @@ class Arrivals:
         return Arrivals(self.delay_ns[satellites], self.hops[satellites], self.light_ns[satellites])
 
 
-def plan_from(world: World, names: Sequence[str]) -> OrbitPlan:
+def plan_from(world: World, names: Sequence[str]) -> OrbitDelays:
     """The plan from these places. Raises ValueError for one that is not in the network or does not speak through
     satellites."""
     plan = world.plan_between(names)
-    if not isinstance(plan, OrbitPlan):
+    if not isinstance(plan, OrbitDelays):
         raise ValueError("needs satellites, and a place that speaks through them")
     return plan
 
@@ -54,14 +54,14 @@ def everywhere_ms(world: World, replica: int, at_ns: int) -> float | None:
     plan, constellation = world.whole_plan, world.constellation
     in_orbit = sum(place_of(endpoint) == ORBIT for endpoint in set(world.plan.endpoints))
     waits = world.scenario.network.store_and_forward
-    if not isinstance(plan, OrbitPlan) or constellation is None or waits or not 0 < in_orbit < len(constellation):
+    if not isinstance(plan, OrbitDelays) or constellation is None or waits or not 0 < in_orbit < len(constellation):
         return None
     delay_ns, _ = plan.mesh(at_ns).ways.arrivals(int(plan.senders[replica]))
     last_ns = int(delay_ns[: len(constellation)].max())
     return None if last_ns == UNREACHABLE else last_ns / MILLISECOND_NS
 
 
-def arrivals(plan: OrbitPlan, at_s: float) -> Iterator[Arrivals]:
+def arrivals(plan: OrbitDelays, at_s: float) -> Iterator[Arrivals]:
     """The arrivals from each endpoint of a plan."""
     constellation = plan.topology.constellation
     mesh, satellites_km = plan.mesh(round(at_s * SECOND_NS)), constellation.positions_itrs_km(at_s)

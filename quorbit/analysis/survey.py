@@ -12,8 +12,8 @@ from quorbit.analysis.condition_counts import condition_rows
 from quorbit.analysis.handover_counts import handover_rows
 from quorbit.analysis.station_coverage import station_rows, watched_s
 from quorbit.network.arrays import UNREACHABLE, IntArray
-from quorbit.network.delay_map import Plan, Snapshot
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.delay_map import DelayMap, Snapshot
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constants import SECOND_NS, propagation_ns
 from quorbit.scenario import Scenario
 from quorbit.world.build import World, build_world
@@ -53,7 +53,7 @@ def survey(
     scenario: Scenario,
     at_s: Sequence[float],
     world: World | None = None,
-    between: Plan | None = None,
+    between: DelayMap | None = None,
     each: Steps = unwatched,
 ) -> dict[str, Any]:
     """Collect what `quorbit sky` shows: counts, and for each time the links and the routes between members, or those of
@@ -180,7 +180,7 @@ class RouteHistory:
 
 
 def route_histories(
-    plan: Plan, pairs: Sequence[tuple[int, int]], until_ns: int, each: Steps = unwatched
+    plan: DelayMap, pairs: Sequence[tuple[int, int]], until_ns: int, each: Steps = unwatched
 ) -> list[RouteHistory]:
     """The history of the way between each of these pairs of a plan's endpoints, by their numbers."""
     times_ns = [0, *_read_ns(plan, until_ns)]
@@ -202,16 +202,16 @@ def route_histories(
     ]
 
 
-def _read_ns(plan: Plan, until_ns: int) -> list[int]:
+def _read_ns(plan: DelayMap, until_ns: int) -> list[int]:
     """The times in (0, `until_ns`] at which histories are read, ascending."""
     changes_ns = plan.changes_ns(until_ns)
-    if len(changes_ns) <= MOST_READ or not isinstance(plan, OrbitPlan):
+    if len(changes_ns) <= MOST_READ or not isinstance(plan, OrbitDelays):
         return changes_ns
     return sorted(plan.handover.choices.until_ns(until_ns).union(range(MINUTE_NS, until_ns + 1, MINUTE_NS)))
 
 
 def _history(
-    plan: Plan, pair: tuple[int, int], paths: Sequence[tuple[str, ...]], delay_ns: IntArray, lasted_ns: IntArray
+    plan: DelayMap, pair: tuple[int, int], paths: Sequence[tuple[str, ...]], delay_ns: IntArray, lasted_ns: IntArray
 ) -> RouteHistory:
     found = delay_ns != UNREACHABLE
     some = bool(found.any())

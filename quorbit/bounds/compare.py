@@ -31,7 +31,7 @@ from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.report_part import DW13, NEITHER, OR_INF, ReportPart, Source, Unit
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.scenario.places import ORBIT, place_of
 from quorbit.world.features import Feature
@@ -234,8 +234,8 @@ def _plan_arrivals(setup: Setup, until_ns: int) -> PlanArrivals | ContactArrival
     # Satellites are on the routes anyway.
     around = [replica for replica, endpoint in enumerate(setup.world.plan.endpoints) if place_of(endpoint) != ORBIT]
     one_by_one = relayed or network.model == "links"
-    links = whole_plan if one_by_one and isinstance(whole_plan, OrbitPlan) else None
-    jumps_ns = whole_plan.handover.changes_ns(until_ns) if isinstance(whole_plan, OrbitPlan) else None
+    links = whole_plan if one_by_one and isinstance(whole_plan, OrbitDelays) else None
+    jumps_ns = whole_plan.handover.changes_ns(until_ns) if isinstance(whole_plan, OrbitDelays) else None
     passing_on = around if relayed else None
     return PlanArrivals(setup.world.plan, until_ns, links=links, passing_on=passing_on, jumps_ns=jumps_ns)
 

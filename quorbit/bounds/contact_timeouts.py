@@ -41,7 +41,7 @@ INTERVALS: Final = (*PACES, MINING_INTERVAL)
 """The protocols' own parameters for the time between blocks. Each has one of them at most."""
 
 
-def prepared(world: World, protocol: type[Replica]) -> Setup:
+def setup_of(world: World, protocol: type[Replica]) -> Setup:
     """The setup of a run, with what the scenario leaves to the waits of its network. Raises `ScenarioError` where
     somebody never hears of somebody else, and nobody says what Δ is."""
     if not world.scenario.network.store_and_forward:
@@ -117,7 +117,7 @@ def contact_row(world: World, protocol: type[Replica]) -> dict[str, object]:
     longest_s, plan = longest_wait_s(world), contacts_until(world, waits_over_ns(world))
     consensus, delta_s = world.scenario.consensus, None
     if longest_s is not None or "delta_ms" in consensus.model_fields_set:
-        consensus = prepared(world, protocol).scenario.consensus
+        consensus = setup_of(world, protocol).scenario.consensus
         delta_s = consensus.delta_ms / 1e3
     mining_s, interval_ms = consensus.parameters.get(MINING_INTERVAL), _interval_ms(consensus.parameters)
     return {

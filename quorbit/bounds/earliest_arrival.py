@@ -15,9 +15,9 @@ import numpy as np
 
 from quorbit.bounds.zero_load import FAR
 from quorbit.network.arrays import UNREACHABLE, FloatArray, IntArray
-from quorbit.network.delay_map import Plan
+from quorbit.network.delay_map import DelayMap
 from quorbit.network.routes.mesh import Mesh
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.routes.routing import HOPS, Graph
 
 MANY: Final = 1 << 62
@@ -67,7 +67,7 @@ class SparseArrivals:
     is there: of a run that lasts for days, with blocks hours apart, hardly any step is looked at.
     """
 
-    def __init__(self, plan: Plan, begins_ns: IntArray, jumps: IntArray) -> None:
+    def __init__(self, plan: DelayMap, begins_ns: IntArray, jumps: IntArray) -> None:
         """`begins_ns` is as in `EarliestArrivals`; `jumps` are the places of steps in it, ascending."""
         self._plan = plan
         self._begins_ns = begins_ns
@@ -101,10 +101,10 @@ class PlanArrivals:
 
     def __init__(
         self,
-        plan: Plan,
+        plan: DelayMap,
         until_ns: int,
         *,
-        links: OrbitPlan | None = None,
+        links: OrbitDelays | None = None,
         passing_on: Sequence[int] | None = None,
         jumps_ns: Iterable[int] | None = None,
     ) -> None:
@@ -181,7 +181,7 @@ class PlanArrivals:
         return delay_ns
 
 
-def over_links(meshes: Sequence[Mesh], plan: OrbitPlan, members: int, slack_ns: int = 0) -> IntArray:
+def over_links(meshes: Sequence[Mesh], plan: OrbitDelays, members: int, slack_ns: int = 0) -> IntArray:
     """Delays of the shortest ways between the first `members` of a plan, int64[source, target], over all links that
     any of the meshes has, each with its least delay there less `slack_ns`."""
     nodes = len(plan.node_names)

@@ -10,7 +10,7 @@ import numpy as np
 from msgspec.structs import replace
 
 from quorbit.bounds.contact_arrivals import ContactArrivals
-from quorbit.bounds.contact_timeouts import prepared
+from quorbit.bounds.contact_timeouts import setup_of
 from quorbit.bounds.dag import DagRounds
 from quorbit.bounds.earliest_arrival import PlanArrivals
 from quorbit.bounds.zero_load import FAR, Arrive, Proposals, block_bounds, first_views, rank, turns_needed
@@ -20,7 +20,7 @@ from quorbit.measure.report_part import Beside, ReportPart, Unit
 from quorbit.measure.statistics import MS, Summary, reached_at, summary
 from quorbit.network.arrays import UNREACHABLE, FloatArray, IntArray
 from quorbit.network.delivery.delay_models import MODELS
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.node.chance import numpy_random
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.scenario.quantities import seconds
@@ -177,7 +177,7 @@ def mean_delay_s(world: World, weights: FloatArray, duration_ns: int) -> float |
         mean_ms = MODELS[scenario.network.model].mean_ms
         assert mean_ms is not None, "what is drawn has a mean"
         return mean_ms(*scenario.network.values_ms) / 1e3 * float(pairs.sum() - np.trace(pairs))
-    if scenario.network.store_and_forward and isinstance(world.whole_plan, OrbitPlan):
+    if scenario.network.store_and_forward and isinstance(world.whole_plan, OrbitDelays):
         return _mean_wait_s(world.whole_plan, pairs, duration_ns)
     samples = 1 if plan.constant else min(SAMPLES, max(2, ROUTED_AT_MOST // len(weights)))
     instants = [duration_ns * k // samples for k in range(samples)]
@@ -190,7 +190,7 @@ def mean_delay_s(world: World, weights: FloatArray, duration_ns: int) -> float |
     return sum(means) / len(means)
 
 
-def _mean_wait_s(plan: OrbitPlan, pairs: FloatArray, duration_ns: int) -> float | None:
+def _mean_wait_s(plan: OrbitDelays, pairs: FloatArray, duration_ns: int) -> float | None:
     """The weighted mean over pairs where messages wait for contacts; None if some never arrive."""
     everybody = np.arange(len(pairs))
     arrive = ContactArrivals(plan.contacts(duration_ns + AHEAD_NS))
@@ -211,7 +211,7 @@ def scenario_bound(scenario: Scenario) -> ScenarioBound:
     from quorbit.world.build import build_world
 
     protocol = load_protocol(scenario.consensus.protocol)
-    world = prepared(build_world(scenario), protocol).world
+    world = setup_of(build_world(scenario), protocol).world
     scenario = world.scenario
     parameters = protocol_parameters(scenario, protocol)
     facts = protocol.facts_with(parameters)
@@ -255,7 +255,7 @@ def scenario_bound(scenario: Scenario) -> ScenarioBound:
 
 def _at_start(world: World) -> Arrive:
     """The earliest arrivals of what is said from the start on, over the delays of that moment or over contacts."""
-    if world.scenario.network.store_and_forward and isinstance(world.whole_plan, OrbitPlan):
+    if world.scenario.network.store_and_forward and isinstance(world.whole_plan, OrbitDelays):
         return ContactArrivals(world.whole_plan.contacts(seconds(world.scenario.duration_s) + AHEAD_NS))
     return PlanArrivals(world.plan, 0).within(0, 0)
 

@@ -26,7 +26,7 @@ from quorbit.commands.sky_options import (
 from quorbit.commands.terminal import DONE, print_json, print_line, print_table, sentences_for_mistakes, warn
 
 if TYPE_CHECKING:
-    from quorbit.network.delay_map import Plan
+    from quorbit.network.delay_map import DelayMap
     from quorbit.scenario import Scenario
     from quorbit.world.build import World
 
@@ -123,7 +123,7 @@ def _show_network(
     from quorbit.analysis.station_coverage import watched_s, why_uncounted
     from quorbit.analysis.survey import span_s, survey
     from quorbit.commands.sky_files import DELAY_COLUMNS, delay_rows, write_delays, write_links
-    from quorbit.network.routes.orbit_delays import OrbitPlan
+    from quorbit.network.routes.orbit_delays import OrbitDelays
     from quorbit.world.build import build_world
     from quorbit.world.storing import longest_wait_s, who_is_apart
 
@@ -143,7 +143,7 @@ def _show_network(
             found["contacts"] = _contacts(world)
         if between:
             found["between"] = _histories(plan, until_s, line)
-            if scenario.network.store_and_forward and isinstance(plan, OrbitPlan):
+            if scenario.network.store_and_forward and isinstance(plan, OrbitDelays):
                 line.begin("finding contacts")
                 found["longest_wait_s"] = longest_wait_s(replace(world, plan=plan, whole_plan=plan))
         if between or as_json or delays is not None:
@@ -195,17 +195,17 @@ def times_until(until_s: float) -> tuple[float, ...]:
     return tuple(float(step * step_s) for step in range(int(until_s / step_s) + 1))
 
 
-def _usual_plan(world: "World") -> "Plan":
+def _usual_plan(world: "World") -> "DelayMap":
     """The plan between the members; without a committee, between the ground stations."""
     return world.plan if world.plan.endpoints else world.plan_between(world.stations)
 
 
-def _check_senders(plan: "Plan", option: str) -> None:
+def _check_senders(plan: "DelayMap", option: str) -> None:
     if not plan.endpoints:
         raise typer.BadParameter("needs a committee or ground stations", param_hint=option)
 
 
-def _plan_between(world: "World", names: Sequence[str]) -> "Plan":
+def _plan_between(world: "World", names: Sequence[str]) -> "DelayMap":
     try:
         plan = world.plan_between(names)
     except ValueError as error:
@@ -216,7 +216,7 @@ def _plan_between(world: "World", names: Sequence[str]) -> "Plan":
     return plan
 
 
-def _histories(plan: "Plan", until_s: float, line: ProgressLine) -> list[dict[str, object]]:
+def _histories(plan: "DelayMap", until_s: float, line: ProgressLine) -> list[dict[str, object]]:
     from quorbit.analysis.survey import route_histories
 
     pairs = list(combinations(range(len(plan.endpoints)), 2))

@@ -12,7 +12,7 @@ from quorbit.commands.progress import ProgressLine
 from quorbit.commands.terminal import print_page, sentence_if_unwritable, warn
 from quorbit.escaping import write_csv
 from quorbit.network.arrays import UNREACHABLE
-from quorbit.network.delay_map import Plan
+from quorbit.network.delay_map import DelayMap
 
 if TYPE_CHECKING:
     from quorbit.scenario import Scenario
@@ -22,7 +22,7 @@ DelayRow: TypeAlias = tuple[str, str, float, float | None, int, str]
 DELAY_COLUMNS: Final = ("source", "target", "at_s", "one_way_ms", "hops", "path")
 
 
-def delay_rows(plan: Plan, at_s: Iterable[float]) -> Iterator[DelayRow]:
+def delay_rows(plan: DelayMap, at_s: Iterable[float]) -> Iterator[DelayRow]:
     """A row for each instant and two members' endpoints; no delay where there is no route. ms, exact to the ns."""
     replica_at = {endpoint: replica for replica, endpoint in enumerate(plan.endpoints)}
     for instant_s in at_s:

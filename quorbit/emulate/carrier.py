@@ -19,7 +19,7 @@ from quorbit.emulate.packet_account import PacketAccount
 from quorbit.network.arrays import IntArray
 from quorbit.network.clock import Action, Cargo, VirtualClock
 from quorbit.network.delivery.channel import Channel, Drop
-from quorbit.network.delivery.forwarding import UNDER_WAY, Transport
+from quorbit.network.delivery.forwarding import UNDER_WAY, Forwarding
 
 _HEADER: Final = 10
 """Bytes that the kernel puts before each packet: see `virtio_net_hdr`."""
@@ -72,7 +72,7 @@ class Packet(NamedTuple):
 class Carrier:
     """Joins the devices of members. Its loop also tells others when their sockets have something to read."""
 
-    def __init__(self, clock: VirtualClock, transport: Transport, addresses: Sequence[bytes]) -> None:
+    def __init__(self, clock: VirtualClock, transport: Forwarding, addresses: Sequence[bytes]) -> None:
         self.account = PacketAccount(len(addresses))
         self._clock = clock
         self._transport = transport
@@ -99,7 +99,7 @@ class Carrier:
         """See `Clock.at`."""
         self._clock.at(due_ns, action, parcel)
 
-    def begin_anew(self, clock: VirtualClock, transport: Transport) -> None:
+    def begin_anew(self, clock: VirtualClock, transport: Forwarding) -> None:
         """Let time begin on another network. What is on its way arrives at once, and what was counted is forgotten."""
         while self._clock.next_ns is not None:
             self._clock.run(self._clock.next_ns, _SLICE)

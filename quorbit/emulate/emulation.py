@@ -29,7 +29,7 @@ from quorbit.emulate.placeholders import PREFIX_BITS, places_in, started_at
 from quorbit.emulate.program_logs import ProgramLogs
 from quorbit.emulate.requirements import check_members_run, unused_keys
 from quorbit.emulate.running import claimed, delete_earlier
-from quorbit.measure.network_load import Carried, carried_by_routes
+from quorbit.measure.network_load import NetworkUsage, carried_by_routes
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.traffic import Traffic
 from quorbit.network.space.constants import SECOND_NS
@@ -382,12 +382,12 @@ class Emulation:
             return f'{names}: {waited_for.title} did not print "{waited_for.ready}" at {_members(silent)}'
         return f"{names}: the run was over when {waited_for.title} was ready"
 
-    def _carried(self, account: PacketAccount, lasted_ns: int) -> Carried:
+    def _carried(self, account: PacketAccount, lasted_ns: int) -> NetworkUsage:
         """The load of the links."""
         fabric = self._network.fabric
         if fabric is not None:
             links = link_uses(fabric.wiring.links, fabric.wiring.node_names, lasted_ns)
-            return Carried(links, fabric.account.drops, loads=fabric.loads())
+            return NetworkUsage(links, fabric.account.drops, loads=fabric.loads())
         traffic = Traffic(self._world.plan, lasted_ns)
         for begin_ns, packets, size_bytes in account.by_window():
             traffic.add(packets, size_bytes, begin_ns)

@@ -21,7 +21,7 @@ from quorbit.network.space.constants import SECOND_NS
 if TYPE_CHECKING:
     from pyarrow import Table
 
-    from quorbit.network.delay_map import Plan
+    from quorbit.network.delay_map import DelayMap
 
 Happened = dict[tuple[str, str | float, int], int]
 """When an event first happened to a thing at a member, by event, key and member."""
@@ -179,7 +179,7 @@ def unmatched_events(told: Sequence[ToldEvent], rows: Sequence[EventRow]) -> Ite
             )
 
 
-def event_ways(rows: Sequence[EventRow], plan: Plan) -> Iterator[EventWay]:
+def event_ways(rows: Sequence[EventRow], plan: DelayMap) -> Iterator[EventWay]:
     """The times of each event by the member that was first and that to which it happened, the first member first."""
 
     def way(row: EventRow) -> tuple[str, int, int]:
@@ -201,7 +201,7 @@ def event_ways(rows: Sequence[EventRow], plan: Plan) -> Iterator[EventWay]:
             )
 
 
-def _delays_ns(rows: Sequence[EventRow], plan: Plan) -> dict[EventRow, int]:
+def _delays_ns(rows: Sequence[EventRow], plan: DelayMap) -> dict[EventRow, int]:
     """What the network took from the first member to that of each row, when the first event was. Plans are asked in the
     order of time, as each new moment costs them much."""
     found = {}

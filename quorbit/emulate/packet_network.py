@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from quorbit.emulate.carrier import InOrder
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.faults import Chancy, Doubling, Duplicate, NetworkFault
-from quorbit.network.delivery.forwarding import Direct, HopByHop, Transport
+from quorbit.network.delivery.forwarding import Direct, Forwarding, HopByHop
 from quorbit.network.delivery.stack import channels
 from quorbit.network.routes.timetable import EVERYBODY, Timetable
 from quorbit.node.chance import numpy_random
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from quorbit.world.build import World
 
 
-def still_transport_of(world: World, clock: VirtualClock) -> Transport:
+def still_transport_of(world: World, clock: VirtualClock) -> Forwarding:
     """The network as it is at the start, without faults, for as long as programs get ready."""
     conditions = replace(conditions_of(world), by_links=False, faults=(), storage=None)
     plan = plan_of(world.scenario, world.plan.endpoints, world.topology, ())
@@ -36,7 +36,7 @@ def still_transport_of(world: World, clock: VirtualClock) -> Transport:
 class PacketNetwork:
     """The scenario's network for packets."""
 
-    transport: Transport
+    transport: Forwarding
     faults: dict[int, NetworkFault]
     """The faults that strike packets, by their number."""
     fabric: Fabric | None
@@ -50,7 +50,7 @@ def packet_network_of(world: World, clock: VirtualClock) -> PacketNetwork:
     scenario, conditions = world.scenario, conditions_of(world)
     chance = partial(numpy_random, scenario.seed)
     fabric: Fabric | None = None
-    transport: Transport
+    transport: Forwarding
     if conditions.by_links:
         stack = channels(conditions, world.plan, chance)
         fabric = fabric_of(fabric_rules_of(scenario), world.whole_plan, scenario.seed, clock)

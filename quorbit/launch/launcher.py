@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from quorbit.atomic_files import scratch_folder
-from quorbit.bounds.contact_timeouts import prepared
+from quorbit.bounds.contact_timeouts import setup_of
 from quorbit.consensus.types import ReplicaId
 from quorbit.launch import LaunchError
 from quorbit.launch.access import broker_named, by_hand_sentences, node_arguments, open_broker
@@ -116,7 +116,7 @@ def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None 
     check_for_nodes(scenario)
     options = options or Options()
     broker = options.broker or broker_named(scenario.mqtt.broker, os.environ)
-    setup = prepared(world, load_protocol(scenario.consensus.protocol))
+    setup = setup_of(world, load_protocol(scenario.consensus.protocol))
     with Interruption() as interruption, scratch_folder() as folder, CleanupProcess.start(folder) as cleanup:
         run = _Run(setup, broker, options, cleanup, interruption)
         try:

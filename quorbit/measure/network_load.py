@@ -54,7 +54,7 @@ class Copies(ReportPart, frozen=True):
 
 
 @dataclass(frozen=True)
-class Carried:
+class NetworkUsage:
     """Everything an engine says of its network when a run is over."""
 
     links: Mapping[tuple[str, str], LinkUse]
@@ -80,17 +80,17 @@ class Carried:
     """The messages that waited for a contact, by place; None where none does."""
 
 
-def carried_by_routes(traffic: Traffic) -> Carried:
+def carried_by_routes(traffic: Traffic) -> NetworkUsage:
     """The load of the links where only routes are known."""
     loads = traffic.loads()
-    return Carried({link: LinkUse(*use) for link, use in loads.per_link().items()}, traffic.drops, loads=loads)
+    return NetworkUsage({link: LinkUse(*use) for link, use in loads.per_link().items()}, traffic.drops, loads=loads)
 
 
-def carried_by_contacts(traffic: Traffic, storing: StoreAndForward) -> Carried:
+def carried_by_contacts(traffic: Traffic, storing: StoreAndForward) -> NetworkUsage:
     """The load of the links where messages wait for contacts, and how long they did."""
     loads, waiting = storing.loads(), storing.waiting()
     links = {link: LinkUse(*use) for link, use in loads.per_link().items()}
-    return Carried(links, traffic.drops, loads=loads, waiting=waiting)
+    return NetworkUsage(links, traffic.drops, loads=loads, waiting=waiting)
 
 
 class KindTraffic(ReportPart, frozen=True, kw_only=True):
@@ -278,7 +278,7 @@ class NetworkMetrics(ReportPart, frozen=True, kw_only=True):
 
 
 def network_metrics(
-    carried: Carried,
+    carried: NetworkUsage,
     ledger: Ledger,
     seconds: float,
     turns: Mapping[int, Turn] | None,
@@ -358,7 +358,7 @@ def _busy_link(link: tuple[str, str], use: LinkUse) -> BusyLink:
     )
 
 
-def _delay_parts(carried: Carried) -> DelayParts | None:
+def _delay_parts(carried: NetworkUsage) -> DelayParts | None:
     """Means over the copies that arrived; None where nobody knows them."""
     delays, copies = carried.delays, carried.copies
     if delays is None or copies is None:

@@ -14,7 +14,7 @@ from quorbit.bounds.compare import BlockBounds
 from quorbit.bounds.zero_load import FAR
 from quorbit.measure.ledger import NOT_YET, Ledger
 from quorbit.measure.metrics import BlockMetrics
-from quorbit.measure.network_load import Carried
+from quorbit.measure.network_load import NetworkUsage
 from quorbit.measure.recorder import Disturbance
 from quorbit.network.arrays import IntArray
 from quorbit.network.routes.handover import Turn
@@ -146,7 +146,7 @@ def arrivals_table(ledger: Ledger) -> Table:
     )
 
 
-def links_table(carried: Carried) -> Table:
+def links_table(carried: NetworkUsage) -> Table:
     """The table `links`."""
     import pyarrow as pa
 
@@ -165,7 +165,7 @@ def links_table(carried: Carried) -> Table:
     )
 
 
-def loads_table(carried: Carried) -> Table:
+def loads_table(carried: NetworkUsage) -> Table:
     """The table `loads`."""
     loads = carried.loads
     row = {link: number for number, link in enumerate(carried.links)}
@@ -174,7 +174,7 @@ def loads_table(carried: Carried) -> Table:
     return _table("loads", rows[loads.link], begin_ns, begin_ns + loads.window_ns, loads.messages, loads.bytes)
 
 
-def replicas_table(setup: Setup, metrics: BlockMetrics, carried: Carried) -> Table:
+def replicas_table(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage) -> Table:
     """The table `replicas`."""
     import pyarrow as pa
 

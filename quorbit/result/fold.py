@@ -33,7 +33,7 @@ from quorbit.measure.computing import compute_metrics
 from quorbit.measure.downtime import downtime
 from quorbit.measure.ledger import NOT_YET, Ledger
 from quorbit.measure.metrics import BlockMetrics, ConsensusMetrics, PropagationMetrics
-from quorbit.measure.network_load import Carried, network_metrics
+from quorbit.measure.network_load import NetworkUsage, network_metrics
 from quorbit.measure.pauses import standstill_warning
 from quorbit.measure.recovery import FaultRecovery, recovery
 from quorbit.measure.throughput import WorkloadMetrics, workload_metrics
@@ -77,7 +77,7 @@ class EngineReport:
     receiver_down: int
     """Messages that found their receiver down."""
     effects: Sequence[FaultEffect]
-    carried: Carried
+    carried: NetworkUsage
     warnings: Sequence[str] = ()
     records: Sequence[tuple[int, bytes]] = ()
     """Events of nodes, each a replica and an encoded record, where repeating the run would not bring them back."""

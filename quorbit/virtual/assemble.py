@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from quorbit.bounds.contact_timeouts import prepared
+from quorbit.bounds.contact_timeouts import setup_of
 from quorbit.checks.observers import Watch, watch_run
 from quorbit.consensus.replica import Replica
 from quorbit.consensus.types import ReplicaId
@@ -65,7 +65,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
     """
     name = world.scenario.consensus.protocol if protocol is None else f"{protocol.__module__}:{protocol.__qualname__}"
     protocol = protocol or load_protocol(name)
-    setup = prepared(world, protocol)
+    setup = setup_of(world, protocol)
     world = setup.world
     config, submissions, n = setup.config, setup.submissions, setup.committee.n
     contract = Contract(name, protocol, n)

@@ -8,7 +8,7 @@ import numpy as np
 
 from quorbit.network.arrays import AFTER_ANY_RUN_NS, NEVER_NS, UNREACHABLE
 from quorbit.network.clock import Clock
-from quorbit.network.delay_map import Plan, Snapshot
+from quorbit.network.delay_map import DelayMap, Snapshot
 from quorbit.node.chance import numpy_random
 from quorbit.node.client_intake import Aim, Intake, Stream
 from quorbit.node.host import Host
@@ -40,7 +40,7 @@ def intake_of(rules: SubmissionRules, lanes: Lanes, hosts: Sequence[Host], clock
     )
 
 
-def clients_of(rules: SubmissionRules, seed: int, plan: Plan, n: int) -> list[tuple[Stream, Aim]]:
+def clients_of(rules: SubmissionRules, seed: int, plan: DelayMap, n: int) -> list[tuple[Stream, Aim]]:
     """The transactions of each client, and the replica that it submits them to; the plan has the clients' places after
     those of the n replicas."""
     return [
@@ -74,12 +74,12 @@ def poisson(rng: np.random.Generator, rate_per_s: float, size_bytes: int) -> Str
             yield at_ns, size_bytes
 
 
-def _aim(client: Submission, plan: Plan, source: int, n: int) -> Aim:
+def _aim(client: Submission, plan: DelayMap, source: int, n: int) -> Aim:
     replica = client.replica
     return _nearest(plan, source, n) if replica is None else lambda now_ns: replica
 
 
-def _nearest(plan: Plan, source: int, n: int) -> Callable[[int], int]:
+def _nearest(plan: DelayMap, source: int, n: int) -> Callable[[int], int]:
     """The replica with the least delay now, the lowest of several. If no replica is reachable: replica 0, and the
     transaction is lost."""
     seen: Snapshot | None = None

@@ -11,16 +11,16 @@ from functools import lru_cache
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import VirtualBus
 from quorbit.network.clock import VirtualClock
-from quorbit.network.delay_map import MatrixPlan, Plan
+from quorbit.network.delay_map import DelayMap, MatrixDelays
 from quorbit.network.delivery.channel import Channel
 from quorbit.network.delivery.fabric import Fabric
 from quorbit.network.delivery.faults import Doubling, Duplicate
-from quorbit.network.delivery.forwarding import Count, Direct, HopByHop, Transport
+from quorbit.network.delivery.forwarding import Count, Direct, Forwarding, HopByHop
 from quorbit.network.delivery.meter import Meter
 from quorbit.network.delivery.stack import ChannelStack
 from quorbit.network.delivery.traffic import Traffic
-from quorbit.network.routes.mesh import MeshPlan, PrivateLinks
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.routes.mesh import MeshSource, PrivateLinks
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.spreading.compact import Compact
 from quorbit.network.spreading.dissemination import Dissemination, Medium
 from quorbit.node.chance import python_random
@@ -79,7 +79,7 @@ class ProposalMeter:
 
 def messaging_of(
     rules: MessagingRules,
-    plan: Plan,
+    plan: DelayMap,
     seed: int,
     clock: VirtualClock,
     stack: ChannelStack,
@@ -103,7 +103,7 @@ def messaging_of(
     else:
         fabric = fabric_of(rules.fabric, plan, seed, clock, meter, intake)
         transport = HopByHop(fabric, stack.channel, meter)
-    between: Transport = transport
+    between: Forwarding = transport
     if duplicates := [fault for fault in stack.faults.values() if isinstance(fault, Duplicate)]:
         between = Doubling(transport, duplicates)
     compact = None if rules.compact is None else _compact(rules.compact, seed, between, hosts)
@@ -143,7 +143,7 @@ def _direct(
 
 def fabric_of(
     rules: FabricRules,
-    plan: Plan,
+    plan: DelayMap,
     seed: int,
     clock: VirtualClock,
     meter: Meter | None = None,
@@ -164,15 +164,15 @@ def fabric_of(
     )
 
 
-def links_behind(plan: Plan) -> MeshPlan:
+def links_behind(plan: DelayMap) -> MeshSource:
     """The links that messages cross in a network with such a plan."""
-    if isinstance(plan, OrbitPlan):
+    if isinstance(plan, OrbitDelays):
         return plan
-    assert isinstance(plan, MatrixPlan), "there is no other plan"
+    assert isinstance(plan, MatrixDelays), "there is no other plan"
     return PrivateLinks(plan)
 
 
-def _compact(blocks: CompactBlocks, seed: int, transport: Transport, hosts: Sequence[Host]) -> Compact:
+def _compact(blocks: CompactBlocks, seed: int, transport: Forwarding, hosts: Sequence[Host]) -> Compact:
     def sizes(parcel: object, size_bytes: int) -> tuple[int, int]:
         """Sizes in bytes of what travels of a message and of what is left out."""
         # A copy of gossip is (rumour, sender).

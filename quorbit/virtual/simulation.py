@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from quorbit.consensus.protocols.longest_chain import LongestChain
-from quorbit.measure.network_load import Carried, Copies, LinkUse, carried_by_contacts, carried_by_routes
+from quorbit.measure.network_load import Copies, LinkUse, NetworkUsage, carried_by_contacts, carried_by_routes
 from quorbit.network.clock import TimeStandsStillError
-from quorbit.network.delay_map import MatrixPlan
+from quorbit.network.delay_map import MatrixDelays
 from quorbit.network.delivery.in_flight import Link
 from quorbit.network.spreading.gossip import Gossip
 from quorbit.node.watchdog import PATIENCE_S, watched
@@ -109,7 +109,7 @@ def simulate(
 def _mine_lazily(machine: Machine, progress: Callable[[Progress], None] | None, wall_s: float, cpu_s: float) -> Result:
     """Run a longest chain without an event for each arrival. Raises `NeedsEventsError` if it turns out to need them."""
     end_ns = machine.setup.config.duration_ns
-    if isinstance(plan := machine.setup.world.whole_plan, MatrixPlan):
+    if isinstance(plan := machine.setup.world.whole_plan, MatrixDelays):
         plan.forget()  # from here on regions say how long messages take
 
     def tell(now_ns: int, blocks: int) -> None:
@@ -245,7 +245,7 @@ def no_collection() -> Iterator[None]:
             gc.enable()
 
 
-def carried_by(machine: Machine, reached_ns: int) -> Carried:
+def carried_by(machine: Machine, reached_ns: int) -> NetworkUsage:
     """The account of everything that a run in virtual time carried until `reached_ns`."""
     messaging, traffic, clock = machine.messaging, machine.watch.traffic, machine.clock
     gossip = messaging.dissemination.account if isinstance(messaging.dissemination, Gossip) else None
@@ -263,7 +263,7 @@ def carried_by(machine: Machine, reached_ns: int) -> Carried:
         copies = Copies(account.entered, account.delivered, account.drops.total(), fabric.under_way())
     if storing is not None:
         received_bytes = [came - late for came, late in zip(received_bytes, storing.late_bytes, strict=False)]
-    return Carried(
+    return NetworkUsage(
         links=links,
         drops=drops,
         copies=copies,

@@ -12,10 +12,10 @@ from typing import Final
 import numpy as np
 
 from quorbit.consensus.byzantine import BEHAVIOURS
-from quorbit.network.delay_map import Among, Plan
+from quorbit.network.delay_map import Among, DelayMap
 from quorbit.network.routes.contacts import contacts_cut
 from quorbit.network.routes.handover import Handover
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.isl import among, read_pairs
@@ -53,7 +53,7 @@ class World:
     """The parts of a scenario's network.
 
     `topology` has all ground stations of the scenario; it is None, as is `constellation`, without satellites.
-    `blocks` are the scenario's committee tables that the replicas come from, in replica order, like `plan.endpoints`.
+    `committee_tables` are the scenario's tables that the replicas come from, in replica order, like `plan.endpoints`.
     `whole_plan` has the clients' places after the replicas'; without clients it is `plan`.
     `episodes` has those of each fault, in the scenario's order.
     """
@@ -61,9 +61,9 @@ class World:
     scenario: Scenario
     constellation: Constellation | None
     topology: Topology | None
-    plan: Plan
-    whole_plan: Plan
-    blocks: tuple[CommitteeTable, ...]
+    plan: DelayMap
+    whole_plan: DelayMap
+    committee_tables: tuple[CommitteeTable, ...]
     warnings: tuple[str, ...]
     directory: Directory
     episodes: tuple[Episodes, ...]
@@ -75,19 +75,24 @@ class World:
         return tuple(f"{kind}/{station.name}" for station in self.scenario.ground_station)
 
     @property
+    def blocks(self) -> tuple[CommitteeTable, ...]:
+        """The earlier name of `committee_tables`."""
+        return self.committee_tables
+
+    @property
     def weights(self) -> tuple[float, ...]:
         """Stake or hash power, in replica order."""
-        return weights_of(self.scenario, self.plan.endpoints, self.blocks)
+        return weights_of(self.scenario, self.plan.endpoints, self.committee_tables)
 
     def target(self, targets: Iterable[str]) -> Target:
         """Look up what a fault's targets name."""
         return self.directory.resolve(targets)
 
-    def plan_between(self, names: Iterable[str]) -> Plan:
+    def plan_between(self, names: Iterable[str]) -> DelayMap:
         """The plan between any endpoints of the network. Raises ValueError as `endpoint` does."""
         endpoints = [self.endpoint(name) for name in names]
         plan = plan_of(self.scenario, endpoints, self.topology, outages_of(self.scenario, self.episodes))
-        if isinstance(plan, OrbitPlan) and isinstance(self.whole_plan, OrbitPlan):
+        if isinstance(plan, OrbitDelays) and isinstance(self.whole_plan, OrbitDelays):
             plan.handover.share(self.whole_plan.handover)
         return plan
 
@@ -102,7 +107,7 @@ class World:
     @cached_property
     def _handover(self) -> Handover | None:
         """The choice of links for all stations; None where members do not speak through satellites."""
-        if self.topology is None or not isinstance(self.whole_plan, OrbitPlan):
+        if self.topology is None or not isinstance(self.whole_plan, OrbitDelays):
             return None
         return self.whole_plan.handover.over(self.topology)
 
@@ -156,11 +161,11 @@ class World:
         """
         if not self.episodes[number]:  # the orbit brought nobody where it would have struck
             return 0
-        if self.scenario.network.store_and_forward and isinstance(self.whole_plan, OrbitPlan):
+        if self.scenario.network.store_and_forward and isinstance(self.whole_plan, OrbitDelays):
             contacts = self.whole_plan.contacts(round(self.scenario.duration_s * SECOND_NS))
             return contacts_cut(contacts, [outage_in(each) for each in self.episodes[number]])
         replicas, struck = len(self.plan.endpoints), None
-        if isinstance(self.whole_plan, OrbitPlan):
+        if isinstance(self.whole_plan, OrbitDelays):
             struck = self.whole_plan.struck(min(max(0, each.window.begin_ns) for each in self.episodes[number]))
         if struck is not None and (pairs := int(struck[:replicas].sum())):
             return pairs
@@ -168,7 +173,7 @@ class World:
         plan = self._plan_without(number)
         for at_ns in times_ns:
             before, now = (
-                each.measured(at_ns) if isinstance(each, OrbitPlan) else each.at(at_ns)
+                each.measured(at_ns) if isinstance(each, OrbitDelays) else each.at(at_ns)
                 for each in (plan, self.whole_plan)
             )
             changed = (before.delay_ns != now.delay_ns[:, :replicas]) | (before.hops != now.hops[:, :replicas])
@@ -176,11 +181,11 @@ class World:
                 return int(changed.sum())
         return 0 if self._has_some_of(self.scenario.fault[number], times_ns) else None
 
-    def _plan_without(self, number: int) -> Plan:
+    def _plan_without(self, number: int) -> DelayMap:
         """The plan between the same members if one of the faults did not occur."""
         outages, replicas = outages_of(self.scenario, self.episodes, without=number), len(self.plan.endpoints)
         plan = plan_of(self.scenario, self.whole_plan.endpoints, self.topology, outages, replicas)
-        if isinstance(plan, OrbitPlan) and isinstance(self.whole_plan, OrbitPlan):
+        if isinstance(plan, OrbitDelays) and isinstance(self.whole_plan, OrbitDelays):
             plan.handover.follow(self.whole_plan.handover, self.episodes[number][0].window.begin_ns)
         return plan
 
@@ -252,7 +257,7 @@ def build_world(
         pass  # in the latter no route is needed at any time
     elif members:
         # Who floods the links needs no routes, and finding them all takes longer than many a run.
-        detour_ns = plan.detour_ns() if isinstance(plan, OrbitPlan) else None
+        detour_ns = plan.detour_ns() if isinstance(plan, OrbitDelays) else None
         if detour_ns is None:
             missing = list(missing_routes(plan, topology))
             if missing and topology is not None:
@@ -371,7 +376,7 @@ def _grounded_clients(scenario: Scenario, constellation: Constellation | None) -
             yield Mistake(("client", number, "at"), text, client.at)
 
 
-def _cut_off_clients(scenario: Scenario, whole_plan: Plan, n: int) -> Iterator[str]:
+def _cut_off_clients(scenario: Scenario, whole_plan: DelayMap, n: int) -> Iterator[str]:
     """A warning for each client that cannot reach whom it submits to at the start."""
     reachable = whole_plan.at(0).reachable
     for number, client in enumerate(scenario.client):
@@ -418,7 +423,7 @@ def _unused_masks(scenario: Scenario) -> Iterator[str]:
         )
 
 
-def _short_delta(scenario: Scenario, plan: Plan) -> Iterator[str]:
+def _short_delta(scenario: Scenario, plan: DelayMap) -> Iterator[str]:
     """A warning if Δ does not even cover the way of a broadcast at the start, without queues and transmission."""
     delays, delta_ms = _delays(scenario.network), scenario.consensus.delta_ms
     start = plan.at(0)

@@ -99,7 +99,7 @@ def messaging_rules_of(world: World, features: Features) -> MessagingRules:
         peers=lambda: peers_of(world.scenario, len(world.plan.endpoints)),
         validation_ns=round(network.validation_us * 1e3),
         fabric=fabric_rules_of(world.scenario) if network.model == "links" else None,
-        compact=_compact_blocks(network, [block.receiver for block in world.blocks])
+        compact=_compact_blocks(network, [block.receiver for block in world.committee_tables])
         if network.compact.enabled
         else None,
         counts_traffic=bool(features.outside(NO_TRAFFIC_TO_COUNT)) or _lacks_routes(world),

@@ -8,7 +8,7 @@ from typing import Final
 import numpy as np
 
 from quorbit.network.arrays import BoolArray
-from quorbit.network.delay_map import Outage, Plan
+from quorbit.network.delay_map import DelayMap, Outage
 from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
 from quorbit.network.space.isl import closest_approach_km
 from quorbit.network.space.links import Links, Topology
@@ -19,7 +19,7 @@ PAIRS_NAMED: Final = 3
 """Number of missing routes or stations that a warning names; the rest are counted."""
 
 
-def missing_routes(plan: Plan, topology: Topology | None) -> Iterator[str]:
+def missing_routes(plan: DelayMap, topology: Topology | None) -> Iterator[str]:
     """One warning if members cannot reach each other at the start."""
     reachable = plan.at(0).reachable
     if reachable.all():

@@ -6,9 +6,9 @@ from pathlib import Path
 import numpy as np
 
 from quorbit.network.arrays import UNREACHABLE, IntArray
-from quorbit.network.delay_map import MatrixPlan, Outage, Plan
+from quorbit.network.delay_map import DelayMap, MatrixDelays, Outage
 from quorbit.network.delivery.delay_models import MODELS
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.routes.routing_nodes import NS_PER_BYTE_AT_1_GBPS, Fibre
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation, ElementShell, Shell
@@ -129,7 +129,7 @@ def plan_of(
     topology: Topology | None,
     outages: Sequence[Outage],
     receivers: int | None = None,
-) -> Plan:
+) -> DelayMap:
     """The plan between members: a matrix for laboratories and for fibre alone, else over the satellites of a topology
     with all ground stations. Only the first `receivers` members receive; left out, all do."""
     receivers = len(members) if receivers is None else receivers
@@ -143,7 +143,7 @@ def plan_of(
 
 def _laboratory_plan(
     scenario: Scenario, members: Sequence[str], outages: Sequence[Outage], receivers: int
-) -> MatrixPlan:
+) -> MatrixDelays:
     network = scenario.network
     places = [int(member.removeprefix("lab/")) for member in members]
     among = np.ix_(places, places[:receivers])
@@ -151,7 +151,7 @@ def _laboratory_plan(
         matrix = network.matrix_reader(network.file)
         jitter_ns = matrix.jitter_ns[among].astype(np.float64) if matrix.jitter_ns.any() else None
         delay_ns = _processed_ns(scenario, matrix.delay_ns[among])
-        return MatrixPlan(members, delay_ns, jitter_ns=jitter_ns, outages=outages, receivers=receivers)
+        return MatrixDelays(members, delay_ns, jitter_ns=jitter_ns, outages=outages, receivers=receivers)
 
     def delays_ns() -> IntArray:
         found_ns = _laboratory_delays_ns(scenario, max(places, default=-1) + 1)
@@ -159,7 +159,7 @@ def _laboratory_plan(
             found_ns = found_ns[among]
         return found_ns if MODELS[network.model].draw is not None else _processed_ns(scenario, found_ns)
 
-    return MatrixPlan(members, delays_ns, outages=outages, receivers=receivers)
+    return MatrixDelays(members, delays_ns, outages=outages, receivers=receivers)
 
 
 def _processed_ns(scenario: Scenario, delay_ns: IntArray) -> IntArray:
@@ -213,13 +213,13 @@ def terrestrial_delays_ns(scenario: Scenario, stations: Sequence[GroundStation])
     return delay_ns
 
 
-def _fibre_plan(scenario: Scenario, members: Sequence[str], outages: Sequence[Outage], receivers: int) -> MatrixPlan:
+def _fibre_plan(scenario: Scenario, members: Sequence[str], outages: Sequence[Outage], receivers: int) -> MatrixDelays:
     # Only those with a member: there may be a million others.
     station_at = {f"net/{station.name}": station for station in stations_of(scenario)}
     place_of = {member: place for place, member in enumerate(dict.fromkeys(members))}
     places = [place_of[member] for member in members]
     delay_ns = terrestrial_delays_ns(scenario, [station_at[member] for member in place_of])
-    return MatrixPlan(
+    return MatrixDelays(
         members,
         _processed_ns(scenario, delay_ns[np.ix_(places, places[:receivers])]),
         ns_per_byte=NS_PER_BYTE_AT_1_GBPS / scenario.network.terrestrial_rate_gbps,
@@ -231,7 +231,7 @@ def _fibre_plan(scenario: Scenario, members: Sequence[str], outages: Sequence[Ou
 
 def _orbit_plan(
     scenario: Scenario, members: Sequence[str], topology: Topology, outages: Sequence[Outage], receivers: int
-) -> OrbitPlan:
+) -> OrbitDelays:
     network = scenario.network
     stations = topology.stations
     if not network.stations_relay:
@@ -241,7 +241,7 @@ def _orbit_plan(
     wired = network.hybrid or any(member.startswith("net/") for member in members)
     fibre = Fibre(terrestrial_delays_ns(scenario, stations), network.hybrid) if wired else None
     waits_ns = [round(network.isl_wait_us_at(network.isl_rate_of(table)) * 1e3) for table in scenario.shell]
-    return OrbitPlan(
+    return OrbitDelays(
         members,
         topology if stations == topology.stations else topology.serving(stations),
         rates=rates_of(scenario, topology.constellation, stations),

@@ -17,7 +17,7 @@ from quorbit.network.arrays import NO_PLANE
 from quorbit.network.delivery.delay_models import MODELS, Draws
 from quorbit.network.delivery.faults import NETWORK_FAULTS, FaultSpec, Strike
 from quorbit.network.delivery.internet import InternetRules
-from quorbit.network.delivery.stack import Conditions
+from quorbit.network.delivery.stack import ChannelConfig
 from quorbit.node.cpu import Cpu
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.node.run_config import RunConfig
@@ -234,10 +234,10 @@ def internet_of(scenario: Scenario, endpoints: Sequence[str]) -> InternetRules |
     )
 
 
-def conditions_of(world: World) -> Conditions:
+def conditions_of(world: World) -> ChannelConfig:
     """Describe what the scenario's network and its faults do to a passage."""
     scenario, network = world.scenario, world.scenario.network
-    return Conditions(
+    return ChannelConfig(
         draws=draws_of(scenario),
         internet=internet_of(scenario, world.whole_plan.endpoints),
         transmission=not network.laboratory,

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
-from quorbit.network.delivery.store_and_forward import StoreRules
+from quorbit.network.delivery.store_and_forward import StoreAndForwardRules
 from quorbit.network.delivery.traffic import window_ns
 from quorbit.network.routes.contact_graph import ContactGraph
 from quorbit.network.routes.contacts import ContactPlan, longest_wait_ns
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constants import DAY_S, SECOND_NS
 from quorbit.scenario.quantities import ETERNITY_S, seconds
 from quorbit.world.episodes import outages_of
@@ -30,18 +30,18 @@ MOST_NAMED: Final = 3
 
 def contacts_until(world: World, until_ns: int) -> ContactPlan:
     """The contacts of a world whose messages wait."""
-    assert isinstance(world.whole_plan, OrbitPlan), "messages wait for satellites"
+    assert isinstance(world.whole_plan, OrbitDelays), "messages wait for satellites"
     return world.whole_plan.contacts(until_ns)
 
 
-def store_rules_of(world: World) -> StoreRules | None:
+def store_rules_of(world: World) -> StoreAndForwardRules | None:
     """The rules by which messages wait; None where they need a route at once."""
     scenario, network = world.scenario, world.scenario.network
     if not network.store_and_forward:
         return None
     duration_ns = seconds(scenario.duration_s)
     lifetime_s = network.message_lifetime_s
-    return StoreRules(
+    return StoreAndForwardRules(
         plan=contacts_until(world, duration_ns),
         duration_ns=duration_ns,
         outages=tuple(outages_of(scenario, world.episodes)),

@@ -13,7 +13,7 @@ from quorbit.analysis import condition_counts
 from quorbit.analysis.station_coverage import station_rows, why_uncounted
 from quorbit.analysis.survey import RouteHistory, route_histories, survey
 from quorbit.network.arrays import UNREACHABLE
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.conditions import Shadow
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.scenario import Scenario, load_scenario, make_scenario
@@ -173,7 +173,7 @@ def test_links_are_those_that_a_run_has_kept() -> None:
     """Chosen afresh, they would be others: where terminals are short, existing lasers go first."""
     world = build_world(load_scenario("smoke", ["shell.star.isl=nearest", "network.isl_terminals=3"]))
     plan, topology = world.plan, world.topology
-    assert isinstance(plan, OrbitPlan)
+    assert isinstance(plan, OrbitDelays)
     assert topology is not None
     carrying = plan.mesh(301 * SECOND_NS).graph
     pairs = {frozenset(pair) for pair in zip(carrying.tail.tolist(), carrying.head.tolist(), strict=True)}

@@ -27,7 +27,7 @@ from quorbit.bounds.zero_load import (
     two_paths,
 )
 from quorbit.network.arrays import UNREACHABLE, IntArray
-from quorbit.network.delay_map import MatrixPlan, Plan
+from quorbit.network.delay_map import DelayMap, MatrixDelays
 from quorbit.network.delivery.channel import Propagation
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.protocol import Committee, Replica, ReplicaId, Seat
@@ -82,7 +82,7 @@ def over(delay_ns: IntArray) -> Arrive:
     return lambda sent_ns, source, target: np.minimum(sent_ns + delay_ns[source, target], FAR)
 
 
-def at_sending(plan: Plan) -> Arrive:
+def at_sending(plan: DelayMap) -> Arrive:
     """Arrivals with each delay read when the message is sent, as messages over routes have them."""
     delay_ns = np.vectorize(lambda at_ns, source, target: int(plan.at(at_ns).delay_ns[source, target]))
     return lambda sent_ns, source, target: sent_ns + delay_ns(sent_ns, source, target)
@@ -579,7 +579,7 @@ def test_who_comes_back_while_a_block_is_on_its_way_counts_for_the_bound() -> No
 
 def delays_at_start(delay_ns: IntArray, passing_on: Sequence[int]) -> IntArray:
     everybody = np.arange(len(delay_ns))
-    arrive = PlanArrivals(MatrixPlan("abcd", delay_ns), 0, passing_on=passing_on).within(0, 0)
+    arrive = PlanArrivals(MatrixDelays("abcd", delay_ns), 0, passing_on=passing_on).within(0, 0)
     return arrive(np.zeros(1, np.int64), everybody[:, None], everybody)
 
 
@@ -651,7 +651,7 @@ def test_runs_are_at_their_bound_on_frozen_constellations(protocol: str, shell: 
 # Where the ratio's floor does not apply, the result says why
 
 
-def swing(protocol: str, step_ms: int, duration_s: float) -> tuple[Plan, Result]:
+def swing(protocol: str, step_ms: int, duration_s: float) -> tuple[DelayMap, Result]:
     """Four replicas at `REPLICA_2_IS_FAR_MS`, whose delays grow and shrink by a tenth."""
     delay_ns = np.array(REPLICA_2_IS_FAR_MS) * MS
     begins_ns = range(0, round(duration_s * 1e9), step_ms * MS)
@@ -936,7 +936,7 @@ def test_what_cannot_arrive_never_does() -> None:
     """An unreachable replica never commits, and a quorum that needs it never forms; nothing overflows."""
     delay_ns = np.array(REPLICA_2_IS_FAR_MS) * MS
     delay_ns[2, :] = delay_ns[:, 2] = UNREACHABLE
-    arrive = PlanArrivals(MatrixPlan("abcd", delay_ns), 0).within(0, 0)
+    arrive = PlanArrivals(MatrixDelays("abcd", delay_ns), 0).within(0, 0)
     first = block(0, [0, 1, 2, 3], 4)
     assert (all_to_all(arrive, first, FOUR, PBFT_ROUNDS) >= FAR).tolist() == [[False, False, True, False]]
     assert (all_to_all(arrive, first, Committee.of(4, quorum=4), PBFT_ROUNDS) >= FAR).all()

@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 from quorbit.bounds.earliest_arrival import PlanArrivals, over_links
 from quorbit.bounds.zero_load import FAR
 from quorbit.network.arrays import UNREACHABLE
-from quorbit.network.delivery.link_table import Wiring
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.delivery.link_table import LinkTable
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.scenario import Scenario, make_scenario
 from quorbit.virtual.simulation import simulate
@@ -73,13 +73,13 @@ def moving(update_interval_s, model="latency"):
 def test_delays_are_measured_when_somebody_needs_them_however_often_they_change(monkeypatch, model):
     """By messages, and by the bound."""
     made = Counter()
-    measure = OrbitPlan._delays_ns
+    measure = OrbitDelays._delays_ns
 
     def counted(plan, *when):
         made[plan] += 1
         return measure(plan, *when)
 
-    monkeypatch.setattr(OrbitPlan, "_delays_ns", counted)
+    monkeypatch.setattr(OrbitDelays, "_delays_ns", counted)
     for update_interval_s in (1e-3, 1e-4):
         assert simulate(moving(update_interval_s, model)).bound.ok
     few, many = made.values()
@@ -125,7 +125,7 @@ def flooding() -> Scenario:
 def test_over_links_the_shortest_way_takes_each_at_its_least_delay() -> None:
     """Against networkx, over the links of two seconds; routes are older, so they are never shorter."""
     plan = build_world(flooding()).whole_plan
-    assert isinstance(plan, OrbitPlan)
+    assert isinstance(plan, OrbitDelays)
     seconds = (13, 14)
     graph = nx.DiGraph()
     for mesh in (plan.mesh(second * SECOND_NS) for second in seconds):
@@ -152,14 +152,14 @@ def test_floods_keep_the_bound_while_links_move() -> None:
 
 def test_links_that_are_too_short_are_faster_than_possible(monkeypatch: pytest.MonkeyPatch) -> None:
     """A microsecond each is enough."""
-    measure = Wiring._measure
+    measure = LinkTable._measure
 
-    def too_short(wiring: Wiring) -> None:
+    def too_short(wiring: LinkTable) -> None:
         measure(wiring)
         for link in wiring.links:
             link.delay_ns -= 1_000
 
-    monkeypatch.setattr(Wiring, "_measure", too_short)
+    monkeypatch.setattr(LinkTable, "_measure", too_short)
     bound = simulate(flooding()).to_dict()["bound"]
     assert bound["ok"] is False
     assert bound["ratio_min"] < 1

@@ -41,7 +41,7 @@ from quorbit.protocol import (
 from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
 from tests.consensus.stage import certificate, seat, vote
-from tests.laboratory import MatrixPlan, world_over
+from tests.laboratory import MatrixDelays, world_over
 
 MEMBERS = tuple(map(ReplicaId, (1, 3, 4, 6, 7, 11)))
 EVERYBODY = 12
@@ -109,7 +109,7 @@ def finals(protocol: type[Replica], members: tuple[int, ...], crashing: int) -> 
         "expect": {"progress": False},
     }
     delays = DELAYS_MS[np.ix_(members, members)]
-    world = world_over(MatrixPlan([f"lab/{i}" for i in range(len(members))], delays * 10**6), make_scenario(tables))
+    world = world_over(MatrixDelays([f"lab/{i}" for i in range(len(members))], delays * 10**6), make_scenario(tables))
     watching = Finals()
     result = simulate(world.scenario, sky=world, protocol=protocol, observers=[watching])
     assert [check.name for check in result.safety.checks if not check.ok] in ([], ["progress"])

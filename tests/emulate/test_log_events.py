@@ -16,7 +16,7 @@ import pytest
 from quorbit.emulate.event_times import EventRow, event_rows, event_times, event_ways, log_events_table
 from quorbit.emulate.log_clock import LogClock
 from quorbit.emulate.log_events import Began, LogPattern, ToldEvent, told_in
-from quorbit.network.delay_map import MatrixPlan
+from quorbit.network.delay_map import MatrixDelays
 from quorbit.report.figures.event_timeline import event_durations, event_summary, event_timeline
 from quorbit.report.page.emulation_page import told_answer, way_header, way_rows
 from quorbit.scenario import make_scenario
@@ -148,7 +148,7 @@ def test_what_only_the_first_member_tells_counts_there() -> None:
     """So it is with writes to a database."""
     rows = rows_of(("asked", "0-1", 0, 10), ("done", "0-1", 0, 160), ("asked", "1-1", 1, 10), ("done", "1-1", 1, 310))
     delays = np.array([[0, 5 * MS], [5 * MS, 0]])
-    ways = list(event_ways(rows, MatrixPlan(["lab/0", "lab/1"], delays)))
+    ways = list(event_ways(rows, MatrixDelays(["lab/0", "lab/1"], delays)))
     assert [(way.source, way.target, way.after_ms, way.network_ms) for way in ways] == [
         ("lab/0", "lab/0", 150.0, 0.0),
         ("lab/1", "lab/1", 300.0, 0.0),

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from quorbit.measure.ledger import Ledger
-from quorbit.measure.network_load import Carried, Copies, LinkUse, network_metrics
+from quorbit.measure.network_load import Copies, LinkUse, NetworkUsage, network_metrics
 from quorbit.network.delivery.in_flight import Delays
 from quorbit.network.spreading.gossip import GossipAccount
 
@@ -15,7 +15,7 @@ from quorbit.network.spreading.gossip import GossipAccount
 def report_of(lasers: int | None = None, **carried: Any) -> dict[str, Any]:
     """Ten seconds in which four replicas sent 60 copies."""
     told = {"links": {}, "drops": {}, "copies": Copies(60, 60, 0, 0), "sent_bytes": [0] * 4, **carried}
-    return network_metrics(Carried(**told), Ledger(4), 10.0, None, lasers=lasers).to_dict()
+    return network_metrics(NetworkUsage(**told), Ledger(4), 10.0, None, lasers=lasers).to_dict()
 
 
 def test_peaks_are_beside_means() -> None:

@@ -18,7 +18,7 @@ from quorbit.network.delivery.fabric import Fabric
 from quorbit.network.delivery.forwarding import HopByHop
 from quorbit.network.delivery.in_flight import Link
 from quorbit.network.routes.mesh import LinkClass, Mesh
-from quorbit.network.routes.routing import Graph, Ways
+from quorbit.network.routes.routing import Graph, ShortestPaths
 from quorbit.network.spreading.dissemination import Medium
 
 END_NS = 10**15
@@ -73,7 +73,7 @@ class HandMade:
         slower = copy(self)
         delays_ns = [mesh.delay_ns + processing_ns for mesh in self._meshes]
         slower._meshes = [
-            replace(mesh, ways=Ways(mesh.graph, delay_ns), delay_ns=delay_ns)
+            replace(mesh, ways=ShortestPaths(mesh.graph, delay_ns), delay_ns=delay_ns)
             for mesh, delay_ns in zip(self._meshes, delays_ns, strict=True)
         ]
         return slower
@@ -85,7 +85,7 @@ class HandMade:
         ns_per_byte = np.array([rate for _, rate in edges.values()], dtype=np.float64)[graph.order]
         kinds = np.full(len(edges), LinkClass.TERRESTRIAL, dtype=np.int64)
         jitter_ns = np.full(len(edges), self._jitter_ns) if self._jitter_ns else None
-        return Mesh(Ways(graph, delay_ns), delay_ns, ns_per_byte, kinds, self._within_ns, jitter_ns)
+        return Mesh(ShortestPaths(graph, delay_ns), delay_ns, ns_per_byte, kinds, self._within_ns, jitter_ns)
 
 
 class Net:

@@ -10,7 +10,7 @@ import pytest
 from quorbit.network.arrays import UNREACHABLE
 from quorbit.network.bus import VirtualBus
 from quorbit.network.clock import VirtualClock
-from quorbit.network.delay_map import MatrixPlan
+from quorbit.network.delay_map import MatrixDelays
 from quorbit.network.delivery.channel import Drop, Propagation
 from quorbit.network.delivery.forwarding import Direct
 
@@ -20,7 +20,7 @@ NAMES = ["a", "b", "c", "d"]
 
 def build() -> tuple[VirtualClock, VirtualBus, list[tuple[int, int, Any]]]:
     clock, got = VirtualClock(), []
-    plan = MatrixPlan(NAMES, DELAY_NS)
+    plan = MatrixDelays(NAMES, DELAY_NS)
 
     def receiver(i: int) -> Any:
         return lambda parcel, due_ns: got.append((due_ns, i, parcel))
@@ -56,7 +56,7 @@ def test_what_is_dropped_never_arrives() -> None:
 
 def test_a_lone_member_speaks_to_nobody() -> None:
     clock = VirtualClock()
-    plan = MatrixPlan(["a"], np.zeros((1, 1), dtype=int))
+    plan = MatrixDelays(["a"], np.zeros((1, 1), dtype=int))
     bus = VirtualBus(Direct(clock, Propagation(plan)), [lambda parcel, due_ns: None])
     assert bus.broadcast(0, 5, "x", 0).tolist() == []
     assert clock.run(10, 10) is False

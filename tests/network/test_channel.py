@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from quorbit.network.arrays import UNREACHABLE, IntArray
-from quorbit.network.delay_map import Jitter, MatrixPlan, Snapshot
+from quorbit.network.delay_map import Jitter, MatrixDelays, Snapshot
 from quorbit.network.delivery.channel import Channel, Drop, Loss, Propagation, RandomDelay, RouteJitter, Transmission
 
 DELAY_NS = np.array([[0, 10, 20, UNREACHABLE], [11, 0, 30, 40], [21, 31, 0, 50], [UNREACHABLE, 41, 51, 0]])
@@ -28,8 +28,8 @@ class OfRates:
         return []
 
 
-def plan() -> MatrixPlan:
-    return MatrixPlan(["a", "b", "c", "d"], DELAY_NS)
+def plan() -> MatrixDelays:
+    return MatrixDelays(["a", "b", "c", "d"], DELAY_NS)
 
 
 def carry(channel: Channel, size_bytes: int = 100, now_ns: int = 1000) -> list[int]:

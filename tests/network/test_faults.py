@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from quorbit.network.arrays import BoolArray
-from quorbit.network.delay_map import MatrixPlan
+from quorbit.network.delay_map import MatrixDelays
 from quorbit.network.delivery.channel import Drop, Propagation
 from quorbit.network.delivery.faults import FaultSpec, Faulty, Losing, NetworkFault, Partition, Slow, Strike, Window
 
@@ -15,7 +15,7 @@ EVERYWHERE = np.ones((4, 4), dtype=bool)
 WINDOW = Window(100, 200)
 
 
-FLAT = Propagation(MatrixPlan([f"lab/{i}" for i in range(4)], np.full((4, 4), 10) - 10 * np.eye(4, dtype=int)))
+FLAT = Propagation(MatrixDelays([f"lab/{i}" for i in range(4)], np.full((4, 4), 10) - 10 * np.eye(4, dtype=int)))
 
 
 def carry(*faults: NetworkFault, now_ns: int = 150, source: int = 0) -> list[int]:

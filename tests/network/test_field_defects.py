@@ -12,7 +12,7 @@ from skyfield.api import EarthSatellite, wgs84
 from skyfield.framelib import itrs
 
 from quorbit.network.arrays import UNREACHABLE
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.routes.routing_nodes import RoutingNodes
 from quorbit.network.space.constants import SECOND_NS, SPEED_OF_LIGHT_KM_S, propagation_ns
 from quorbit.network.space.constellation import Constellation, ElementShell
@@ -74,7 +74,7 @@ def test_the_link_that_starrynet_gives_11_ms():
 
 # StarryNet rounds delays to 0.01 ms, Celestial holds back changes below 0.5 ms.
 def test_delays_have_nanoseconds_and_follow_every_update(topology):
-    plan = OrbitPlan(["sat/s1/00/00", "sat/s1/20/10"], topology)
+    plan = OrbitDelays(["sat/s1/00/00", "sat/s1/20/10"], topology)
     delays = [int(plan.at(second * SECOND_NS).delay_ns[0, 1]) for second in range(10)]
     assert len(set(delays)) == 10
     assert any(delay % 10_000 for delay in delays)
@@ -260,6 +260,6 @@ def test_a_ground_path_has_the_rate_of_its_slowest_link(constellation):
     cities = [GroundStation("tokyo", 35.68, 139.77), GroundStation("london", 51.51, -0.13)]
     topology = Topology(constellation, cities, LinkRules(isl={"s1": IslPolicy()}))
     rates = LinkRates(isl_gbps=100, gsl_up_mbps=160, gsl_down_mbps=1000)
-    snapshot = OrbitPlan(["gs/tokyo", "gs/london", "sat/s1/00/00"], topology, rates=rates).at(0)
+    snapshot = OrbitDelays(["gs/tokyo", "gs/london", "sat/s1/00/00"], topology, rates=rates).at(0)
     assert snapshot.ns_per_byte.tolist() == [[0, 50, 50], [50, 0, 50], [8, 8, 0]]
     assert (snapshot.delay_ns != UNREACHABLE).all()

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from skyfield.api import EarthSatellite, load, wgs84
 
 from quorbit.network.arrays import UNREACHABLE
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM, SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.ground import GroundStation
@@ -61,7 +61,7 @@ def sets_s(km, from_deg, deg_per_s, mask_deg=25):
 def plan_of(policy, *satellites, stations=(EQUATOR,), **intervals):
     topology = Topology(overhead(*satellites), stations, LinkRules(gsl=policy))
     members = [f"gs/{station.name}" for station in stations] + [f"sat/{number}" for number in range(len(satellites))]
-    return OrbitPlan(members, topology, **intervals)
+    return OrbitDelays(members, topology, **intervals)
 
 
 def linked(plan, at_s, station=0):

@@ -16,7 +16,7 @@ from quorbit.network.arrays import NEVER_NS
 from quorbit.network.delay_map import Outage
 from quorbit.network.routes import isl_cache
 from quorbit.network.routes.handover import Choices, Handover
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.routes.timetable import Timetable
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
@@ -186,7 +186,7 @@ def shell_plan(star, *, isl=CUT_OFF, gsl=BEST, acquisition_s=12, interval_s=15, 
         "reconfiguration_offset_ns": offset_s * SECOND_NS,
         "isl_acquisition_ns": round(acquisition_s * SECOND_NS),
     }
-    return OrbitPlan(MEMBERS, Topology(star.constellation, stations, rules), **keys | more)
+    return OrbitDelays(MEMBERS, Topology(star.constellation, stations, rules), **keys | more)
 
 
 def carried(plan, at_ns):

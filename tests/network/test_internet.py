@@ -8,10 +8,10 @@ import numpy as np
 import pytest
 
 from quorbit.network.arrays import IntArray
-from quorbit.network.delay_map import MatrixPlan, Outage
+from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.internet import Internet, InternetRules, Regions
-from quorbit.network.delivery.message_rng import Lots
+from quorbit.network.delivery.message_rng import MessageRng
 
 MS = 1_000_000
 REGIONS = Regions(("here", "there"), ((30.0, 120.0), (80.0, 10.0)), (8.0, 16.0), (80.0, 4.0))
@@ -24,7 +24,7 @@ HERE_TO_THERE_MS = 2_000
 
 
 def internet(seed: int = 1, outages: tuple[Outage, ...] = (), **rules: Any) -> Internet:
-    plan = MatrixPlan(["lab/0", "lab/1", "lab/2"], np.zeros((3, 3), dtype=np.int64), outages=outages)
+    plan = MatrixDelays(["lab/0", "lab/1", "lab/2"], np.zeros((3, 3), dtype=np.int64), outages=outages)
     return Internet(plan, InternetRules(REGIONS, PLACES, **rules), np.random.default_rng(seed))
 
 
@@ -117,7 +117,7 @@ def test_many_latencies_at_once_are_those_of_single_messages() -> None:
 
 def test_lots_of_messages_that_differ_little_have_nothing_in_common() -> None:
     """One more in any of the four numbers that a lot depends on draws another one."""
-    lots, now_ns = Lots(3), np.arange(20_000) * 1_000_000
+    lots, now_ns = MessageRng(3), np.arange(20_000) * 1_000_000
     one, nobody = np.ones_like(now_ns), np.zeros_like(now_ns)
     first = lots.draw_many(nobody, nobody, one, now_ns)
     others = [

@@ -8,9 +8,9 @@ import numpy as np
 import pytest
 
 from quorbit.network.arrays import NOWHERE, UNREACHABLE
-from quorbit.network.delay_map import MatrixPlan, Outage
+from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.routes.mesh import LinkClass, PrivateLinks
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.ground import GroundStation
@@ -27,7 +27,7 @@ MEMBERS = ("gs/quito", "sat/s1/03/07", "sat/s1/15/01", "gs/pole", "sat/s1/03/07"
 def plan():
     shell = WalkerShell("s1", "walker_delta", 20, 15, phasing=7, altitude_km=800, inclination_deg=53)
     topology = Topology(Constellation([shell], START), STATIONS, LinkRules({"s1": IslPolicy()}))
-    return OrbitPlan(MEMBERS, topology, rates=LinkRates(100, 160, 1000))
+    return OrbitDelays(MEMBERS, topology, rates=LinkRates(100, 160, 1000))
 
 
 def walk(mesh, edges, node, target):
@@ -95,7 +95,7 @@ def test_one_mesh_per_update_and_one_graph_per_interval(plan):
 
 def test_private_links_of_a_matrix():
     delay_ns = np.array([[0, 5, UNREACHABLE], [6, 0, 7], [8, 9, 0]])
-    plan = MatrixPlan(
+    plan = MatrixDelays(
         ["a", "b", "c"], delay_ns, ns_per_byte=0.5, outages=[Outage(10, 20, links=frozenset({("a", "b")}))]
     )
     links = PrivateLinks(plan)

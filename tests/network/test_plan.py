@@ -9,9 +9,9 @@ import numpy as np
 import pytest
 
 from quorbit.network.arrays import UNREACHABLE
-from quorbit.network.delay_map import MatrixPlan, Outage
+from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.routes.mesh import LinkClass
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.routes.routing_nodes import Fibre
 from quorbit.network.space.constants import SECOND_NS, propagation_ns
 from quorbit.network.space.constellation import Constellation
@@ -80,7 +80,9 @@ def length_ns(graph, path):
 def test_delays_are_networkx_shortest_paths(topology, bare, relay, with_isl):
     network = topology if with_isl else bare
     graph = by_networkx(network, 40, relay)
-    snapshot = OrbitPlan(MEMBERS, network, ground_relay=relay, reconfiguration_interval_ns=SECOND_NS).at(40 * SECOND_NS)
+    snapshot = OrbitDelays(MEMBERS, network, ground_relay=relay, reconfiguration_interval_ns=SECOND_NS).at(
+        40 * SECOND_NS
+    )
     for source, start in enumerate(MEMBERS):
         for target, end in enumerate(MEMBERS):
             finish = f"to {end}" if end.startswith("gs/") and not relay else end
@@ -110,8 +112,8 @@ def test_routes_are_the_shortest_with_processing_and_access_delays(topology, rel
         for end in (tail, head):
             edge["ns"] += round(access_ms[end.split("gs/")[1]] * 1e6) if "gs/" in end else 0
     slower = Topology(topology.constellation, stations, rules)
-    plan = OrbitPlan(MEMBERS, slower, ground_relay=relay, processing_ns_per_hop=2_000_000)
-    light = OrbitPlan(MEMBERS, topology, ground_relay=relay)
+    plan = OrbitDelays(MEMBERS, slower, ground_relay=relay, processing_ns_per_hop=2_000_000)
+    light = OrbitDelays(MEMBERS, topology, ground_relay=relay)
     snapshot, mesh = plan.at(0), plan.mesh(0)
     for source, target in permutations(range(len(MEMBERS)), 2):
         end = MEMBERS[target] if relay or MEMBERS[target].startswith("sat") else f"to {MEMBERS[target]}"
@@ -133,7 +135,7 @@ def test_jitter_is_that_of_the_ground_links_on_the_route(topology):
     """Two stations draw, one of them twice as much; satellites draw nothing, nor does who speaks to itself."""
     jitter_ms = {"quito": 2.0, "tokyo": 4.0}
     stations = [replace(station, access_jitter_ms=jitter_ms.get(station.name, 0.0)) for station in STATIONS]
-    plan = OrbitPlan((*MEMBERS, "gs/quito"), Topology(topology.constellation, stations, topology.rules))
+    plan = OrbitDelays((*MEMBERS, "gs/quito"), Topology(topology.constellation, stations, topology.rules))
     jitter = plan.at(0).jitter
     assert jitter is not None
     of_member = np.array([1, 0, 1, 0, 0, 1])
@@ -152,22 +154,22 @@ def test_stations_relay_only_when_told(topology):
     chain = [GroundStation(f"e{number}", 0, 15 * number, elevation_mask_deg=10) for number in range(12)]
     bent_pipes = Topology(topology.constellation, chain)
     ends = ["gs/e0", "gs/e11", "gs/e1"]
-    alone = OrbitPlan(ends, bent_pipes).at(0)
+    alone = OrbitDelays(ends, bent_pipes).at(0)
     assert alone.reachable.tolist() == [[True, False, True], [False, True, False], [True, False, True]]
-    path = routes_of(OrbitPlan(ends, bent_pipes, ground_relay=True).at(0)).path(0, 1)
+    path = routes_of(OrbitDelays(ends, bent_pipes, ground_relay=True).at(0)).path(0, 1)
     assert [name[:3] for name in path] == ["gs/", "sat"] * (len(path) // 2) + ["gs/"]
     assert len(path) > 5
 
 
 def test_a_member_nobody_sees(topology):
-    snapshot = OrbitPlan(["gs/pole", "sat/s1/00/00"], topology).at(0)
+    snapshot = OrbitDelays(["gs/pole", "sat/s1/00/00"], topology).at(0)
     assert snapshot.delay_ns.tolist() == [[0, UNREACHABLE], [UNREACHABLE, 0]]
     assert snapshot.reachable.tolist() == [[True, False], [False, True]]
     assert loads_of(snapshot, np.ones((2, 2))) == {}
 
 
 def test_one_object_per_update_step_and_steps_back(topology):
-    plan = OrbitPlan(MEMBERS, topology)
+    plan = OrbitDelays(MEMBERS, topology)
     first = plan.at(0)
     assert plan.at(SECOND_NS - 1) is first
     second = plan.at(SECOND_NS)
@@ -182,7 +184,7 @@ def test_one_object_per_update_step_and_steps_back(topology):
 
 def test_delays_move_along_fixed_routes(topology):
     """Between two reconfigurations the path stays, and its delay is that of the links' lengths now."""
-    plan = OrbitPlan(MEMBERS, topology)
+    plan = OrbitDelays(MEMBERS, topology)
     path = routes_of(plan.at(0)).path(0, 2)
     for second in (0, 7, 14):
         snapshot = plan.at(second * SECOND_NS + 123)
@@ -196,26 +198,26 @@ def test_delays_move_along_fixed_routes(topology):
 
 
 def test_intervals_that_do_not_divide_each_other(topology):
-    plan = OrbitPlan(MEMBERS, topology, update_interval_ns=2 * SECOND_NS, reconfiguration_interval_ns=5 * SECOND_NS)
+    plan = OrbitDelays(MEMBERS, topology, update_interval_ns=2 * SECOND_NS, reconfiguration_interval_ns=5 * SECOND_NS)
     seconds = [0, 1, 2, 3, 4, 5, 6, 7]
     snapshots = {id(plan.at(second * SECOND_NS)) for second in seconds[:4]}
     assert len(snapshots) == 2
     five = plan.at(5 * SECOND_NS)
     assert five is not plan.at(4 * SECOND_NS)
-    fresh = OrbitPlan(MEMBERS, topology, reconfiguration_interval_ns=5 * SECOND_NS).at(5 * SECOND_NS)
+    fresh = OrbitDelays(MEMBERS, topology, reconfiguration_interval_ns=5 * SECOND_NS).at(5 * SECOND_NS)
     assert np.array_equal(five.delay_ns, fresh.delay_ns)
     assert plan.at(6 * SECOND_NS) is not five
 
 
 def test_a_frozen_plan_is_constant(topology):
-    plan = OrbitPlan(MEMBERS, topology, update_interval_ns=None, reconfiguration_interval_ns=None)
+    plan = OrbitDelays(MEMBERS, topology, update_interval_ns=None, reconfiguration_interval_ns=None)
     assert plan.constant
     assert plan.at(10**15) is plan.at(0)
-    assert np.array_equal(plan.at(0).delay_ns, OrbitPlan(MEMBERS, topology).at(0).delay_ns)
+    assert np.array_equal(plan.at(0).delay_ns, OrbitDelays(MEMBERS, topology).at(0).delay_ns)
 
 
 def test_two_replicas_at_one_place(topology):
-    snapshot = OrbitPlan(["gs/quito", "sat/s1/00/00", "gs/quito", "sat/s1/00/00"], topology).at(0)
+    snapshot = OrbitDelays(["gs/quito", "sat/s1/00/00", "gs/quito", "sat/s1/00/00"], topology).at(0)
     assert snapshot.delay_ns[0, 2] == snapshot.delay_ns[1, 3] == snapshot.hops[0, 2] == 0
     assert routes_of(snapshot).path(0, 2) == ("gs/quito",)
     assert np.array_equal(snapshot.delay_ns[0], snapshot.delay_ns[2])
@@ -223,7 +225,7 @@ def test_two_replicas_at_one_place(topology):
 
 
 def test_load_names_directed_links(topology):
-    snapshot = OrbitPlan(MEMBERS, topology).at(0)
+    snapshot = OrbitDelays(MEMBERS, topology).at(0)
     amount = np.zeros((5, 5))
     amount[0, 2], amount[4, 2] = 3.0, 4.0
     expected: dict[tuple[str, str], float] = {}
@@ -235,32 +237,32 @@ def test_load_names_directed_links(topology):
 
 def test_rates_are_those_of_the_slowest_link(topology):
     rates = LinkRates(isl_gbps=2, gsl_up_mbps=160, gsl_down_mbps=8000)
-    slow = OrbitPlan(["gs/quito", "sat/s1/03/07", "sat/s1/15/01"], topology, rates=rates).at(0)
+    slow = OrbitDelays(["gs/quito", "sat/s1/03/07", "sat/s1/15/01"], topology, rates=rates).at(0)
     assert slow.ns_per_byte.tolist() == [[0, 50, 50], [4, 0, 4], [4, 4, 0]]
-    assert not OrbitPlan(MEMBERS, topology).at(0).ns_per_byte.any()
+    assert not OrbitDelays(MEMBERS, topology).at(0).ns_per_byte.any()
 
 
 def test_outage_of_a_relay_is_routed_round(topology):
-    straight = OrbitPlan(MEMBERS, topology).at(0)
+    straight = OrbitDelays(MEMBERS, topology).at(0)
     path = routes_of(straight).path(0, 2)
     outage = Outage(4 * SECOND_NS + 500, 9 * SECOND_NS, endpoints=frozenset({path[3]}))
-    plan = OrbitPlan(MEMBERS, topology, outages=[outage])
+    plan = OrbitDelays(MEMBERS, topology, outages=[outage])
     assert routes_of(plan.at(4 * SECOND_NS)).path(0, 2) == path
     during = plan.at(4 * SECOND_NS + 500)
     assert path[3] not in routes_of(during).path(0, 2)
     assert plan.at(8 * SECOND_NS).routes is during.routes
-    fresh = OrbitPlan(MEMBERS, topology, reconfiguration_interval_ns=9 * SECOND_NS).at(9 * SECOND_NS)
+    fresh = OrbitDelays(MEMBERS, topology, reconfiguration_interval_ns=9 * SECOND_NS).at(9 * SECOND_NS)
     assert np.array_equal(plan.at(9 * SECOND_NS).delay_ns, fresh.delay_ns)
     assert not plan.constant
-    cut = OrbitPlan(MEMBERS, topology, outages=[Outage(0, None, endpoints=frozenset({path[3]}))]).at(0)
+    cut = OrbitDelays(MEMBERS, topology, outages=[Outage(0, None, endpoints=frozenset({path[3]}))]).at(0)
     assert cut.delay_ns[0, 2] > straight.delay_ns[0, 2]
 
 
 def test_outage_of_a_link_is_routed_round(topology):
-    path = routes_of(OrbitPlan(MEMBERS, topology).at(0)).path(0, 2)
+    path = routes_of(OrbitDelays(MEMBERS, topology).at(0)).path(0, 2)
     for one, other in ((path[2], path[3]), (path[3], path[2]), (path[1], "gs/quito")):
         outage = Outage(0, None, links=frozenset({(one, other)}))
-        round_about = routes_of(OrbitPlan(MEMBERS, topology, outages=[outage]).at(0))
+        round_about = routes_of(OrbitDelays(MEMBERS, topology, outages=[outage]).at(0))
         assert {one, other} not in [set(link) for link in nx.utils.pairwise(round_about.path(0, 2))]
         assert {one, other} not in [set(link) for link in nx.utils.pairwise(round_about.path(2, 0))]
 
@@ -268,7 +270,7 @@ def test_outage_of_a_link_is_routed_round(topology):
 def test_outage_of_a_member(topology):
     outage = Outage(0, SECOND_NS, endpoints=frozenset({"gs/quito", "gs/unknown"}))
     members = ["gs/quito", "gs/quito", "gs/tokyo"]
-    plan = OrbitPlan(members, topology, outages=[outage])
+    plan = OrbitDelays(members, topology, outages=[outage])
     assert plan.at(0).delay_ns.tolist() == [[0, -1, -1], [-1, 0, -1], [-1, -1, 0]]
     assert plan.at(SECOND_NS).reachable.all()
 
@@ -277,8 +279,8 @@ def test_best_satellite_is_chosen_among_those_that_work(topology):
     from quorbit.network.space.gsl import GslPolicy
 
     best = Topology(topology.constellation, STATIONS, LinkRules({"s1": IslPolicy()}, gsl=GslPolicy("best", 1)))
-    first = routes_of(OrbitPlan(MEMBERS, best).at(0)).path(0, 2)[1]
-    plan = OrbitPlan(MEMBERS, best, outages=[Outage(0, None, endpoints=frozenset({first}))])
+    first = routes_of(OrbitDelays(MEMBERS, best).at(0)).path(0, 2)[1]
+    plan = OrbitDelays(MEMBERS, best, outages=[Outage(0, None, endpoints=frozenset({first}))])
     assert plan.at(0).reachable[0, 2]
     assert routes_of(plan.at(0)).path(0, 2)[1] != first
 
@@ -286,7 +288,7 @@ def test_best_satellite_is_chosen_among_those_that_work(topology):
 def test_fibre_apart_from_satellites(topology):
     delay_ns = fibre_delays_ns(STATIONS)
     members = ["net/tokyo", "gs/tokyo", "net/quito", "net/tokyo"]
-    snapshot = OrbitPlan(members, topology, fibre=Fibre(delay_ns), rates=LinkRates(terrestrial_gbps=8)).at(0)
+    snapshot = OrbitDelays(members, topology, fibre=Fibre(delay_ns), rates=LinkRates(terrestrial_gbps=8)).at(0)
     assert snapshot.delay_ns[0].tolist() == [0, UNREACHABLE, delay_ns[2, 0], 2_625_000]
     assert snapshot.hops[0, 2] == 1
     assert snapshot.ns_per_byte[0, 2] == 1
@@ -296,27 +298,27 @@ def test_fibre_apart_from_satellites(topology):
 def test_hybrid_takes_whichever_is_faster(topology):
     delay_ns = fibre_delays_ns(STATIONS)
     members = ["net/tokyo", "gs/quito", "gs/pole", "gs/tokyo"]
-    hybrid = OrbitPlan(members, topology, fibre=Fibre(delay_ns, hybrid=True)).at(0)
-    space = OrbitPlan(["gs/tokyo", "gs/quito"], topology).at(0)
+    hybrid = OrbitDelays(members, topology, fibre=Fibre(delay_ns, hybrid=True)).at(0)
+    space = OrbitDelays(["gs/tokyo", "gs/quito"], topology).at(0)
     assert hybrid.delay_ns[0, 1] <= min(delay_ns[2, 0], space.delay_ns[0, 1])
     assert hybrid.delay_ns[0, 3] == 0
     assert hybrid.reachable.all()  # the pole by fibre
     assert routes_of(hybrid).path(0, 2)[-1] == "gs/pole"
     slow = Fibre(np.full((4, 4), 10**9), hybrid=True)
-    assert OrbitPlan(members, topology, fibre=slow).at(0).delay_ns[0, 1] == space.delay_ns[0, 1]
+    assert OrbitDelays(members, topology, fibre=slow).at(0).delay_ns[0, 1] == space.delay_ns[0, 1]
 
 
 def test_plans_that_cannot_be(topology):
     with pytest.raises(ValueError, match="'gs/nowhere' is no endpoint"):
-        OrbitPlan(["gs/nowhere"], topology)
+        OrbitDelays(["gs/nowhere"], topology)
     with pytest.raises(ValueError, match="net/tokyo"):
-        OrbitPlan(["net/tokyo"], topology)
+        OrbitDelays(["net/tokyo"], topology)
     with pytest.raises(ValueError, match="more than 0"):
-        OrbitPlan(MEMBERS, topology, update_interval_ns=0)
+        OrbitDelays(MEMBERS, topology, update_interval_ns=0)
 
 
 def test_matrix_plan():
-    plan = MatrixPlan(["lab/0", "lab/1", "lab/2"], np.array([[9, 5, -1], [6, 9, 7], [8, 4, 9]]), ns_per_byte=2.0)
+    plan = MatrixDelays(["lab/0", "lab/1", "lab/2"], np.array([[9, 5, -1], [6, 9, 7], [8, 4, 9]]), ns_per_byte=2.0)
     snapshot = plan.at(123)
     assert plan.constant
     assert snapshot is plan.at(10**18)
@@ -332,7 +334,7 @@ def test_matrix_plan_with_outages():
         Outage(10, 20, endpoints=frozenset({"net/b"})),
         Outage(15, None, links=frozenset({("net/c", "net/a")})),
     ]
-    plan = MatrixPlan(names, np.full((3, 3), 5), outages=outages, accounted=True)
+    plan = MatrixDelays(names, np.full((3, 3), 5), outages=outages, accounted=True)
     assert not plan.constant
     assert plan.at(9).reachable.all()
     assert plan.at(10).delay_ns.tolist() == [[0, -1, 5], [-1, 0, -1], [5, -1, 0]]
@@ -348,7 +350,7 @@ def test_matrix_plan_with_outages():
 @pytest.mark.parametrize("matrix", [np.zeros((2, 3)), np.full((2, 2), -2)])
 def test_matrices_that_cannot_be(matrix):
     with pytest.raises(ValueError, match="delay"):
-        MatrixPlan(["a", "b"], matrix.astype(np.int64))
+        MatrixDelays(["a", "b"], matrix.astype(np.int64))
 
 
 def test_a_plan_that_forgets_its_delays_makes_them_again():
@@ -358,7 +360,7 @@ def test_a_plan_that_forgets_its_delays_makes_them_again():
         made.append(np.array([[0, 5], [7, 0]]))
         return made[-1]
 
-    plan = MatrixPlan(("a", "b"), delays_ns)
+    plan = MatrixDelays(("a", "b"), delays_ns)
     before = plan.at(0)
     plan.forget()
     assert plan.at(0).delay_ns.tolist() == before.delay_ns.tolist() == [[0, 5], [7, 0]]

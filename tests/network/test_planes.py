@@ -14,7 +14,7 @@ from scipy.sparse.csgraph import connected_components
 from quorbit.network.arrays import NO_PLANE
 from quorbit.network.delay_map import Outage
 from quorbit.network.routes.handover import Choices, Handover
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation, ElementShell, Shell
 from quorbit.network.space.isl import IslPolicy
@@ -40,8 +40,8 @@ def made(folder, *models, **keys) -> Topology:
     return flown(ElementShell("x", element_file(folder, START, models)), START, **keys)
 
 
-def over(topology: Topology, members=None) -> OrbitPlan:
-    return OrbitPlan(members or topology.constellation.endpoints[:1], topology, isl_acquisition_ns=TWELVE_NS)
+def over(topology: Topology, members=None) -> OrbitDelays:
+    return OrbitDelays(members or topology.constellation.endpoints[:1], topology, isl_acquisition_ns=TWELVE_NS)
 
 
 def lasers(pairs) -> set[tuple[int, int]]:
@@ -108,7 +108,7 @@ def test_a_walker_shell_as_element_sets_gets_the_plus_grid(tmp_path, keys, shift
     assert planes.isl_at(0).tolist() == grid.isl_at(0).tolist()
     every = range(0, walker.count, 37)
     told = [
-        OrbitPlan([topology.constellation.endpoints[place] for place in every], topology).at(600 * SECOND_NS)
+        OrbitDelays([topology.constellation.endpoints[place] for place in every], topology).at(600 * SECOND_NS)
         for topology in (planes, grid)
     ]
     assert np.array_equal(told[0].hops, told[1].hops)

@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorbit.network.arrays import UNREACHABLE
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.routes.routing import Graph, find_routes
 from quorbit.network.routes.routing_nodes import RoutingNodes
 from quorbit.network.space.constellation import Constellation
@@ -159,7 +159,7 @@ def test_named_routes_over_an_orbit():
     shell = WalkerShell("s1", "walker_delta", 72, 22, phasing=39, altitude_km=550, inclination_deg=53)
     stations = [GroundStation(name, *place) for name, place in CITIES.items()]
     topology = Topology(Constellation([shell], START), stations, LinkRules({"s1": IslPolicy()}))
-    plan = OrbitPlan([f"gs/{name}" for name in CITIES], topology)
+    plan = OrbitDelays([f"gs/{name}" for name in CITIES], topology)
     rtt_ms = np.median([2e-6 * plan.at(180 * 10**9 * step).delay_ns for step in range(32)], axis=0)
     expected = {
         ("virginia", "london"): 44.9,

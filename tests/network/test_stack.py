@@ -10,12 +10,12 @@ import numpy as np
 import pytest
 
 from quorbit.network.arrays import UNREACHABLE, BoolArray
-from quorbit.network.delay_map import MatrixPlan, Outage
+from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.delivery.channel import Channel, Loss, Propagation, RandomDelay, RouteJitter, Transmission
 from quorbit.network.delivery.delay_models import Draws
 from quorbit.network.delivery.faults import FaultSpec, Faulty, Losing, NetworkFault, Partition, Slow, Strike, Window
 from quorbit.network.delivery.internet import Internet, InternetRules, Regions
-from quorbit.network.delivery.stack import Conditions, channels
+from quorbit.network.delivery.stack import ChannelConfig, channels
 
 N = 5
 DELAY_NS = np.arange(N * N).reshape(N, N) * 1_000_003 % 7_000_000 + 1
@@ -23,7 +23,7 @@ DELAY_NS[0, 3] = UNREACHABLE
 OUTAGE = Outage(4_000, 6_000, endpoints=frozenset({"lab/4"}))
 
 
-PLAN = MatrixPlan([f"lab/{i}" for i in range(N)], DELAY_NS, ns_per_byte=0.37, outages=[OUTAGE])
+PLAN = MatrixDelays([f"lab/{i}" for i in range(N)], DELAY_NS, ns_per_byte=0.37, outages=[OUTAGE])
 
 
 def chance(consumer: str) -> np.random.Generator:
@@ -104,21 +104,21 @@ def struck(number: int, fault: NetworkFault) -> Built:
     return Faulty(plain(), [fault]), {number: fault}
 
 
-CASES: dict[str, tuple[Conditions, Callable[[], Built]]] = {
-    "propagation": (Conditions(transmission=False), lambda: (Propagation(PLAN), {})),
-    "transmission": (Conditions(), lambda: (plain(), {})),
-    "loss": (Conditions(loss=0.3), lambda: (Loss(plain(), 0.3, chance("loss")), {})),
-    "normal": (Conditions(draws=NORMAL), lambda: (normal(), {})),
-    "uniform": (Conditions(draws=UNIFORM, loss=0.3), lambda: (Loss(uniform(), 0.3, chance("loss")), {})),
-    "internet": (Conditions(internet=INTERNET), lambda: (Internet(PLAN, INTERNET, chance("delay")), {})),
-    "slow": (Conditions(faults=(SLOW,)), lambda: struck(0, slow())),
-    "partition": (Conditions(faults=(PARTITION,)), lambda: struck(2, partition())),
-    "one-way partition": (Conditions(faults=(ONE_WAY,)), lambda: struck(2, one_way())),
-    "losing": (Conditions(faults=(LOSING,)), lambda: struck(7, losing())),
-    "losing what is sent": (Conditions(faults=(LOSING_SENT,)), lambda: struck(7, losing_sent())),
-    "losing what is received": (Conditions(faults=(LOSING_RECEIVED,)), lambda: struck(7, losing_received())),
+CASES: dict[str, tuple[ChannelConfig, Callable[[], Built]]] = {
+    "propagation": (ChannelConfig(transmission=False), lambda: (Propagation(PLAN), {})),
+    "transmission": (ChannelConfig(), lambda: (plain(), {})),
+    "loss": (ChannelConfig(loss=0.3), lambda: (Loss(plain(), 0.3, chance("loss")), {})),
+    "normal": (ChannelConfig(draws=NORMAL), lambda: (normal(), {})),
+    "uniform": (ChannelConfig(draws=UNIFORM, loss=0.3), lambda: (Loss(uniform(), 0.3, chance("loss")), {})),
+    "internet": (ChannelConfig(internet=INTERNET), lambda: (Internet(PLAN, INTERNET, chance("delay")), {})),
+    "slow": (ChannelConfig(faults=(SLOW,)), lambda: struck(0, slow())),
+    "partition": (ChannelConfig(faults=(PARTITION,)), lambda: struck(2, partition())),
+    "one-way partition": (ChannelConfig(faults=(ONE_WAY,)), lambda: struck(2, one_way())),
+    "losing": (ChannelConfig(faults=(LOSING,)), lambda: struck(7, losing())),
+    "losing what is sent": (ChannelConfig(faults=(LOSING_SENT,)), lambda: struck(7, losing_sent())),
+    "losing what is received": (ChannelConfig(faults=(LOSING_RECEIVED,)), lambda: struck(7, losing_received())),
     "everything": (
-        Conditions(loss=0.2, faults=(SLOW, PARTITION, LOSING)),
+        ChannelConfig(loss=0.2, faults=(SLOW, PARTITION, LOSING)),
         everything,
     ),
 }
@@ -161,7 +161,7 @@ def test_each_fault_here_strikes_some_and_not_all(name: str) -> None:
 def test_a_description_survives_its_travel(name: str) -> None:
     conditions, _ = CASES[name]
     for travel in (msgspec.msgpack, msgspec.json):
-        arrived = travel.decode(travel.encode(conditions), type=Conditions)
+        arrived = travel.decode(travel.encode(conditions), type=ChannelConfig)
         assert arrived == conditions
         assert passages(channels(arrived, PLAN, chance)) == passages(channels(conditions, PLAN, chance))
 
@@ -173,19 +173,21 @@ def test_chance_is_asked_for_by_name_and_only_for_what_needs_it() -> None:
         asked.append(consumer)
         return chance(consumer)
 
-    channels(Conditions(faults=(SLOW, PARTITION)), PLAN, remember)
+    channels(ChannelConfig(faults=(SLOW, PARTITION)), PLAN, remember)
     assert asked == []
-    channels(Conditions(draws=UNIFORM, loss=0.1, faults=(LOSING, SLOW)), PLAN, remember)
+    channels(ChannelConfig(draws=UNIFORM, loss=0.1, faults=(LOSING, SLOW)), PLAN, remember)
     assert asked == ["delay", "loss", "fault/7"]
 
 
 def test_what_is_random_in_the_plan_is_drawn_where_delays_are_the_plans() -> None:
-    jittery = MatrixPlan(PLAN.endpoints, DELAY_NS, ns_per_byte=0.37, jitter_ns=np.full((N, N), 500.0), outages=[OUTAGE])
+    jittery = MatrixDelays(
+        PLAN.endpoints, DELAY_NS, ns_per_byte=0.37, jitter_ns=np.full((N, N), 500.0), outages=[OUTAGE]
+    )
     by_hand = Transmission(RouteJitter(Propagation(jittery), jittery, chance("jitter")), jittery)
-    assert passages(channels(Conditions(), jittery, chance)) == passages((by_hand, {}))
-    assert passages(channels(Conditions(draws=NORMAL), jittery, chance)) == passages((normal(), {}))
+    assert passages(channels(ChannelConfig(), jittery, chance)) == passages((by_hand, {}))
+    assert passages(channels(ChannelConfig(draws=NORMAL), jittery, chance)) == passages((normal(), {}))
 
 
 def test_what_is_struck_by_name_is_found_by_its_number() -> None:
-    _, faults = channels(Conditions(faults=(SLOW, PARTITION, LOSING)), PLAN, chance)
+    _, faults = channels(ChannelConfig(faults=(SLOW, PARTITION, LOSING)), PLAN, chance)
     assert {number: type(fault) for number, fault in faults.items()} == {0: Slow, 2: Partition, 7: Losing}

@@ -10,9 +10,9 @@ import pytest
 from quorbit.network.delay_map import Outage
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.faults import FaultSpec, Strike
-from quorbit.network.delivery.relay_buffers import Stay, Storage
-from quorbit.network.delivery.stack import ChannelStack, Conditions, channels
-from quorbit.network.delivery.store_and_forward import LATER_NS, StoreRules
+from quorbit.network.delivery.relay_buffers import RelayBuffer, Stay
+from quorbit.network.delivery.stack import ChannelConfig, ChannelStack, channels
+from quorbit.network.delivery.store_and_forward import LATER_NS, StoreAndForwardRules
 from quorbit.network.routes.contacts import Contact
 from quorbit.network.routes.timetable import Timetable
 from quorbit.node.chance import numpy_random
@@ -24,9 +24,9 @@ RELAYED = both_ways(contact(0, 1, 10, 20), contact(1, 2, 30, 40), contact(0, 1, 
 
 def stack(*contacts: Contact, faults: tuple[FaultSpec, ...] = (), loss: float = 0.0, **rules: Any) -> ChannelStack:
     plan = plan_between(3, *contacts)
-    storage = StoreRules(plan, rules.pop("duration_ns", 100 * SECOND_NS), **rules)
+    storage = StoreAndForwardRules(plan, rules.pop("duration_ns", 100 * SECOND_NS), **rules)
     members = Timetable.without_routes(_Members(plan.names))
-    return channels(Conditions(storage=storage, faults=faults, loss=loss), members, partial(numpy_random, 1))
+    return channels(ChannelConfig(storage=storage, faults=faults, loss=loss), members, partial(numpy_random, 1))
 
 
 class _Members:
@@ -144,7 +144,7 @@ def test_loads_stand_where_and_when_messages_crossed() -> None:
 
 
 def test_who_leaves_makes_room_for_who_comes() -> None:
-    storage = Storage(100)
+    storage = RelayBuffer(100)
     assert storage.keeps(Stay(0, 10, 60), 0)
     assert storage.keeps(Stay(10, 20, 60), 0)
     assert not storage.keeps(Stay(5, 11, 60), 0)

@@ -9,8 +9,8 @@ from typing import Any
 import numpy as np
 import pytest
 
-from quorbit.network.delay_map import MatrixPlan, Outage, Plan, boundaries_ns
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.delay_map import DelayMap, MatrixDelays, Outage, boundaries_ns
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.routes.timetable import Timetable
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.ground import GroundStation
@@ -42,8 +42,8 @@ def topology() -> Topology:
     return Topology(Constellation([shell], start), stations, LinkRules({"s1": IslPolicy()}))
 
 
-def orbit(topology: Topology, update_ms: int | None, reconfiguration_ms: int | None, outages: Any) -> OrbitPlan:
-    return OrbitPlan(
+def orbit(topology: Topology, update_ms: int | None, reconfiguration_ms: int | None, outages: Any) -> OrbitDelays:
+    return OrbitDelays(
         MEMBERS,
         topology,
         rates=LinkRates(),
@@ -53,11 +53,11 @@ def orbit(topology: Topology, update_ms: int | None, reconfiguration_ms: int | N
     )
 
 
-def matrix(outages: tuple[Outage, ...]) -> MatrixPlan:
+def matrix(outages: tuple[Outage, ...]) -> MatrixDelays:
     delay_ns = np.random.default_rng(1).integers(1, 10**9, (5, 5))
     delay_ns[1, 4] = -1
     rates = np.random.default_rng(2).random((5, 5))
-    return MatrixPlan(["a", "b", "c", "d", "e"], delay_ns, ns_per_byte=rates, jitter_ns=9 * rates, outages=outages)
+    return MatrixDelays(["a", "b", "c", "d", "e"], delay_ns, ns_per_byte=rates, jitter_ns=9 * rates, outages=outages)
 
 
 MATRIX_OUTAGES = (
@@ -68,7 +68,7 @@ MATRIX_OUTAGES = (
 )
 
 
-def row(plan: Plan, source: int, now_ns: int) -> list[list[float]]:
+def row(plan: DelayMap, source: int, now_ns: int) -> list[list[float]]:
     now = plan.at(now_ns)
     assert now.jitter is not None
     arrays = (now.delay_ns, now.hops, now.ns_per_byte, now.jitter.draws, now.jitter.mean_ns)

@@ -6,7 +6,7 @@ import numpy as np
 
 from quorbit.network.arrays import UNREACHABLE
 from quorbit.network.bus import Directions
-from quorbit.network.delay_map import MatrixPlan, Outage
+from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.delivery.channel import Propagation
 from quorbit.network.delivery.traffic import Traffic
 from quorbit.network.space.constants import SECOND_NS
@@ -19,7 +19,7 @@ class Senders:
     """Counts messages over a plan, as the trace of a run would."""
 
     def __init__(self, outages: list[Outage]) -> None:
-        plan = MatrixPlan(NAMES, DELAY_NS, accounted=True, outages=outages)
+        plan = MatrixDelays(NAMES, DELAY_NS, accounted=True, outages=outages)
         self.channel, self.directions, self.traffic = Propagation(plan), Directions(4), Traffic(plan)
 
     def send(self, source: int, target: int | None, size_bytes: int, now_ns: int = 0) -> None:

@@ -12,13 +12,13 @@ import pytest
 from quorbit.network.arrays import UNREACHABLE, IntArray
 from quorbit.network.bus import VirtualBus
 from quorbit.network.clock import VirtualClock
-from quorbit.network.delay_map import MatrixPlan, Outage
+from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.delivery.channel import Channel, Drop, Entrance, Propagation
 from quorbit.network.delivery.fabric import Fabric
 from quorbit.network.delivery.faults import Faulty, Losing, Partition, Slow, Window
 from quorbit.network.delivery.forwarding import UNDER_WAY, Direct, HopByHop
 from quorbit.network.routes.mesh import PrivateLinks
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.ground import GroundStation
 from quorbit.network.space.isl import IslPolicy
@@ -36,11 +36,11 @@ MEMBERS = (
 
 
 @cache
-def orbit(processing_ns: int) -> OrbitPlan:
+def orbit(processing_ns: int) -> OrbitDelays:
     """Frozen, and with infinite rates; the pole sees no satellite, and some satellites are down."""
     shell = WalkerShell("s1", "walker_delta", 20, 15, phasing=7, altitude_km=800, inclination_deg=53)
     topology = Topology(Constellation([shell], START), STATIONS, LinkRules({"s1": IslPolicy()}))
-    return OrbitPlan(
+    return OrbitDelays(
         MEMBERS,
         topology,
         processing_ns_per_hop=processing_ns,
@@ -125,7 +125,7 @@ def test_private_links_are_latency_to_the_nanosecond():
     rng = np.random.default_rng(1)
     delay_ns = rng.integers(1, 10**9, (12, 12))
     delay_ns[3, 5] = delay_ns[7] = UNREACHABLE
-    plan = MatrixPlan([f"lab/{i}" for i in range(12)], delay_ns)
+    plan = MatrixDelays([f"lab/{i}" for i in range(12)], delay_ns)
     for how in ("unicast", "multicast"):
         assert (by_links(PrivateLinks(plan), 500, how) == by_latency(plan, 500)).all()
 
@@ -169,7 +169,7 @@ def test_a_bus_over_links():
 
 def test_direct_copies_are_counted():
     clock = VirtualClock()
-    plan = MatrixPlan(["a", "b", "c"], np.array([[0, 5, 6], [5, 0, UNREACHABLE], [6, 7, 0]]))
+    plan = MatrixDelays(["a", "b", "c"], np.array([[0, 5, 6], [5, 0, UNREACHABLE], [6, 7, 0]]))
     seen = []
     direct = Direct(clock, Propagation(plan), lambda *passage: seen.append(passage))
     got: list[tuple[int, Any]] = []

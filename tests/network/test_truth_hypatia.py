@@ -15,7 +15,7 @@ import pytest
 from sgp4.api import WGS72, Satrec
 
 from quorbit.network.arrays import UNREACHABLE
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation, ElementShell
 from quorbit.network.space.ground import GroundStation
@@ -59,7 +59,7 @@ def topology():
 
 
 def every_second(endpoints):
-    return OrbitPlan(endpoints, topology(), update_interval_ns=SECOND_NS, reconfiguration_interval_ns=SECOND_NS)
+    return OrbitDelays(endpoints, topology(), update_interval_ns=SECOND_NS, reconfiguration_interval_ns=SECOND_NS)
 
 
 @cache
@@ -214,7 +214,7 @@ def test_a_sample_of_links_and_round_trips(tmp_path):
     gsl_km = {satellite: km for (city, satellite), km in zip(links.gsl.tolist(), links.gsl_km, strict=True) if not city}
     assert gsl_km == pytest.approx(FROM_TOKYO_KM, abs=TWO_HUNDRED_METRES_KM)
     endpoints = [f"gs/{city.name}" for city in CITIES]
-    plan = OrbitPlan(endpoints, shell, update_interval_ns=SECOND_NS, reconfiguration_interval_ns=SECOND_NS)
+    plan = OrbitDelays(endpoints, shell, update_interval_ns=SECOND_NS, reconfiguration_interval_ns=SECOND_NS)
     delay_ns = plan.at(100 * SECOND_NS).delay_ns
     rtt_ms = {pair: (delay_ns + delay_ns.T)[pair] / 1e6 for pair in RTT_MS}
     assert rtt_ms == pytest.approx(RTT_MS, abs=THREE_MICROSECONDS_NS / 1e6)

@@ -12,7 +12,7 @@ import pytest
 from quorbit.consensus.protocols.hotstuff import HotStuff
 from quorbit.network.bus import VirtualBus
 from quorbit.network.clock import VirtualClock
-from quorbit.network.delay_map import MatrixPlan
+from quorbit.network.delay_map import MatrixDelays
 from quorbit.network.delivery.channel import Propagation
 from quorbit.network.delivery.forwarding import Direct
 from quorbit.node.contract import Contract
@@ -127,7 +127,7 @@ class Theatre:
             for i in range(3)
         ]
         delay_ns = DELAY_NS * (1 - np.eye(3, dtype=np.int64))
-        plan = MatrixPlan(["a", "b", "c"], delay_ns)
+        plan = MatrixDelays(["a", "b", "c"], delay_ns)
         self.bus = VirtualBus(Direct(self.clock, Propagation(plan)), [host.deliver for host in self.hosts])
         for host in self.hosts:
             host.attach(self.bus)

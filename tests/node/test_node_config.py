@@ -9,10 +9,10 @@ import msgspec
 import numpy as np
 import pytest
 
-from quorbit.network.delay_map import MatrixPlan, Outage
+from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.delivery.delay_models import Draws
 from quorbit.network.delivery.faults import FaultSpec, Strike
-from quorbit.network.delivery.stack import Conditions
+from quorbit.network.delivery.stack import ChannelConfig
 from quorbit.network.routes.timetable import Timetable
 from quorbit.node.cpu import Cpu
 from quorbit.node.process.node_config import NodeConfig, node_config_for, pack, unpack
@@ -34,7 +34,7 @@ RUN_CONFIG = RunConfig(
     block_max_bytes=1_000_000,
     signatures="ed25519",
     cpu=Cpu(sign_ns=20_000, verify_ns=50_000, verification="batch", batch_ns=25_000, hash_ps_per_byte=1_300),
-    conditions=Conditions(
+    conditions=ChannelConfig(
         draws=Draws("normal", (2.0, 0.5)),
         transmission=False,
         loss=0.1,
@@ -48,7 +48,7 @@ RUN_CONFIG = RunConfig(
 
 def timetable(source: int) -> Timetable:
     rng = np.random.default_rng(1)
-    plan = MatrixPlan(
+    plan = MatrixDelays(
         [f"lab/{i}" for i in range(N)],
         rng.integers(0, 2**62, (N, N)),
         ns_per_byte=rng.random((N, N)),

@@ -13,7 +13,7 @@ import numpy as np
 import pytest
 
 from quorbit.launch.brokers import Nats
-from quorbit.network.delay_map import Plan
+from quorbit.network.delay_map import DelayMap
 from quorbit.scenario import load_scenario
 from tests.realtime.emulations import PROGRAMS, PYTHON, emulated, in_orbit
 from tests.simulation.runs import crash
@@ -21,7 +21,7 @@ from tests.simulation.runs import crash
 pytestmark = [pytest.mark.validate, pytest.mark.realtime]
 
 
-def quorum_ms(plan: Plan, leader: int, others: int) -> float:
+def quorum_ms(plan: DelayMap, leader: int, others: int) -> float:
     """The round trip from a leader to so many others, which is the least that a write takes there."""
     delay_ns = plan.at(0).delay_ns
     return float(np.sort(np.delete(delay_ns[leader] + delay_ns[:, leader], leader))[others - 1]) / 1e6

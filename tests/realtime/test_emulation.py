@@ -21,7 +21,7 @@ from quorbit.cli import main
 from quorbit.emulate.emulation import GRACE_S, LOGS_UNREAD, Emulation
 from quorbit.emulate.emulation_result import EmulationResult
 from quorbit.emulate.program_logs import ProgramLogs
-from quorbit.network.delay_map import Plan
+from quorbit.network.delay_map import DelayMap
 from quorbit.scenario import make_scenario
 from quorbit.world.build import build_world
 from tests.realtime.emulations import PROGRAMS, PYTHON, emulated, in_orbit, need_isolation
@@ -44,7 +44,7 @@ def echoes(folder: Path, member: int = 0) -> np.ndarray[Any, np.dtype[np.float64
     return np.loadtxt(folder / "logs" / f"{member}-ping.log", ndmin=2)
 
 
-def round_trip_ms(plan: Plan, at_s: float) -> float:
+def round_trip_ms(plan: DelayMap, at_s: float) -> float:
     """The plan's round trip between members 0 and 1."""
     there_ns = int(plan.at(round(at_s * 1e9)).delay_ns[0, 1])
     return (there_ns + int(plan.at(round(at_s * 1e9) + there_ns).delay_ns[1, 0])) / 1e6

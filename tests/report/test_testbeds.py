@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from quorbit.cli import main
-from quorbit.network.delay_map import MatrixPlan, Outage, Plan
+from quorbit.network.delay_map import DelayMap, MatrixDelays, Outage
 from quorbit.report.exports.testbeds import cometbft, netem, shadow
 from tests.laboratory import MS
 
@@ -18,13 +18,13 @@ DELAYS_MS = np.array([[0, 20, 30], [25, 0, 40], [30, 40, 0]])
 
 
 @pytest.fixture
-def plan() -> Plan:
+def plan() -> DelayMap:
     """Three places, of which the last is out from the second second to the third."""
     outage = Outage(2_000 * MS, 3_000 * MS, frozenset({"lab/2"}))
-    return MatrixPlan(["lab/0", "lab/1", "lab/2"], DELAYS_MS * MS, ns_per_byte=8.0, outages=[outage])
+    return MatrixDelays(["lab/0", "lab/1", "lab/2"], DELAYS_MS * MS, ns_per_byte=8.0, outages=[outage])
 
 
-def test_shadows_graph(plan: Plan) -> None:
+def test_shadows_graph(plan: DelayMap) -> None:
     graph = nx.parse_gml(shadow(plan, 0, 0), label="id")
     assert {(a, b): edge["latency"] for a, b, edge in graph.edges(data=True)}[1, 0] == "25000 us"
     assert graph.nodes[0] == {"label": "lab/0", "host_bandwidth_up": "1000 Mbit", "host_bandwidth_down": "1000 Mbit"}
@@ -34,17 +34,17 @@ def test_shadows_graph(plan: Plan) -> None:
     assert (len(cut), lost) == (9, {(0, 2), (1, 2), (2, 0), (2, 1)})
 
 
-def test_cometbfts_table(plan: Plan) -> None:
+def test_cometbfts_table(plan: DelayMap) -> None:
     corner, *rows = csv.reader(io.StringIO(cometbft(plan, 0, 0)))
     assert corner == ["from/to", "lab-0", "lab-1", "lab-2"]
     assert [[int(cell) for cell in row[1:]] for row in rows] == DELAYS_MS.tolist()
-    near = MatrixPlan(["lab/0", "lab/1"], np.array([[0, 300_000], [1_700_000, 0]]))
+    near = MatrixDelays(["lab/0", "lab/1"], np.array([[0, 300_000], [1_700_000, 0]]))
     assert [row[1:] for row in csv.reader(io.StringIO(cometbft(near, 0, 0)))][1:] == [["0", "1"], ["2", "0"]]
     with pytest.raises(ValueError, match="no route"):
         cometbft(plan, 2, 2)
 
 
-def test_netems_schedule_has_each_change(plan: Plan) -> None:
+def test_netems_schedule_has_each_change(plan: DelayMap) -> None:
     lines = netem(plan, 0, 4).partition("<<END\n")[2].splitlines()
     assert lines[:2] == ["0 0 1 delay 20000us", "0 0 2 delay 30000us"]
     assert [line for line in lines if line.startswith(("1 ", "2 0"))] == ["2 0 2 loss 100%"]

@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from quorbit.bounds.contact_arrivals import ContactArrivals
-from quorbit.bounds.contact_timeouts import PACES, ROOM, _longest_ns, prepared
+from quorbit.bounds.contact_timeouts import PACES, ROOM, _longest_ns, setup_of
 from quorbit.bounds.prediction import scenario_bound
 from quorbit.bounds.zero_load import FAR, Proposals, block_bounds, rank
 from quorbit.consensus.types import Committee
@@ -118,7 +118,7 @@ def test_what_a_scenario_leaves_out_follows_from_its_contacts() -> None:
 def test_every_protocol_pauses_between_blocks(protocol: str) -> None:
     """Whoever is in touch with a quorum, or needs none for a batch, would make blocks as fast as light all day."""
     scenario = five_satellites(consensus={"protocol": protocol, "parameters": {}})
-    paced = prepared(build_world(scenario), load_protocol(protocol)).scenario.consensus
+    paced = setup_of(build_world(scenario), load_protocol(protocol)).scenario.consensus
     if protocol == "longest_chain":
         assert paced.parameters == {"block_interval_s": paced.delta_ms / 1e3}
     else:
@@ -129,7 +129,7 @@ def test_a_quorum_of_stakes_is_waited_for_like_one_of_replicas() -> None:
     def timeout_ms(*stakes: int) -> float:
         committee = [{"on": "s", "select": [f"sat/s/00/0{i}"], "weight": stake} for i, stake in enumerate(stakes)]
         scenario = five_satellites(committee=committee, consensus={"parameters": {}})
-        return prepared(build_world(scenario), load_protocol("pbft")).scenario.consensus.timeout_ms or 0.0
+        return setup_of(build_world(scenario), load_protocol("pbft")).scenario.consensus.timeout_ms or 0.0
 
     assert timeout_ms(21, 20, 20, 20, 20) == timeout_ms(1, 1, 1, 1, 1), "either way four of five are a quorum"
     assert timeout_ms(40, 30, 10, 10, 10) > 4.9 * HOUR_MS, "the slowest leader has a tenth of the views"
@@ -205,7 +205,7 @@ def test_a_longest_chain_with_hardly_a_final_block_is_pointed_out() -> None:
         scenario = five_satellites(
             duration_s=hours * 3600, network={"hybrid": True}, consensus={"protocol": "longest_chain", "parameters": {}}
         )
-        warnings = prepared(build_world(scenario), load_protocol("longest_chain")).world.warnings
+        warnings = setup_of(build_world(scenario), load_protocol("longest_chain")).world.warnings
         assert any("short for this chain" in warning for warning in warnings) == warned
 
 

@@ -14,9 +14,9 @@ from quorbit.analysis.handover_counts import turns_until
 from quorbit.analysis.link_graph import link_graph
 from quorbit.analysis.survey import survey
 from quorbit.network.arrays import UNREACHABLE
-from quorbit.network.delay_map import MatrixPlan
+from quorbit.network.delay_map import MatrixDelays
 from quorbit.network.routes.handover import Handover
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.gsl import GslPolicy
@@ -52,7 +52,7 @@ def in_orbit(world: World) -> Constellation:
 
 
 def handover_of(world: World) -> Handover:
-    assert isinstance(world.plan, OrbitPlan)
+    assert isinstance(world.plan, OrbitDelays)
     return world.plan.handover
 
 
@@ -90,7 +90,7 @@ def test_replicas_follow_the_blocks():
     )
     assert world.plan.endpoints == ("gs/quito", "gs/tokyo", "sat/s1/00/00", "sat/s1/06/00", "net/tokyo")
     assert world.weights == (3, 5, 1, 1, 5)
-    assert isinstance(world.plan, OrbitPlan)
+    assert isinstance(world.plan, OrbitDelays)
     reachable = world.plan.at(0).reachable
     assert reachable[:4, :4].all()
     assert not reachable[4, :4].any()
@@ -115,7 +115,7 @@ def test_fibre_alone_is_a_matrix():
         scenario(both, both, ground_station=stations, shell=None, network={"terrestrial_rate_gbps": 8.0})
     )
     snapshot = world.plan.at(0)
-    assert isinstance(world.plan, MatrixPlan)
+    assert isinstance(world.plan, MatrixDelays)
     assert snapshot.delay_ns[0, 2] == 2_625_000  # two hosts in one place
     assert snapshot.delay_ns[0, 1] == snapshot.delay_ns[1, 2] > 100_000_000
     assert snapshot.ns_per_byte[0, 1] == 1
@@ -435,7 +435,7 @@ def test_routes_wait_until_somebody_needs_them(network, monkeypatch):
     blocks = [{"on": "s1", "count": 9}, {"on": "ground", "count": 2}]
     tables = {"ground_station": [QUITO, TOKYO], "network": network}
     plan = build_world(scenario(*blocks, **tables)).plan
-    assert isinstance(plan, OrbitPlan)
+    assert isinstance(plan, OrbitDelays)
     detour_ns, slowest_ns = plan.detour_ns(), plan.at(0).delay_ns.max()
     assert detour_ns is not None
     assert slowest_ns <= detour_ns < 3 * slowest_ns

@@ -9,7 +9,7 @@ from typing import Final
 import numpy as np
 
 from quorbit.escaping import gml_string, write_csv
-from quorbit.network.delay_map import Plan
+from quorbit.network.delay_map import DelayMap
 
 _NETEM: Final = """\
 #!/bin/sh
@@ -39,14 +39,14 @@ done <<END
 """
 
 
-def netem(plan: Plan, at_s: float, until_s: float) -> str:
+def netem(plan: DelayMap, at_s: float, until_s: float) -> str:
     """A shell script that sets the delays between nodes with `tc`, second by second from `at_s` to `until_s`."""
     names = ", ".join(f"{number} {name}" for number, name in enumerate(plan.endpoints))
     head = _NETEM.format(count=len(plan.endpoints), names=names, until_s=until_s - at_s)
     return "\n".join([head + "\n".join(_changes(plan, at_s, until_s)), "END", ""])
 
 
-def _changes(plan: Plan, at_s: float, until_s: float) -> Iterator[str]:
+def _changes(plan: DelayMap, at_s: float, until_s: float) -> Iterator[str]:
     """A line for each pair and second at which its delay changes by a microsecond or more."""
     before = np.full((len(plan.endpoints),) * 2, -2)
     for second in range(int(until_s - at_s) + 1):
@@ -59,7 +59,7 @@ def _changes(plan: Plan, at_s: float, until_s: float) -> Iterator[str]:
         before = now_us
 
 
-def shadow(plan: Plan, at_s: float, until_s: float) -> str:
+def shadow(plan: DelayMap, at_s: float, until_s: float) -> str:
     """A network graph for Shadow, which keeps the delays of one time.
 
     It wants an edge between any two nodes, so that without a route all packets are lost.
@@ -86,7 +86,7 @@ def _slowest_mbit(ns_per_byte: np.ndarray[tuple[int, ...], np.dtype[np.float64]]
     return max(1, round(8e3 / slowest)) if slowest else 100_000
 
 
-def cometbft(plan: Plan, at_s: float, until_s: float) -> str:
+def cometbft(plan: DelayMap, at_s: float, until_s: float) -> str:
     """A table of one-way delays between zones, as CometBFT's end-to-end tests read it; each member is a zone.
 
     Their runner reads whole milliseconds, and 0 is no delay at all, as within a zone: the least is 1.
@@ -106,7 +106,7 @@ def cometbft(plan: Plan, at_s: float, until_s: float) -> str:
     return text.getvalue()
 
 
-TESTBEDS: Final[Mapping[str, Callable[[Plan, float, float], str]]] = {
+TESTBEDS: Final[Mapping[str, Callable[[DelayMap, float, float], str]]] = {
     "netem": netem,
     "shadow": shadow,
     "cometbft": cometbft,

@@ -11,7 +11,7 @@ from matplotlib.ticker import PercentFormatter
 from quorbit.bounds.contact_arrivals import ContactArrivals
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import UNREACHABLE, BoolArray, FloatArray
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.report.digits import time_text
 from quorbit.report.figures.block_times import at_shares, block_times
 from quorbit.report.figures.canvas import (
@@ -163,7 +163,7 @@ def light_curves(result: Result) -> dict[str, FloatArray]:
     some = thinned(len(result.blocks), LIGHT_BLOCKS)
     chosen = result.blocks.take(some)
     proposed_ns, proposer = (chosen[name].to_numpy() for name in ("proposed_ns", "proposer"))
-    if result.scenario.network.store_and_forward and isinstance(result.sky.whole_plan, OrbitPlan):
+    if result.scenario.network.store_and_forward and isinstance(result.sky.whole_plan, OrbitDelays):
         arrive = ContactArrivals(result.sky.whole_plan.contacts(seconds(result.scenario.duration_s)))
         ways_ms = arrive.ways_ms(proposed_ns, proposer)[:, : len(result.replicas)]
     else:

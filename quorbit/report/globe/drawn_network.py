@@ -11,9 +11,9 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
-from quorbit.network.delay_map import MatrixPlan, Plan
-from quorbit.network.routes.mesh import LinkClass, Mesh, MeshPlan, PrivateLinks
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.delay_map import DelayMap, MatrixDelays
+from quorbit.network.routes.mesh import LinkClass, Mesh, MeshSource, PrivateLinks
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constants import SECOND_NS, propagation_ns
 from quorbit.network.space.endpoints import Endpoints
 from quorbit.network.space.ground import positions_itrs_km
@@ -74,7 +74,7 @@ class DrawnNetwork:
 
     def __init__(self, world: World, until_ns: int) -> None:
         plan = _mesh_plan(world.whole_plan)
-        self._constellation = world.constellation if isinstance(plan, OrbitPlan) else None
+        self._constellation = world.constellation if isinstance(plan, OrbitDelays) else None
         flying = () if self._constellation is None else self._constellation.endpoints
         self.satellites = len(flying)
         # A place that does not relay has two nodes: one sends, one receives.
@@ -101,7 +101,7 @@ class DrawnNetwork:
         flying = self._constellation if all_of_them else self._constellation.few(satellites)
         return lambda at_s: np.concatenate((flying.positions_itrs_km(at_s), ground_km))
 
-    def _standing(self, plan: MeshPlan, until_ns: int) -> StandingLinks:
+    def _standing(self, plan: MeshSource, until_ns: int) -> StandingLinks:
         """Find from when to when each link stood, from the links at each time at which they can change."""
         moments: list[tuple[int, _Moment]] = []
         positions_km = self.course(np.arange(len(self.names)))
@@ -147,16 +147,16 @@ class _Moment(NamedTuple):
     extra_ns: IntArray
 
 
-def _mesh_plan(plan: Plan) -> MeshPlan:
-    if isinstance(plan, MatrixPlan):
+def _mesh_plan(plan: DelayMap) -> MeshSource:
+    if isinstance(plan, MatrixDelays):
         return PrivateLinks(plan)
-    assert isinstance(plan, OrbitPlan)
+    assert isinstance(plan, OrbitDelays)
     return plan
 
 
-def _changes_ns(plan: MeshPlan, until_ns: int) -> list[int]:
+def _changes_ns(plan: MeshSource, until_ns: int) -> list[int]:
     """The times in (0, `until_ns`) at which links can change; their delays change more often."""
-    changes_ns = plan.handover.changes_ns(until_ns) if isinstance(plan, OrbitPlan) else plan.changes_ns(until_ns)
+    changes_ns = plan.handover.changes_ns(until_ns) if isinstance(plan, OrbitDelays) else plan.changes_ns(until_ns)
     return sorted(at_ns for at_ns in changes_ns if at_ns < until_ns)
 
 

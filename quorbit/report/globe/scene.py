@@ -18,7 +18,7 @@ import numpy.typing as npt
 from quorbit.bounds.contact_arrivals import ContactArrivals
 from quorbit.consensus.replica import NUMBERED, ViewNames
 from quorbit.network.arrays import NO_PLANE, BoolArray, FloatArray, IntArray
-from quorbit.network.routes.orbit_delays import OrbitPlan
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.frames import Epoch
 from quorbit.network.space.sunlight import sun_itrs_km
@@ -297,7 +297,7 @@ def _places_of_links(links: Table, names: Sequence[str]) -> IntArray:
 def _contacts(world: World) -> ContactArrivals | None:
     """When messages arrive at the earliest where they wait for contacts; None where they do not."""
     plan, network = world.whole_plan, world.scenario.network
-    if not network.store_and_forward or not isinstance(plan, OrbitPlan):
+    if not network.store_and_forward or not isinstance(plan, OrbitDelays):
         return None
     return ContactArrivals(plan.contacts(seconds(world.scenario.duration_s)))
 

@@ -17,7 +17,7 @@ class NeedsEventsError(Exception):
     """Something happens in a run that only events can show, so it has to be repeated with them. Says what."""
 
 
-class Known:
+class ArrivalTable:
     """All blocks in the order in which they are mined, and when each reaches each miner.
 
     What happens at a miner is ordered by when it is due and, within one nanosecond, by `turns`.

@@ -10,8 +10,8 @@ from typing import NamedTuple, Protocol
 
 from quorbit.network.arrays import BoolArray, IntArray
 from quorbit.node.wire import Envelope
-from quorbit.virtual.batched_mining.arrival_table import Known
-from quorbit.virtual.batched_mining.mined_blocks import Letter
+from quorbit.virtual.batched_mining.arrival_table import ArrivalTable
+from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
 
 
 class ToSpread(NamedTuple):
@@ -58,5 +58,5 @@ class Spreading(Protocol):
     def forget(self, rows: BoolArray) -> None:
         """Forget what was sent of some of the run's blocks: they will spread anew, or are not mined."""
 
-    def account(self, known: Known, letters: Sequence[Letter], end_ns: int) -> None:
+    def account(self, known: ArrivalTable, mined_blocks: Sequence[MinedBlock], end_ns: int) -> None:
         """Enter everything that was sent by the end in the books of the run."""

@@ -11,14 +11,14 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.network.arrays import IntArray
 from quorbit.node.cpu import Cpu
 from quorbit.virtual.assemble import Machine
-from quorbit.virtual.batched_mining.arrival_table import Known, NeedsEventsError
-from quorbit.virtual.batched_mining.mined_blocks import Letter
+from quorbit.virtual.batched_mining.arrival_table import ArrivalTable, NeedsEventsError
+from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
 
 _QUEUE: Final = 64
 """Number of messages that may wait for a CPU. Where more do, that shows later, and events are needed."""
 
 
-def free_ns(cpu: Cpu, known: Known, me: ReplicaId, due_ns: int) -> int:
+def free_ns(cpu: Cpu, known: ArrivalTable, me: ReplicaId, due_ns: int) -> int:
     """When a miner's CPU has done with all that came before its timer. Raises `NeedsEventsError` where only events can
     tell what came before: CPUs that do the same from the same time on wait for each other in no certain order."""
     busy_ns = 0
@@ -39,12 +39,12 @@ def free_ns(cpu: Cpu, known: Known, me: ReplicaId, due_ns: int) -> int:
     return max(due_ns, busy_ns)
 
 
-def work(machine: Machine, known: Known, letters: Sequence[Letter], end_ns: int) -> IntArray:
+def work(machine: Machine, known: ArrivalTable, mined_blocks: Sequence[MinedBlock], end_ns: int) -> IntArray:
     """Let each miner's CPU check and sign; returns when it has done with each block, int64[blocks, miners]."""
     done_ns, cpu = np.stack(known.came_ns), machine.setup.config.cpu
     if not cpu.takes_time:
         return done_ns
-    turns, miner = np.stack(known.turns), np.array([letter.envelope.sender for letter in letters])
+    turns, miner = np.stack(known.turns), np.array([mined_block.envelope.sender for mined_block in mined_blocks])
     for host in machine.hosts:
         me, processor = host.me, host.processor
         come = np.flatnonzero(done_ns[:, me] <= end_ns)
@@ -53,9 +53,9 @@ def work(machine: Machine, known: Known, letters: Sequence[Letter], end_ns: int)
             if len(some) and miner[some[0]] == me:
                 row, some = int(some[0]), some[1:]
                 now_ns = max(processor.busy_until_ns, int(done_ns[row, me]))
-                if now_ns != letters[row].proposed_ns:
+                if now_ns != mined_blocks[row].proposed_ns:
                     raise NeedsEventsError("a miner's CPU is busier than was thought")
-                done_ns[row, me] = processor.seal(letters[row].envelope, now_ns)
+                done_ns[row, me] = processor.seal(mined_blocks[row].envelope, now_ns)
             if len(some):
                 nothing = np.zeros(len(some), np.int64)
                 done_ns[some, me] = processor.check_many(done_ns[some, me], nothing + cpu.verify_ns, nothing)

@@ -23,13 +23,13 @@ from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.measure.recorder import MOST_HELD, MOST_LANES
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.virtual.assemble import Machine
-from quorbit.virtual.batched_mining.arrival_table import LATER, Known, NeedsEventsError
+from quorbit.virtual.batched_mining.arrival_table import LATER, ArrivalTable, NeedsEventsError
 from quorbit.virtual.batched_mining.cpu_times import free_ns, work
-from quorbit.virtual.batched_mining.fixed_point import Guessed, Tell
-from quorbit.virtual.batched_mining.flood import Flooded
-from quorbit.virtual.batched_mining.gossip import Gossiped
-from quorbit.virtual.batched_mining.mined_blocks import Letter, Timers, write
-from quorbit.virtual.batched_mining.replay import Hindsight
+from quorbit.virtual.batched_mining.fixed_point import FixedPoint, Tell
+from quorbit.virtual.batched_mining.flood import BatchedFlood
+from quorbit.virtual.batched_mining.gossip import BatchedGossip
+from quorbit.virtual.batched_mining.mined_blocks import MinedBlock, Timers, make_block
+from quorbit.virtual.batched_mining.replay import Replay
 from quorbit.world.features import Feature
 from quorbit.world.run_settings import Setup, protocol_parameters
 
@@ -90,38 +90,42 @@ def mine(machine: Machine, tell: Tell) -> None:
     if not machine.setup.messaging.arrivals_known:
         due = timers.until(end_ns)
         flooded = machine.messaging.fabric is not None
-        spreading = Flooded(machine) if flooded else Gossiped(machine, len(due))
-        guessed = Guessed(machine, spreading, due, end_ns)
+        spreading = BatchedFlood(machine) if flooded else BatchedGossip(machine, len(due))
+        guessed = FixedPoint(machine, spreading, due, end_ns)
         guessed.settle(tell)
-        known, letters, end_ns = guessed.known, guessed.letters, guessed.end_ns
+        known, mined_blocks, end_ns = guessed.known, guessed.mined_blocks, guessed.end_ns
     else:
-        known, letters, end_ns = _ask_network(machine, timers, end_ns, tell)
-    if len(letters) * min(machine.setup.committee.n, MOST_LANES) > MOST_HELD:
+        known, mined_blocks, end_ns = _ask_network(machine, timers, end_ns, tell)
+    if len(mined_blocks) * min(machine.setup.committee.n, MOST_LANES) > MOST_HELD:
         raise NeedsEventsError(TOO_MANY_MESSAGES)
-    if letters:
-        done_ns = work(machine, known, letters, end_ns)
+    if mined_blocks:
+        done_ns = work(machine, known, mined_blocks, end_ns)
         parameters = protocol_parameters(machine.setup.scenario, LongestChain)
-        Hindsight(known, done_ns, parameters.confirmations, end_ns).tell(machine.watch, letters)
+        Replay(known, done_ns, parameters.confirmations, end_ns).tell(machine.watch, mined_blocks)
     machine.clock.pass_over(end_ns)
 
 
-def _ask_network(machine: Machine, timers: Timers, end_ns: int, tell: Tell) -> tuple[Known, list[Letter], int]:
+def _ask_network(
+    machine: Machine, timers: Timers, end_ns: int, tell: Tell
+) -> tuple[ArrivalTable, list[MinedBlock], int]:
     """Mine block after block, each sent as its miner's host would; returns when the last event was."""
-    config, letters = machine.setup.config, list[Letter]()
-    known = Known(config.delta_ns, end_ns)
+    config, mined_blocks = machine.setup.config, list[MinedBlock]()
+    known = ArrivalTable(config.delta_ns, end_ns)
     while (timer := timers.next)[0] <= end_ns:
         due_ns, me, instant = timer
         if machine.clock.stopped:
-            return known, letters, due_ns - 1
+            return known, mined_blocks, due_ns - 1
         now_ns = free_ns(config.cpu, known, me, due_ns)
         tip = known.tip(me, due_ns)
-        letter = write(machine, known.blocks[tip] if tip >= 0 else GENESIS, me, instant, now_ns)
-        letter.due_ns = machine.messaging.bus.broadcast(me, letter.envelope.size_bytes, letter.envelope, letter.sent_ns)
-        came_ns = np.insert(np.where(letter.due_ns < 0, LATER, letter.due_ns), me, due_ns)
-        turns = np.full(len(came_ns), 2 * len(letters) + 1)
+        mined_block = make_block(machine, known.blocks[tip] if tip >= 0 else GENESIS, me, instant, now_ns)
+        mined_block.due_ns = machine.messaging.bus.broadcast(
+            me, mined_block.envelope.size_bytes, mined_block.envelope, mined_block.sent_ns
+        )
+        came_ns = np.insert(np.where(mined_block.due_ns < 0, LATER, mined_block.due_ns), me, due_ns)
+        turns = np.full(len(came_ns), 2 * len(mined_blocks) + 1)
         turns[me] -= 1  # even without any delay it comes after it has left
-        known.add(letter.block, tip, came_ns, turns)
-        letters.append(letter)
+        known.add(mined_block.block, tip, came_ns, turns)
+        mined_blocks.append(mined_block)
         timers.go_on(now_ns)
-        tell(due_ns, len(letters))
-    return known, letters, end_ns
+        tell(due_ns, len(mined_blocks))
+    return known, mined_blocks, end_ns

@@ -17,10 +17,10 @@ from quorbit.consensus.messages import GENESIS
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.arrays import BoolArray
 from quorbit.virtual.assemble import Machine
-from quorbit.virtual.batched_mining.arrival_table import Known, NeedsEventsError
+from quorbit.virtual.batched_mining.arrival_table import ArrivalTable, NeedsEventsError
 from quorbit.virtual.batched_mining.batch import Spreading, ToSpread
 from quorbit.virtual.batched_mining.cpu_times import free_ns
-from quorbit.virtual.batched_mining.mined_blocks import Letter, write
+from quorbit.virtual.batched_mining.mined_blocks import MinedBlock, make_block
 
 Tell = Callable[[int, int], None]
 """Is told now and then how far the run has come: the time in ns, and the number of blocks by then."""
@@ -32,7 +32,7 @@ _GUESSES: Final = 40
 """Number of guesses after which a run is left to events."""
 
 
-class Guessed:
+class FixedPoint:
     """All blocks of a run, and when they reach everybody."""
 
     def __init__(
@@ -59,19 +59,19 @@ class Guessed:
         """Number of blocks that need not be looked at again."""
         self._reached = 0
         """The last block that has been spread at least once."""
-        self.letters: list[Letter] = []
-        self.known = Known(machine.setup.config.delta_ns, end_ns)
+        self.mined_blocks: list[MinedBlock] = []
+        self.known = ArrivalTable(machine.setup.config.delta_ns, end_ns)
 
     def settle(self, tell: Tell) -> None:
         """Guess, spread and look again until all fits, and account for what was sent."""
         for _ in range(_GUESSES):
             self._mine()
-            if not self.letters:
+            if not self.mined_blocks:
                 return
             again = self._to_spread()
             if not again.any():
                 self._check_timers()
-                self._spreading.account(self.known, self.letters, self.end_ns)
+                self._spreading.account(self.known, self.mined_blocks, self.end_ns)
                 return
             self._right = int(again.argmax())
             self._spread(again, tell)
@@ -79,24 +79,27 @@ class Guessed:
 
     def _mine(self) -> None:
         """Let each miner build on what has reached it."""
-        before, self.letters = self.letters, self.letters[: self._right]
+        before, self.mined_blocks = self.mined_blocks, self.mined_blocks[: self._right]
         if self._right:
             self.known.forget_from(self._right)
         else:
-            self.known = Known(self._machine.setup.config.delta_ns, self.end_ns)
+            self.known = ArrivalTable(self._machine.setup.config.delta_ns, self.end_ns)
         cpu = self._machine.setup.config.cpu
         for row, (at_ns, me, instant) in enumerate(self._timers[self._right :], self._right):
             tip, now_ns = self.known.tip(me, at_ns), free_ns(cpu, self.known, me, at_ns)
             parent = self.known.blocks[tip] if tip >= 0 else GENESIS
-            letter = before[row] if row < len(before) else None
-            if letter is None or letter.block.parent != parent.id or letter.proposed_ns != now_ns:
-                letter = write(self._machine, parent, me, instant, now_ns)
-            self.letters.append(letter)
-            self.known.add(letter.block, tip, self._came_ns[row], self._turns[row])
+            mined_block = before[row] if row < len(before) else None
+            if mined_block is None or mined_block.block.parent != parent.id or mined_block.proposed_ns != now_ns:
+                mined_block = make_block(self._machine, parent, me, instant, now_ns)
+            self.mined_blocks.append(mined_block)
+            self.known.add(mined_block.block, tip, self._came_ns[row], self._turns[row])
 
     def _to_spread(self) -> BoolArray:
         """The blocks that leave otherwise than before or in other company, with all that share links with them."""
-        news = [(letter.sent_ns, *self._spreading.sizes(letter.envelope)) for letter in self.letters[self._right :]]
+        news = [
+            (mined_block.sent_ns, *self._spreading.sizes(mined_block.envelope))
+            for mined_block in self.mined_blocks[self._right :]
+        ]
         left = np.concatenate([self._left[: self._right], np.array(news, np.int64).reshape(-1, 3)])
         over_ns = np.maximum.accumulate(self._over_ns)
         alone = np.append(True, self._at_ns[1:] > over_ns[:-1])[: len(left)]
@@ -140,7 +143,7 @@ class Guessed:
         """A miner sets its next timer when it has got to the one before. That changes nothing unless its CPU is so busy
         that the next one would be due by then."""
         sign_ns, reached_ns = self._machine.setup.config.cpu.sign_ns, dict[int, int]()
-        for (at_ns, me, _), letter in zip(self._timers, self.letters, strict=True):
+        for (at_ns, me, _), mined_block in zip(self._timers, self.mined_blocks, strict=True):
             if reached_ns.get(me, at_ns - sign_ns) > at_ns - sign_ns:
                 raise NeedsEventsError("a miner finds its next block while its CPU is busy")
-            reached_ns[me] = letter.proposed_ns
+            reached_ns[me] = mined_block.proposed_ns

@@ -9,15 +9,15 @@ import numpy as np
 from quorbit.network.arrays import BoolArray
 from quorbit.node.wire import Envelope
 from quorbit.virtual.assemble import Machine
-from quorbit.virtual.batched_mining.arrival_table import LATER, Known
+from quorbit.virtual.batched_mining.arrival_table import LATER, ArrivalTable
 from quorbit.virtual.batched_mining.batch import Reached, ToSpread
-from quorbit.virtual.batched_mining.flood_arrays import FIRST_TURN, Crossed, Flooding
-from quorbit.virtual.batched_mining.flood_counters import FloodBooks
-from quorbit.virtual.batched_mining.link_arrays import LinkLives
-from quorbit.virtual.batched_mining.mined_blocks import Letter
+from quorbit.virtual.batched_mining.flood_arrays import FIRST_TURN, Crossed, FloodArrays
+from quorbit.virtual.batched_mining.flood_counters import FloodCounters
+from quorbit.virtual.batched_mining.link_arrays import LinkArrays
+from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
 
 
-class Flooded:
+class BatchedFlood:
     """Spreads a run's blocks over all links; see `Spreading`."""
 
     def __init__(self, machine: Machine) -> None:
@@ -25,7 +25,7 @@ class Flooded:
         assert fabric is not None, "a flood goes over links"
         self._machine = machine
         self._validation_ns = machine.setup.messaging.validation_ns
-        self._links = LinkLives(fabric.wiring, machine.setup.config.duration_ns)
+        self._links = LinkArrays(fabric.wiring, machine.setup.config.duration_ns)
         self._senders, self._receivers = (np.array(each) for each in (fabric.wiring.senders, fabric.wiring.receivers))
         self._within_ns = np.array([fabric.wiring.within_ns(me) for me in range(len(machine.hosts))], np.int64)
         self._crossed: list[Crossed] = []
@@ -41,7 +41,7 @@ class Flooded:
 
     def spread(self, mined: ToSpread) -> Reached:
         """See `Spreading.spread`."""
-        flooding = Flooding(self._links, self._validation_ns, mined, self._senders[mined.miner])
+        flooding = FloodArrays(self._links, self._validation_ns, mined, self._senders[mined.miner])
         crossed = flooding.spread()
         self._crossed.append(crossed._replace(block=mined.row[crossed.block].astype(np.int32)))
         shape = len(mined.row), self._links.nodes
@@ -59,8 +59,8 @@ class Flooded:
         """See `Spreading.forget`."""
         self._crossed = [some.only(~rows[some.block]) for some in self._crossed]
 
-    def account(self, known: Known, letters: Sequence[Letter], end_ns: int) -> None:
+    def account(self, known: ArrivalTable, mined_blocks: Sequence[MinedBlock], end_ns: int) -> None:
         """See `Spreading.account`."""
         crossed = Crossed.together([some.only(some.now_ns <= end_ns) for some in self._crossed])
-        books = FloodBooks(self._machine, self._links, known, letters, crossed, end_ns)
+        books = FloodCounters(self._machine, self._links, known, mined_blocks, crossed, end_ns)
         books.enter()

@@ -19,7 +19,7 @@ from quorbit.network.arrays import NOWHERE, BoolArray, FloatArray, IntArray
 from quorbit.network.delivery.channel import Drop
 from quorbit.virtual.batched_mining.arrival_table import LATER, NeedsEventsError
 from quorbit.virtual.batched_mining.batch import ToSpread
-from quorbit.virtual.batched_mining.link_arrays import LinkLives
+from quorbit.virtual.batched_mining.link_arrays import LinkArrays
 
 FIRST_TURN: Final = 2
 """The turn of the first copy that crosses a link: before it come a miner's own block and those beside the miner."""
@@ -30,7 +30,7 @@ class Crossed(NamedTuple):
 
     block: npt.NDArray[np.int32]
     life: npt.NDArray[np.int32]
-    """The link that each of them crossed; see `LinkLives`."""
+    """The link that each of them crossed; see `LinkArrays`."""
     now_ns: IntArray
     wait_ns: IntArray
     """How long it waited for others of the run."""
@@ -49,10 +49,10 @@ class Crossed(NamedTuple):
         return Crossed._make(np.concatenate(column) for column in zip(*parts, strict=True))
 
 
-class Flooding:
+class FloodArrays:
     """The state of some blocks' waves. A cell is a block and a node: block * nodes + node."""
 
-    def __init__(self, links: LinkLives, validation_ns: int, mined: ToSpread, source: IntArray) -> None:
+    def __init__(self, links: LinkArrays, validation_ns: int, mined: ToSpread, source: IntArray) -> None:
         """`source` is the node at which each block begins, int64[blocks]."""
         self._links = links
         self._validation_ns = validation_ns

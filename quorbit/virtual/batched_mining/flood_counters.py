@@ -11,21 +11,21 @@ from quorbit.network.arrays import NOWHERE, IntArray
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.fabric import Fabric
 from quorbit.virtual.assemble import Machine
-from quorbit.virtual.batched_mining.arrival_table import Known
+from quorbit.virtual.batched_mining.arrival_table import ArrivalTable
 from quorbit.virtual.batched_mining.flood_arrays import Crossed
-from quorbit.virtual.batched_mining.link_arrays import LinkLives
-from quorbit.virtual.batched_mining.mined_blocks import Letter
+from quorbit.virtual.batched_mining.link_arrays import LinkArrays
+from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
 
 
-class FloodBooks:
+class FloodCounters:
     """Everything that links were given until the end of a run, and what became of it."""
 
     def __init__(
         self,
         machine: Machine,
-        links: LinkLives,
-        known: Known,
-        letters: Sequence[Letter],
+        links: LinkArrays,
+        known: ArrivalTable,
+        mined_blocks: Sequence[MinedBlock],
         crossed: Crossed,
         end_ns: int,
     ) -> None:
@@ -36,10 +36,12 @@ class FloodBooks:
         self._fabric: Fabric = fabric
         self._links = links
         self._known = known
-        self._letters = letters
+        self._letters = mined_blocks
         self._crossed = crossed
         self._end_ns = end_ns
-        self._size_bytes = np.array([letter.envelope.size_bytes for letter in letters], np.int64)[crossed.block]
+        self._size_bytes = np.array([mined_block.envelope.size_bytes for mined_block in mined_blocks], np.int64)[
+            crossed.block
+        ]
         self._sent_ns = np.where(links.ns_per_byte[crossed.life] > 0, np.rint(crossed.free_ns), crossed.now_ns)
         self._full = crossed.due_ns < 0
         self._lost = ~self._full & (links.ends_ns[crossed.life] <= np.minimum(crossed.due_ns, end_ns))
@@ -60,13 +62,13 @@ class FloodBooks:
         """Enter what became of each copy. Who is cut off when a block leaves counts as a copy without a route."""
         account, clock, links = self._fabric.account, self._machine.clock, self._links
         drops = Counter({Drop.BUFFER_FULL: int(self._full.sum()), Drop.LINK_LOST: int(self._lost.sum())})
-        for row, letter in enumerate(self._letters):
-            me = letter.envelope.sender
+        for row, mined_block in enumerate(self._letters):
+            me = mined_block.envelope.sender
             node = self._fabric.wiring.senders[me]
-            egress_bytes = letter.envelope.size_bytes * links.degree(int(self._known.came_ns[row][me]), node)
+            egress_bytes = mined_block.envelope.size_bytes * links.degree(int(self._known.came_ns[row][me]), node)
             self._machine.messaging.bus.per_proposal.append(egress_bytes)
-            if letter.sent_ns <= self._end_ns:
-                drops[Drop.NO_ROUTE] += len(links.cut_off(letter.sent_ns, node))
+            if mined_block.sent_ns <= self._end_ns:
+                drops[Drop.NO_ROUTE] += len(links.cut_off(mined_block.sent_ns, node))
         delivered = int(self._come.sum())
         account.entered += len(self._come) + drops[Drop.NO_ROUTE]
         account.delivered += delivered
@@ -81,7 +83,7 @@ class FloodBooks:
         first = np.full(links.nodes, NOWHERE)
         first[receivers[::-1]] = np.arange(len(receivers))[::-1]
         tail, head = links.tail[crossed.life], links.head[crossed.life]
-        miner = np.array([letter.envelope.sender for letter in self._letters], np.int64)[crossed.block]
+        miner = np.array([mined_block.envelope.sender for mined_block in self._letters], np.int64)[crossed.block]
         sender = np.where(tail == senders[miner], miner, first[tail])
         sent, heard = sender != NOWHERE, self._come & (first[head] != NOWHERE)
         meter.send_many(sender[sent], self._size_bytes[sent], crossed.now_ns[sent])

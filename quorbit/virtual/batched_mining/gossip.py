@@ -13,13 +13,13 @@ from quorbit.network.delivery.internet import Internet
 from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.node.wire import Envelope
 from quorbit.virtual.assemble import Machine
-from quorbit.virtual.batched_mining.arrival_table import LATER, Known, NeedsEventsError
+from quorbit.virtual.batched_mining.arrival_table import LATER, ArrivalTable, NeedsEventsError
 from quorbit.virtual.batched_mining.batch import Reached, ToSpread
-from quorbit.virtual.batched_mining.gossip_arrays import HEADER, REQUESTED, TOLD, Dispatched, GossipWaves, Numbers
-from quorbit.virtual.batched_mining.mined_blocks import Letter
+from quorbit.virtual.batched_mining.gossip_arrays import HEADER, REQUESTED, TOLD, Dispatched, GossipArrays, Numbers
+from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
 
 
-class Gossiped:
+class BatchedGossip:
     """Spreads a run's blocks by gossip; see `Spreading`."""
 
     def __init__(self, machine: Machine, count: int) -> None:
@@ -32,9 +32,9 @@ class Gossiped:
         self._gossip = messaging.dissemination
         self._internet = messaging.channel
         cpu, validation_ns = machine.setup.config.cpu, machine.setup.messaging.validation_ns
-        self._waves = GossipWaves(messaging.channel, rules, self._gossip.peers, messaging.compact, cpu, validation_ns)
+        self._waves = GossipArrays(messaging.channel, rules, self._gossip.peers, messaging.compact, cpu, validation_ns)
         self._told_ns = np.full((count, len(machine.hosts)), LATER)
-        """See `WaveOfBlocks.told_ns`."""
+        """See `GossipBatch.told_ns`."""
         self._left_out_bytes = np.zeros(count, np.int64)
         self._sent: list[Dispatched] = []
 
@@ -62,23 +62,23 @@ class Gossiped:
         kept = [some.only(~rows[some.block]) for some in self._sent]
         self._sent = [some for some in kept if len(some.block)]
 
-    def account(self, known: Known, letters: Sequence[Letter], end_ns: int) -> None:
+    def account(self, known: ArrivalTable, mined_blocks: Sequence[MinedBlock], end_ns: int) -> None:
         """See `Spreading.account`: these are the books of gossip, transport, meter and clock."""
         messaging, clock, account = self._machine.messaging, self._machine.clock, self._gossip.account
         transport, n = messaging.transport, len(self._waves.degree)
         assert isinstance(transport, Direct), "gossip between members needs no links"
         directions = Directions(n)
         if not self._machine.setup.config.cpu.sign_ns:
-            self._check_busy(known, letters)
-        for letter in letters:
-            me, size_bytes = letter.envelope.sender, letter.envelope.size_bytes
+            self._check_busy(known, mined_blocks)
+        for mined_block in mined_blocks:
+            me, size_bytes = mined_block.envelope.sender, mined_block.envelope.size_bytes
             egress_bytes = self._gossip.egress_bytes(me, directions.targets(me, None), size_bytes)
             messaging.bus.per_proposal.append(egress_bytes)
         sent = Dispatched.together([some.only(some.now_ns <= end_ns) for some in self._sent])
-        told_ns = self._told_ns[: len(letters)]
+        told_ns = self._told_ns[: len(mined_blocks)]
         tells = told_ns <= end_ns
         # What a miner says of its own block is on its way from when it gets to it.
-        tells[np.arange(len(letters)), [letter.envelope.sender for letter in letters]] = True
+        tells[np.arange(len(mined_blocks)), [mined_block.envelope.sender for mined_block in mined_blocks]] = True
         row, teller = np.nonzero(tells)
         news_bytes, told = self._waves.rules.announcement_bytes, self._waves.degree[teller]
         messaging.meter.send_many(
@@ -91,7 +91,7 @@ class Gossiped:
         messaging.meter.came_together += heard * news_bytes + _sums(sent.target, sent.size_bytes, n)
         if messaging.compact is not None:
             messaging.compact.spared_bytes += int(self._left_out_bytes[sent.block[sent.causes == HEADER]].sum())
-        account.rumours += len(letters)
+        account.rumours += len(mined_blocks)
         account.announcements += int(told.sum())
         account.requests += int((sent.after == TOLD).sum())
         account.bodies += int((sent.after == REQUESTED).sum())
@@ -100,11 +100,11 @@ class Gossiped:
         clock.delivered = copies - clock.aside
         transport.copies += copies
 
-    def _check_busy(self, known: Known, letters: Sequence[Letter]) -> None:
+    def _check_busy(self, known: ArrivalTable, mined_blocks: Sequence[MinedBlock]) -> None:
         """A miner that has checked a block, and need not sign its own, tells of both at once. Messages of one size take
         the same time then, and come in the order in which they were sent."""
-        for came_ns, letter in zip(known.came_ns, letters, strict=True):
-            if letter.proposed_ns > came_ns[letter.envelope.sender]:
+        for came_ns, mined_block in zip(known.came_ns, mined_blocks, strict=True):
+            if mined_block.proposed_ns > came_ns[mined_block.envelope.sender]:
                 raise NeedsEventsError("a miner tells of two blocks in the same instant")
 
     def _flying_news(self, tells: BoolArray, end_ns: int) -> int:

@@ -59,7 +59,7 @@ class Dispatched(NamedTuple):
         return Dispatched(*[np.concatenate(column) for column in zip(*parts, strict=True)])
 
 
-class GossipWaves:
+class GossipArrays:
     """Spreads blocks by gossip in which members announce to all peers, and ask the first that told them."""
 
     def __init__(
@@ -86,18 +86,18 @@ class GossipWaves:
         self.takes_compact = np.array([each is not None for each in takes], np.bool_)
         self.question_bytes = np.array([0 if each is None else each.request_bytes for each in takes], np.int64)
 
-    def spread(self, mined: ToSpread) -> WaveOfBlocks:
+    def spread(self, mined: ToSpread) -> GossipBatch:
         """Spread some blocks to everybody."""
-        wave = WaveOfBlocks(self, mined)
+        wave = GossipBatch(self, mined)
         while len(cells := wave.due()):
             wave.advance(cells)
         return wave
 
 
-class WaveOfBlocks:
+class GossipBatch:
     """The state of some blocks' waves. A cell is a block and a member: block * members + member."""
 
-    def __init__(self, ways: GossipWaves, mined: ToSpread) -> None:
+    def __init__(self, ways: GossipArrays, mined: ToSpread) -> None:
         self._ways = ways
         self._mined = mined
         blocks, self._n = len(mined.miner), len(ways.degree)

@@ -13,8 +13,8 @@ import numpy.typing as npt
 
 from quorbit.network.arrays import FloatArray, IntArray
 from quorbit.network.delivery.in_flight import Link
-from quorbit.network.delivery.link_table import Wiring
-from quorbit.network.routes.routing import Graph, Ways
+from quorbit.network.delivery.link_table import LinkTable
+from quorbit.network.routes.routing import Graph, ShortestPaths
 from quorbit.virtual.batched_mining.arrival_table import LATER, NeedsEventsError
 
 _ROOM: Final = 8_000_000
@@ -23,19 +23,19 @@ _MOST_EDGES: Final = 50_000_000
 """Number of links for which there is room, counted anew whenever some come or go."""
 
 
-class LinkLives:
+class LinkArrays:
     """All that links do between the start and `until_ns`, whoever sends over them.
 
     A step is a time between two changes of the plan, and an edge is the place of a link in its graph.
     """
 
-    def __init__(self, wiring: Wiring, until_ns: int) -> None:
+    def __init__(self, wiring: LinkTable, until_ns: int) -> None:
         """`wiring` learns of all links that there are until then."""
         plan = self._plan = wiring.plan
         self._wiring = wiring
         self.steps_ns = np.array([0, *plan.changes_ns(until_ns), LATER], np.int64)
         """When each step begins, and the end of the last one."""
-        self._ways: list[Ways] = []
+        self._ways: list[ShortestPaths] = []
         """The ways over the links, whenever others are there."""
         self.links: list[Link] = []
         """The link of each life."""

@@ -63,7 +63,7 @@ class Timers:
 
 
 @dataclass(eq=False)
-class Letter:
+class MinedBlock:
     """A block on its way from its miner to all others."""
 
     block: Block
@@ -83,7 +83,7 @@ class Letter:
             observer.sent(self.sent_ns, self.envelope, self.due_ns, self.proposed_ns)
 
 
-def write(machine: Machine, parent: Block, me: ReplicaId, instant: int, now_ns: int) -> Letter:
+def make_block(machine: Machine, parent: Block, me: ReplicaId, instant: int, now_ns: int) -> MinedBlock:
     """Let a miner find a block at one of its instants, and sign it."""
     config = machine.setup.config
     payload = machine.mempool.payloads(me)(now_ns, config.block_max_bytes, parent)
@@ -92,4 +92,4 @@ def write(machine: Machine, parent: Block, me: ReplicaId, instant: int, now_ns: 
     aggregated = config.committee.n if config.cpu.verification == "aggregate" else 0
     envelope = Envelope(me, signed, aggregated=aggregated)
     unknown_ns = np.full(config.committee.n - 1, UNDER_WAY, np.int64)
-    return Letter(message.block, now_ns, message, envelope, now_ns + config.cpu.sign_ns, unknown_ns)
+    return MinedBlock(message.block, now_ns, message, envelope, now_ns + config.cpu.sign_ns, unknown_ns)

@@ -19,8 +19,8 @@ from quorbit.measure.digest import of_blocks
 from quorbit.measure.ledger import NOT_YET
 from quorbit.measure.recorder import ListeningRecorder
 from quorbit.network.arrays import IntArray
-from quorbit.virtual.batched_mining.arrival_table import LATER, Known, NeedsEventsError
-from quorbit.virtual.batched_mining.mined_blocks import Letter
+from quorbit.virtual.batched_mining.arrival_table import LATER, ArrivalTable, NeedsEventsError
+from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
 
 _TOGETHER: Final = 50_000
 """Number of arrivals whose part of the digest is written at once."""
@@ -36,10 +36,10 @@ class Commits(NamedTuple):
     replica: IntArray
 
 
-class Hindsight:
+class Replay:
     """A run of miners in which all is known."""
 
-    def __init__(self, known: Known, done_ns: IntArray, confirmations: int, end_ns: int) -> None:
+    def __init__(self, known: ArrivalTable, done_ns: IntArray, confirmations: int, end_ns: int) -> None:
         """`done_ns`, int64[blocks, miners], is when each miner's CPU has done with each block."""
         self._known = known
         self._n = done_ns.shape[1]
@@ -153,37 +153,39 @@ class Hindsight:
 
     # What observers are told
 
-    def tell(self, watch: Watch, letters: Sequence[Letter]) -> None:
+    def tell(self, watch: Watch, mined_blocks: Sequence[MinedBlock]) -> None:
         """Tell all observers of a run."""
-        self._tell_in_order(watch, letters)
+        self._tell_in_order(watch, mined_blocks)
         committed_ns = np.full_like(self.held_ns, LATER)
         commits = self._commits
         at_ns = self.held_ns[self._row[commits.by], commits.replica]
         np.minimum.at(committed_ns, (commits.row, commits.replica), at_ns)
         held_ns = self.held_ns.copy()
-        for row, letter in enumerate(letters):  # a proposer has a block before it has signed it
-            held_ns[row, letter.envelope.sender] = letter.proposed_ns
+        for row, mined_block in enumerate(mined_blocks):  # a proposer has a block before it has signed it
+            held_ns[row, mined_block.envelope.sender] = mined_block.proposed_ns
         watch.ledger.know_all(*(np.where(each < LATER, each, NOT_YET) for each in (held_ns, committed_ns)))
         self._show_checks(watch)
         if isinstance(watch.recorder, ListeningRecorder):
-            for came_ns, letter in zip(self._known.came_ns, letters, strict=True):
-                watch.recorder.received_by_all(letter.envelope, np.where(came_ns <= self._end_ns, came_ns, NOT_YET))
+            for came_ns, mined_block in zip(self._known.came_ns, mined_blocks, strict=True):
+                watch.recorder.received_by_all(
+                    mined_block.envelope, np.where(came_ns <= self._end_ns, came_ns, NOT_YET)
+                )
 
-    def _tell_in_order(self, watch: Watch, letters: Sequence[Letter]) -> None:
+    def _tell_in_order(self, watch: Watch, mined_blocks: Sequence[MinedBlock]) -> None:
         observers = watch.observers()
-        own = [int(self._place[row, letter.envelope.sender]) for row, letter in enumerate(letters)]
-        mined = iter([*zip(own, letters, strict=True), (LATER, None)])
-        next_place, letter = next(mined)
+        own = [int(self._place[row, mined_block.envelope.sender]) for row, mined_block in enumerate(mined_blocks)]
+        mined = iter([*zip(own, mined_blocks, strict=True), (LATER, None)])
+        next_place, mined_block = next(mined)
         for begin in range(0, len(self._row), _TOGETHER):
             end = min(begin + _TOGETHER, len(self._row))
             records, first = self._records(begin, end)
             written = 0
-            while next_place < end and letter is not None:
+            while next_place < end and mined_block is not None:
                 before = int(first[next_place - begin])
                 watch.digest.add(records[written:before].tobytes())
                 written = before
-                letter.tell(observers)
-                next_place, letter = next(mined)
+                mined_block.tell(observers)
+                next_place, mined_block = next(mined)
             watch.digest.add(records[written:].tobytes())
 
     def _records(self, begin: int, end: int) -> tuple[npt.NDArray[np.void], IntArray]:

@@ -35,7 +35,7 @@ from quorbit.network.delivery.forwarding import Count, Direct
 from quorbit.network.delivery.meter import Meter
 from quorbit.node.cpu import SIGNATURES_REMEMBERED, Cpu, Processor
 from quorbit.node.wire import Envelope
-from quorbit.virtual.batched_votes.cpu import CatchingUp
+from quorbit.virtual.batched_votes.cpu import BatchedCpu
 from quorbit.virtual.batched_votes.poll import LOST, STEP_NS, Moment, Poll, Slot
 from quorbit.world.features import Feature
 
@@ -79,7 +79,7 @@ class Ballots:
         """Says which votes are counted, whatever they are for; None if votes for each block are counted alone."""
         self._waiting: dict[Slot, list[CountedBallot]] = {}
         """Ballots that began with a vote that is not in the table."""
-        self._processors: list[CatchingUp] = []
+        self._processors: list[BatchedCpu] = []
         self._polls: dict[Slot, Poll] = {}
         self._signed: dict[bytes, tuple[Poll, int]] = {}
         """The counted vote with each signature, by poll and number."""
@@ -142,7 +142,7 @@ class Ballots:
         """The CPU of a replica."""
         if self._apart[me] or not self.cpu.takes_time:
             return Processor(self.cpu)
-        self._processors.append(CatchingUp(self, me))
+        self._processors.append(BatchedCpu(self, me))
         return self._processors[-1]
 
     # Votes leave

@@ -30,7 +30,7 @@ class CountedVotes(Protocol):
         """The counted votes whose signatures a message carries, as numbers in their polls."""
 
 
-class CatchingUp(Processor):
+class BatchedCpu(Processor):
     """A CPU that verifies the votes which were only counted before anything that came after them.
 
     Their signatures are not in `_seen`: which of them it remembers follows from when they came.
