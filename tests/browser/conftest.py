@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
 
 import pytest
 from playwright.sync_api import Browser, expect, sync_playwright
@@ -23,10 +25,15 @@ def browser() -> Iterator[Browser]:
         started.close()
 
 
+@pytest.fixture
+def open_page(browser: Browser, tmp_path: Path) -> Iterator[OpenPage]:
+    """Open pages that close with the test, see `Pages.open`. A globe that is left playing would occupy every core."""
+    with closing(Pages(browser, tmp_path)) as pages:
+        yield pages.open
+
+
 @pytest.fixture(scope="module")
-def open_page(browser: Browser, tmp_path_factory: pytest.TempPathFactory) -> Iterator[OpenPage]:
-    """Opens pages that close with the module, see `Pages.open`: tests may share one, as opening takes a second."""
-    pages = Pages(browser, tmp_path_factory.mktemp("pages"))
-    yield pages.open
-    for context in pages.contexts:
-        context.close()
+def open_shared_page(browser: Browser, tmp_path_factory: pytest.TempPathFactory) -> Iterator[OpenPage]:
+    """Open pages that the tests of a module share, as opening takes a second."""
+    with closing(Pages(browser, tmp_path_factory.mktemp("pages"))) as pages:
+        yield pages.open

@@ -11,8 +11,8 @@ from typing import Any
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Browser, Page, Playwright
 
-WAIT_MS = 60_000
-"""How long a test waits for anything; elsewhere the machine may be busy."""
+WAIT_MS = 600_000
+"""How long a test waits for anything. A page that loads in seconds takes minutes on a very busy machine."""
 
 SOFTWARE_GL = ("--use-angle=swiftshader", "--enable-unsafe-swiftshader", "--ignore-gpu-blocklist")
 NO_CHROMIUM = "there is no Chromium: on Debian and Ubuntu, apt install chromium"
@@ -21,7 +21,9 @@ NO_CHROMIUM = "there is no Chromium: on Debian and Ubuntu, apt install chromium"
 def start_chromium(playwright: Playwright) -> Browser | None:
     """The system's Chromium, drawing WebGL without a graphics card; None where it is not installed."""
     found = shutil.which("chromium")
-    return None if found is None else playwright.chromium.launch(executable_path=found, args=list(SOFTWARE_GL))
+    if found is None:
+        return None
+    return playwright.chromium.launch(executable_path=found, args=SOFTWARE_GL, timeout=WAIT_MS)
 
 
 @dataclass
@@ -66,6 +68,11 @@ class Pages:
         opened.page.on("pageerror", lambda error: opened.messages.append(str(error)))
         opened.page.goto(file.resolve().as_uri() + address)
         return opened
+
+    def close(self) -> None:
+        """Close all pages that were opened."""
+        for context in self.contexts:
+            context.close()
 
 
 OpenPage = Callable[..., OpenedPage]

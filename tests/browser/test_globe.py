@@ -46,16 +46,16 @@ def page_of(name: str) -> str:
 
 
 def globe(open_page: OpenPage, name: str = "hotstuff", address: str = "", **context: object) -> OpenedPage:
-    """The globe of a run, once it is drawn."""
-    opened = open_page(page_of(name), address, **context)
+    """Open the globe of a run and wait until it is drawn. The layout is the usual one, with fewer pixels to paint."""
+    opened = open_page(page_of(name), address, **{"device_scale_factor": 0.25, **context})
     opened.page.wait_for_selector("#moment b")
     return opened
 
 
 @pytest.fixture(scope="module")
-def demo(open_page: OpenPage) -> Page:
+def demo(open_shared_page: OpenPage) -> Page:
     """The globe of the HotStuff run, shared: each test says first what it wants to see."""
-    return globe(open_page).page
+    return globe(open_shared_page).page
 
 
 def told(page: Page, of: str) -> str:
@@ -157,6 +157,8 @@ def test_keys_turn_play_step_and_scrub(demo: Page) -> None:
     expect(demo.locator("#moment")).to_contain_text("final for 50")
     demo.press("#globe", "Space")
     expect(demo.locator("#play")).to_have_text("Pause")
+    demo.press("#globe", "Space")  # the page is shared, and must not go on drawing
+    expect(demo.locator("#play")).to_have_text("Play")
 
 
 UNITS_MS = {"": 1, "ms": 1, "s": 1e3, "min": 6e4, "h": 3.6e6}

@@ -11,6 +11,7 @@ from quorbit import load_scenario, simulate
 from quorbit.report.globe.live import LiveView
 from quorbit.virtual.simulation import Progress
 from quorbit.world.build import build_world
+from tests.browser.pages import WAIT_MS
 
 
 def test_the_globe_grows_while_the_run_goes_on(browser: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -18,6 +19,7 @@ def test_the_globe_grows_while_the_run_goes_on(browser: Browser, monkeypatch: py
     world = build_world(load_scenario("smoke", ["duration_s=3"]))
     seen, blocks = Event(), []
     context = browser.new_context(reduced_motion="reduce")
+    context.set_default_timeout(WAIT_MS)
     page, messages, requests = context.new_page(), [], []
     page.on("console", lambda message: messages.append(message.text))
     page.on("pageerror", lambda error: messages.append(str(error)))
@@ -38,12 +40,12 @@ def test_the_globe_grows_while_the_run_goes_on(browser: Browser, monkeypatch: py
         running.start()
         try:
             page.goto(view.address)
-            expect(page.locator("#notice")).to_contain_text("The run is at", timeout=60_000)
+            expect(page.locator("#notice")).to_contain_text("The run is at")
             first = page.evaluate("view.scene.blocks")
         finally:
             seen.set()
             running.join()
-        expect(page.locator("#notice")).to_have_text("The run is over.", timeout=60_000)
+        expect(page.locator("#notice")).to_have_text("The run is over.")
         assert 1 <= first < page.evaluate("view.scene.blocks") == blocks[0]
     context.close()
     assert messages == []

@@ -30,9 +30,10 @@ def run() -> Result:
 
 
 @pytest.fixture(scope="module")
-def page(run: Result, open_page: OpenPage) -> Page:
+def page(run: Result, open_shared_page: OpenPage) -> Page:
     """The diagram and its slider, and nothing else."""
-    opened = open_page(f"<!doctype html><meta charset=utf-8>{figure_svg(run, 'messages')}{message_picker(run)}").page
+    html = f"<!doctype html><meta charset=utf-8>{figure_svg(run, 'messages')}{message_picker(run)}"
+    opened = open_shared_page(html).page
     opened.locator("#messages-picker").wait_for()
     return opened
 
