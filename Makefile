@@ -1,6 +1,6 @@
 # Two commands do all the set-up on a machine with Python 3.11+ and make:
 #   make demo    runs the demo scenario, prints its table and writes its report
-#   make test    runs the tests; `make validate` adds the long statistical evidence
+#   make test    runs the quick tests, in about four minutes on two cores; `make validate` runs all the others
 PYTHON ?= python3
 BIN := .venv/bin
 
@@ -14,24 +14,25 @@ demo: .venv/ready
 	@$(BIN)/quorbit report
 
 # Tests start hundreds of Python processes, which would each compile everything where bytecode is not kept.
-test quick evidence validate: export PYTHONDONTWRITEBYTECODE =
+test quick evidence validate mutants: export PYTHONDONTWRITEBYTECODE =
 # Both cores run tests, and idle threads of OpenBLAS spin.
-test quick evidence validate: export OPENBLAS_NUM_THREADS = 1
+test quick evidence validate mutants: export OPENBLAS_NUM_THREADS = 1
 
 # Tests of real processes in real time run one after the other, without others beside them. Something else that the machine
 # does can still make one fail, so that it is tried again, and named in the summary.
 IN_REAL_TIME := -m pytest --reruns 1 -rR --cpu-report tests/realtime
 
+# The budget is 380 CPU seconds for `quick` and 25 s for real time. Both print where their CPU time went.
 test: quick
 	$(BIN)/python $(IN_REAL_TIME) -m "realtime and not validate"
 
 quick: .venv/ready
 	$(BIN)/python -m pytest -n 2 --dist worksteal --cpu-report -m "not realtime and not validate"
 
-# The long statistical evidence: what a release, or a change of an engine or a protocol, has to bear. `make evidence` is the
-# part in virtual time.
+# Every test that is too slow for `make test`, and the long statistical evidence. `make evidence` is the part that does not
+# depend on real time.
 # Fuzzing draws other scenarios each time, FUZZ_RUNS for each protocol; `make validate FUZZ_SEED=N` repeats them.
-# Properties that are dear to try (`drawn`) get many examples here, and a few in `make test`: see tests/cases.py.
+# Expensive properties (`drawn`) get many examples here, and a few in `make test`: see tests/cases.py.
 evidence validate: export FUZZ_SEED ?= $(SEED_OF_NOW)
 evidence validate: export FUZZ_RUNS ?= 300
 evidence validate: export QUORBIT_EXAMPLES = all
@@ -42,10 +43,10 @@ evidence: .venv/ready
 validate: evidence
 	$(BIN)/python $(IN_REAL_TIME) -m "validate and realtime"
 
-# Breaks some 180 rules, one after the other, and shows which test notices it; `python -m tests.mutants --fuzz` also
-# shows what the fuzzer finds.
+# Breaks over 250 rules, one after the other, and shows which test notices it. MUTANTS=--sample runs only CI's sample,
+# and MUTANTS=--fuzz also shows what the fuzzer finds.
 mutants: .venv/ready
-	$(BIN)/python -m tests.mutants
+	$(BIN)/python -m tests.mutants $(MUTANTS)
 
 # The formatter and ruff read everything, mypy the source alone.
 lint: .venv/ready

@@ -21,10 +21,14 @@ from pathlib import Path
 from queue import Queue
 from typing import NamedTuple
 
-from tests.mutants.catalogue import Mutant, catalogue
+import pytest
+
+from tests.mutants.catalogue import SAMPLE, Mutant, catalogue
 
 ROOT = Path(__file__).parents[2]
-PYTEST = ("-m", "pytest", "-x", "-q", "-p", "no:cacheprovider", "-m", "not validate and not realtime")
+PYTEST = ("-m", "pytest", "-x", "-q", "-p", "no:cacheprovider")
+GROUPS = ("not validate and not realtime", "validate and not realtime")
+"""The quick tests of a mutant's files run first, and the others only if it survives those."""
 LEFT_OUT = shutil.ignore_patterns(".*", "runs", "build", "*.egg-info")
 
 
@@ -50,11 +54,16 @@ def run(command: Sequence[str], root: Path) -> tuple[int, str, float]:
 
 def by_tests(mutant: Mutant, root: Path) -> Found:
     """Run the mutant's tests until one fails."""
-    code, output, cpu_s = run([*PYTEST, *mutant.tests], root)
-    failed = re.search(r"^(?:FAILED|ERROR) \S*?(?:::)?([^\s:]+)(?: |$)", output, re.MULTILINE)
-    if code not in (0, 1) or (code and failed is None):
-        sys.exit(f"{mutant.breaks}: its tests could not run\n{output}")
-    return Found(failed[1] if failed else "", cpu_s)
+    total_s = 0.0
+    for group in GROUPS:
+        code, output, cpu_s = run([*PYTEST, "-m", group, *mutant.tests], root)
+        total_s += cpu_s
+        failed = re.search(r"^(?:FAILED|ERROR) \S*?(?:::)?([^\s:]+)(?: |$)", output, re.MULTILINE)
+        if code == pytest.ExitCode.TESTS_FAILED and failed:
+            return Found(failed[1], total_s)
+        if code not in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED):
+            sys.exit(f"{mutant.breaks}: its tests could not run\n{output}")
+    return Found("", total_s)
 
 
 def by_fuzzing(mutant: Mutant, root: Path) -> Found:
@@ -82,8 +91,12 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.mutants", description=(__doc__ or "").partition("\n")[0])
     parser.add_argument("words", nargs="*", help="only mutants whose sentence has one of these words")
     parser.add_argument("--fuzz", action="store_true", help="also see what quorbit fuzz finds: an hour or more")
+    parser.add_argument("--sample", action="store_true", help="only the fixed sample that CI runs")
     asked = parser.parse_args()
     mutants = [each for each in catalogue() if not asked.words or any(word in each.breaks for word in asked.words)]
+    mutants = [each for each in mutants if not asked.sample or each.breaks in SAMPLE]
+    if not mutants:
+        parser.error("no mutant's sentence has one of these words")
     copies: Queue[Path] = Queue()
 
     def seen(mutant: Mutant) -> tuple[Found, Found | None]:

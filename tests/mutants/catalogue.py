@@ -7,6 +7,21 @@ from pathlib import Path
 import msgspec
 
 FILE = Path(__file__).with_name("catalogue.toml")
+SAMPLE = (
+    "a quorum is f+1 votes",
+    "HotStuff has no lock",
+    "PBFT: a new view needs no quorum",
+    "Tendermint: any polka unlocks",
+    "raft: two votes in a term",
+    "delays are halved",
+    "a link sends two messages at once",
+    "hosts do not verify signatures",
+    "a check that saw no data counts as passed",
+    "recovery: the first replica that goes on stands for all",
+    "a variant that fails more often can be the best",
+    "packets overtake each other when a delay falls",
+)
+"""The mutants that CI runs, from all layers. They also show that the runner works."""
 
 
 class Mutant(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

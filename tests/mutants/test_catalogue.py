@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.mutants.catalogue import catalogue
+from tests.mutants.catalogue import SAMPLE, catalogue
 
 ROOT = Path(__file__).parents[2]
 
@@ -18,3 +18,7 @@ def test_each_mutant_changes_one_place_that_exists() -> None:
 
 def test_each_mutant_names_tests_that_exist() -> None:
     assert [test for each in catalogue() for test in each.tests if not (ROOT / test).exists()] == []
+
+
+def test_the_sample_names_mutants_that_exist() -> None:
+    assert set(SAMPLE) <= {each.breaks for each in catalogue()}

@@ -8,7 +8,7 @@ from typing import Any, ClassVar
 
 import msgspec
 import pytest
-from hypothesis import HealthCheck, given
+from hypothesis import given
 
 from quorbit.consensus.notarizing import NOTARIZE, Nullify, Propose
 from quorbit.consensus.protocols.minimmit import Minimmit
@@ -34,7 +34,7 @@ from tests.simulation.runs import crash, failed, heights, kinds, partition
 from tests.simulation.test_restarts import cases, check_leader_based
 from tests.simulation.test_view_changes import check_trouble, run, troubles
 
-quick = drawn(2, 4, derandomize=True, suppress_health_check=[HealthCheck.too_slow])
+quick = drawn(2, 4, derandomize=True)
 DELTA_MS, DELAY_MS = 20, 10
 TIMER_NS = 2 * DELTA_MS * MS + 1
 """What arrives just at 2Δ is in time."""

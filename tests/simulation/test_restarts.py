@@ -6,7 +6,7 @@ from typing import Any
 
 import numpy as np
 import pytest
-from hypothesis import HealthCheck, given
+from hypothesis import given
 from hypothesis import strategies as st
 
 from quorbit.consensus.protocols.alpenglow import Alpenglow
@@ -23,7 +23,7 @@ from tests.cases import drawn, validated
 from tests.laboratory import constant, run_matrix
 from tests.simulation.runs import SAFETY, crash, failed, heights, kinds, least, matrices, partition
 
-quick = drawn(3, 15, derandomize=True, suppress_health_check=[HealthCheck.too_slow])
+quick = drawn(3, 15, derandomize=True)
 
 DELTA_MS = 20.0
 CRASHING_S, DURATION_S = 2.0, 6.0

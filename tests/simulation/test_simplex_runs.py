@@ -6,7 +6,7 @@ from collections import defaultdict
 from typing import Any, ClassVar
 
 import pytest
-from hypothesis import HealthCheck, given
+from hypothesis import given
 
 from quorbit.consensus.notarizing import NOTARIZE, Nullify
 from quorbit.consensus.protocols.simplex import FINALIZE, Simplex
@@ -19,7 +19,7 @@ from tests.simulation.test_restarts import cases
 from tests.simulation.test_restarts import restart as run_with_restarts
 from tests.simulation.test_view_changes import run, troubles
 
-quick = drawn(2, 4, derandomize=True, suppress_health_check=[HealthCheck.too_slow])
+quick = drawn(2, 4, derandomize=True)
 DELTA_MS, DELAY_MS = 20, 10
 EAGER = {"block_interval_ms": 0}
 """What the other tests of view changes let leaders wait for is in the way of exact figures."""

@@ -11,7 +11,7 @@ from typing import Any
 
 import numpy as np
 import pytest
-from hypothesis import HealthCheck, given
+from hypothesis import given
 
 from quorbit.protocol import (
     Block,
@@ -42,7 +42,7 @@ from tests.simulation.test_view_changes import check_trouble, run, troubles
 
 STARTER = "quorbit.starter.my_protocol:MyProtocol"
 WICKED = 3
-quick = drawn(2, 6, derandomize=True, suppress_health_check=[HealthCheck.too_slow])
+quick = drawn(2, 6, derandomize=True)
 
 
 @given(case=cases())

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from hypothesis import HealthCheck, given
+from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.cases import drawn, quickly
@@ -28,7 +28,7 @@ LEADER_BASED = [
 WATCHED = ["minimmit"]
 """Watched for contradiction in the same few troubles, so those are not run twice."""
 DELTA_MS = 20.0
-quick = drawn(1, 6, derandomize=True, suppress_health_check=[HealthCheck.too_slow])
+quick = drawn(1, 6, derandomize=True)
 
 
 def run(protocol: str, delay_ns: Any, duration_s: float, *faults: dict[str, Any], **options: Any) -> Any:
