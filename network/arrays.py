@@ -25,6 +25,8 @@ AFTER_ANY_RUN_NS: Final = 2**61
 """A time later than the end of any run, 73 years. Longer durations are cut to it, so that their sums fit 64 bits."""
 NEVER_NS: Final = 2**63 - 1
 """The time of what does not happen: later than anything."""
+FAR_NS: Final = NEVER_NS // 2
+"""The same where delays are added to it. Digests contain this value, as the arrival of a message that still waits."""
 
 
 def dots(one: FloatArray, other: FloatArray) -> FloatArray:

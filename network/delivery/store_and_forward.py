@@ -18,11 +18,10 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Final
 
 import numpy as np
 
-from quorbit.network.arrays import NEVER_NS, IntArray
+from quorbit.network.arrays import FAR_NS, IntArray
 from quorbit.network.delay_map import Outage
 from quorbit.network.delivery.channel import Channel, Drop
 from quorbit.network.delivery.faults import FaultSpec, NetworkFault
@@ -30,9 +29,6 @@ from quorbit.network.delivery.relay_buffers import RelayBuffer, Stay, Waiting
 from quorbit.network.delivery.traffic import Loads
 from quorbit.network.routes.contact_graph import ContactGraph, Edge, Leg
 from quorbit.network.routes.contacts import ContactPlan
-
-LATER_NS: Final = NEVER_NS // 2
-"""Stands for an arrival after the end of the run."""
 
 
 @dataclass(frozen=True)
@@ -69,7 +65,7 @@ class _Outages:
 
     def end_ns(self, phase: int) -> int:
         """When the next change comes."""
-        return self.edges_ns[phase] if phase < len(self.edges_ns) else LATER_NS
+        return self.edges_ns[phase] if phase < len(self.edges_ns) else FAR_NS
 
     def out(self, phase: int) -> frozenset[Edge]:
         """The links that are out in a phase; (node, node) stands for a place that is out."""
@@ -126,7 +122,7 @@ class StoreAndForward(Channel):
         if self._dice is not None and self._dice.random() < self._loss:
             return int(Drop.LOSS)
         due_ns = _Journey(self, source, target, size_bytes, now_ns).due_ns()
-        if due_ns == LATER_NS:
+        if due_ns == FAR_NS:
             self.late_bytes[target] += size_bytes
         return due_ns
 
@@ -168,7 +164,7 @@ class _Journey:
         """The faults that have had their chance, by their place."""
 
     def due_ns(self) -> int:
-        """When the copy arrives, or `LATER_NS`, or the `Drop` that it ends with."""
+        """When the copy arrives, or `FAR_NS`, or the `Drop` that it ends with."""
         outages = self._channel.outages
         while self._now_ns < self._end_ns:
             phase = outages.phase(self._now_ns)
@@ -185,18 +181,18 @@ class _Journey:
         drop = self._stay_until(int(self._end_ns))
         if drop is None and self._end_ns < self._rules.duration_ns:
             drop = Drop.EXPIRED
-        return int(drop or LATER_NS)
+        return int(drop or FAR_NS)
 
     def _held_ns(self) -> int:
         """Until when a fault keeps the copy where it is, or from its receiver; 0 if none does."""
         held_ns = 0
         for fault in self._channel.parting:
             if fault.on(self._now_ns) and self._struck_by(fault, self._now_ns) < 0:
-                held_ns = max(held_ns, LATER_NS if fault.off_ns is None else fault.off_ns)
+                held_ns = max(held_ns, FAR_NS if fault.off_ns is None else fault.off_ns)
         if self._node == self._goal:
             for begin_ns, end_ns in self._down:
                 if begin_ns <= self._now_ns and (end_ns is None or self._now_ns < end_ns):
-                    held_ns = max(held_ns, LATER_NS if end_ns is None else end_ns)
+                    held_ns = max(held_ns, FAR_NS if end_ns is None else end_ns)
         return held_ns
 
     def _travel(self, phase: int, out: frozenset[Edge]) -> Drop | None:
@@ -210,7 +206,7 @@ class _Journey:
                 self._now_ns = max(self._now_ns, changes_ns)  # it may be on its way then
                 return None
             if leg.leaves_ns >= self._end_ns:
-                self._now_ns = LATER_NS
+                self._now_ns = FAR_NS
                 return None
             if drop := self._stay_until(leg.leaves_ns):
                 return drop

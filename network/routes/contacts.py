@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from operator import itemgetter
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 
-from quorbit.network.arrays import BoolArray, FloatArray, IntArray
+from quorbit.network.arrays import FAR_NS, BoolArray, FloatArray, IntArray
 from quorbit.network.delay_map import Outage
 from quorbit.network.routes.handover import Choices, Handover
 from quorbit.network.routes.routing_nodes import RoutingNodes
@@ -23,8 +23,6 @@ from quorbit.network.space.links import LinkRates, Links, Topology
 
 BEGIN, END = 2, 3
 """Places of the times in a contact."""
-FAR_NS: Final = 1 << 62
-"""The time of what is not known to happen."""
 
 
 class Contact(NamedTuple):

@@ -28,7 +28,7 @@ def condition_rows(world: World, at_s: float, until_s: float) -> Sequence[dict[s
         return []
     found = (constellation.endpoints.find(endpoint) for endpoint in world.plan.endpoints)
     members = np.array([satellite for satellite in found if satellite is not None], dtype=np.int64)
-    times_s = [at_s, *_times_s(until_s, MOST_LOOKS // len(constellation))]
+    times_s = [at_s, *_times_s(until_s, min(MOST_MEMBER_TIMES, MOST_LOOKS // len(constellation)))]
     counts = _count(constellation, members, times_s)
     # Members are few, so they can be counted by themselves, and more often than a large constellation.
     finer_s = _times_s(until_s, min(MOST_MEMBER_TIMES, MOST_MEMBER_LOOKS // len(members))) if len(members) else []

@@ -27,9 +27,9 @@ from quorbit.consensus.replica import (
 )
 from quorbit.consensus.types import Committee, ReplicaId, View, round_robin
 from quorbit.measure.statistics import reached_at
-from quorbit.network.arrays import BoolArray, IntArray
+from quorbit.network.arrays import AFTER_ANY_RUN_NS, BoolArray, IntArray
 
-FAR: Final = np.int64(2**61)
+FAR: Final = np.int64(AFTER_ANY_RUN_NS)
 """The time of what never happens: later than everything, and two of them still fit in an int64."""
 AT_ONCE: Final = 1 << 22
 """Number of passages, one for each block, sender and receiver, that are worked on together: 32 MB an array."""

@@ -7,12 +7,13 @@ from typing import Any
 
 import pytest
 
+from quorbit.network.arrays import FAR_NS
 from quorbit.network.delay_map import Outage
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.faults import FaultSpec, Strike
 from quorbit.network.delivery.relay_buffers import RelayBuffer, Stay
 from quorbit.network.delivery.stack import ChannelConfig, ChannelStack, channels
-from quorbit.network.delivery.store_and_forward import LATER_NS, StoreAndForwardRules
+from quorbit.network.delivery.store_and_forward import StoreAndForwardRules
 from quorbit.network.routes.contacts import Contact
 from quorbit.network.routes.timetable import Timetable
 from quorbit.node.chance import numpy_random
@@ -39,7 +40,7 @@ class _Members:
 def due_s(stack: ChannelStack, sent_s: float = 0.0, size_bytes: int = 100) -> float:
     """When a message from satellite 0 is at satellite 2, without light's way; a `Drop` stays as it is."""
     due_ns = stack.channel.carry_one(0, 2, size_bytes, round(sent_s * 1e9))
-    return due_ns if due_ns < 0 or due_ns == LATER_NS else due_ns // 1000 / 1e6
+    return due_ns if due_ns < 0 or due_ns == FAR_NS else due_ns // 1000 / 1e6
 
 
 def fault(kind: str, begin_s: float, end_s: float | None, members: tuple[int, ...], **values: float) -> FaultSpec:
@@ -49,12 +50,12 @@ def fault(kind: str, begin_s: float, end_s: float | None, members: tuple[int, ..
 
 def test_a_message_travels_on_at_the_next_contact() -> None:
     assert [due_s(stack(*RELAYED), sent_s) for sent_s in (0, 15, 25, 45)] == [30, 30, 70, 70]
-    assert due_s(stack(*RELAYED), 65) == LATER_NS
+    assert due_s(stack(*RELAYED), 65) == FAR_NS
 
 
 def test_what_arrives_after_the_end_is_still_under_way() -> None:
     made = stack(*RELAYED, duration_ns=30 * SECOND_NS)
-    assert due_s(made) == LATER_NS
+    assert due_s(made) == FAR_NS
     assert made.storing is not None
     assert made.storing.late_bytes == [0, 0, 100]
     assert made.storing.waiting()["sat/s/1"].longest_ns == 20 * SECOND_NS - 5
@@ -68,13 +69,13 @@ def test_a_link_sends_one_message_after_the_other() -> None:
 def test_a_partition_stops_what_was_sent_before_it() -> None:
     assert due_s(stack(*RELAYED, faults=(fault("partition", 25, 35, (2,)),))) == 35
     assert due_s(stack(*RELAYED, faults=(fault("partition", 25, 45, (2,)),))) == 70
-    assert due_s(stack(*RELAYED, faults=(fault("partition", 25, None, (2,)),))) == LATER_NS
+    assert due_s(stack(*RELAYED, faults=(fault("partition", 25, None, (2,)),))) == FAR_NS
 
 
 def test_what_reaches_a_crashed_replica_waits_for_it() -> None:
     down = lambda *window: ((), (), (window,))  # noqa: E731
     assert due_s(stack(*RELAYED, down=down(25 * SECOND_NS, 44 * SECOND_NS))) == 44
-    assert due_s(stack(*RELAYED, down=down(25 * SECOND_NS, None))) == LATER_NS
+    assert due_s(stack(*RELAYED, down=down(25 * SECOND_NS, None))) == FAR_NS
     assert due_s(stack(*RELAYED, down=down(31 * SECOND_NS, None))) == 30
 
 
@@ -130,7 +131,7 @@ def test_places_keep_what_they_have_room_for() -> None:
 def test_what_is_too_old_is_given_up() -> None:
     assert due_s(stack(*RELAYED, lifetime_ns=31 * SECOND_NS)) == 30
     assert due_s(stack(*RELAYED, lifetime_ns=29 * SECOND_NS)) == Drop.EXPIRED
-    assert due_s(stack(*RELAYED, lifetime_ns=29 * SECOND_NS, duration_ns=20 * SECOND_NS)) == LATER_NS
+    assert due_s(stack(*RELAYED, lifetime_ns=29 * SECOND_NS, duration_ns=20 * SECOND_NS)) == FAR_NS
 
 
 def test_loads_stand_where_and_when_messages_crossed() -> None:

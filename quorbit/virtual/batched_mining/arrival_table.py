@@ -2,15 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 import numpy as np
 
 from quorbit.consensus.messages import GENESIS, Block
-from quorbit.network.arrays import IntArray
-
-LATER: Final = 1 << 62
-"""The time of what does not happen: later than any run, and delays can be added to it."""
+from quorbit.network.arrays import FAR_NS, IntArray
 
 
 class NeedsEventsError(Exception):
@@ -28,7 +23,7 @@ class ArrivalTable:
         self.parents: list[int] = []
         """The row of each block's parent; -1 for genesis."""
         self.came_ns: list[IntArray] = []
-        """For each block when it reaches each miner, int64[miners], or `LATER`; for its own, when it is mined."""
+        """For each block when it reaches each miner, int64[miners], or `FAR_NS`; for its own, when it is mined."""
         self.turns: list[IntArray] = []
         self.joined_ns: list[IntArray] = []
         """When each miner has it and all its ancestors: an orphan joins them when the last one comes."""
@@ -60,7 +55,7 @@ class ArrivalTable:
         self.turns.append(turns)
         self.joined_ns.append(joined_ns)
         self.by.append(by)
-        last_ns = int(came_ns.max(initial=0, where=came_ns < LATER))
+        last_ns = int(came_ns.max(initial=0, where=came_ns < FAR_NS))
         self.last_ns.append(max(last_ns, self.last_ns[-1] if row else 0))
         self._highest.append(max(block.height, self._highest[-1] if row else 0))
 

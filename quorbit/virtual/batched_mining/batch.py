@@ -35,7 +35,7 @@ class Reached(NamedTuple):
     """When blocks have reached their receivers."""
 
     came_ns: IntArray
-    """When each member has each block, int64[blocks, members], or `LATER`."""
+    """When each member has each block, int64[blocks, members], or `FAR_NS`."""
     turns: IntArray
     """The order of what comes to members in one nanosecond, int64[blocks, members]."""
     over_ns: IntArray

@@ -21,9 +21,10 @@ import numpy as np
 from quorbit.consensus.messages import GENESIS
 from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.measure.recorder import MOST_HELD, MOST_LANES
+from quorbit.network.arrays import FAR_NS
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.virtual.assemble import Machine
-from quorbit.virtual.batched_mining.arrival_table import LATER, ArrivalTable, NeedsEventsError
+from quorbit.virtual.batched_mining.arrival_table import ArrivalTable, NeedsEventsError
 from quorbit.virtual.batched_mining.cpu_times import free_ns, work
 from quorbit.virtual.batched_mining.fixed_point import FixedPoint, Tell
 from quorbit.virtual.batched_mining.flood import BatchedFlood
@@ -121,7 +122,7 @@ def _ask_network(
         mined_block.due_ns = machine.messaging.bus.broadcast(
             me, mined_block.envelope.size_bytes, mined_block.envelope, mined_block.sent_ns
         )
-        came_ns = np.insert(np.where(mined_block.due_ns < 0, LATER, mined_block.due_ns), me, due_ns)
+        came_ns = np.insert(np.where(mined_block.due_ns < 0, FAR_NS, mined_block.due_ns), me, due_ns)
         turns = np.full(len(came_ns), 2 * len(mined_blocks) + 1)
         turns[me] -= 1  # even without any delay it comes after it has left
         known.add(mined_block.block, tip, came_ns, turns)

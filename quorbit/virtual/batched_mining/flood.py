@@ -6,10 +6,10 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from quorbit.network.arrays import BoolArray
+from quorbit.network.arrays import FAR_NS, BoolArray
 from quorbit.node.wire import Envelope
 from quorbit.virtual.assemble import Machine
-from quorbit.virtual.batched_mining.arrival_table import LATER, ArrivalTable
+from quorbit.virtual.batched_mining.arrival_table import ArrivalTable
 from quorbit.virtual.batched_mining.batch import Reached, ToSpread
 from quorbit.virtual.batched_mining.flood_arrays import FIRST_TURN, Crossed, FloodArrays
 from quorbit.virtual.batched_mining.flood_counters import FloodCounters
@@ -51,7 +51,7 @@ class BatchedFlood:
             # Who is beside the miner has it from there, and who is cut off when it leaves gets none later.
             beside = np.flatnonzero(self._senders == self._senders[me])
             came_ns[block, beside], turns[block, beside] = at_ns + self._within_ns[me], FIRST_TURN - 1
-            came_ns[block, self._links.cut_off(at_ns, int(self._senders[me]))] = LATER
+            came_ns[block, self._links.cut_off(at_ns, int(self._senders[me]))] = FAR_NS
             turns[block, me] = 0
         return Reached(came_ns, turns, flooding.over_ns)
 

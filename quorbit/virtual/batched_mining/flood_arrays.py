@@ -15,9 +15,9 @@ from typing import Final, NamedTuple
 import numpy as np
 import numpy.typing as npt
 
-from quorbit.network.arrays import NOWHERE, BoolArray, FloatArray, IntArray
+from quorbit.network.arrays import FAR_NS, NOWHERE, BoolArray, FloatArray, IntArray
 from quorbit.network.delivery.channel import Drop
-from quorbit.virtual.batched_mining.arrival_table import LATER, NeedsEventsError
+from quorbit.virtual.batched_mining.arrival_table import NeedsEventsError
 from quorbit.virtual.batched_mining.batch import ToSpread
 from quorbit.virtual.batched_mining.link_arrays import LinkArrays
 
@@ -58,12 +58,12 @@ class FloodArrays:
         self._validation_ns = validation_ns
         self._mined = mined
         blocks, self._nodes = len(source), links.nodes
-        self.passed_ns = np.full(blocks * self._nodes, LATER)
+        self.passed_ns = np.full(blocks * self._nodes, FAR_NS)
         """When each node passes each block on."""
         self.turns = np.zeros(blocks * self._nodes, np.int64)
         """The place among all copies of the one by which a node has each block."""
-        self._next_ns = np.full(blocks * self._nodes, LATER)
-        """When each node will pass each block on, by the copies that are on their way; `LATER` once it has."""
+        self._next_ns = np.full(blocks * self._nodes, FAR_NS)
+        """When each node will pass each block on, by the copies that are on their way; `FAR_NS` once it has."""
         self._from = np.full(blocks * self._nodes, NOWHERE)
         """The node that sent the first copy."""
         self._next_ns[np.arange(blocks) * self._nodes + source] = mined.at_ns
@@ -91,9 +91,9 @@ class FloodArrays:
         if len(self._live) < len(next_ns):
             next_ns = next_ns[self._live]
         soonest_ns, group = next_ns.min(axis=1), self._mined.group[self._live]
-        until_ns = np.full(int(self._mined.group[-1]) + 1, LATER)
+        until_ns = np.full(int(self._mined.group[-1]) + 1, FAR_NS)
         np.minimum.at(until_ns, group, soonest_ns)
-        going = until_ns < LATER
+        going = until_ns < FAR_NS
         step = self._links.step(until_ns[going])
         ahead_ns = self._links.least_ns(step) + self._validation_ns + self._fastest_ns
         if not ahead_ns.all():
@@ -102,13 +102,13 @@ class FloodArrays:
         until_ns[going] = np.minimum(until_ns[going] + ahead_ns, self._links.steps_ns[step + 1])
         some, node = np.divmod(np.flatnonzero(next_ns < until_ns[group][:, None]), self._nodes)
         cells = self._live[some] * self._nodes + node
-        self._live = self._live[soonest_ns < LATER]
+        self._live = self._live[soonest_ns < FAR_NS]
         return cells
 
     def _pass_on(self, cells: IntArray) -> None:
         """Let nodes pass blocks on over all their links but the one by which they came."""
         links, now_ns = self._links, self._next_ns[cells]
-        self.passed_ns[cells], self._next_ns[cells] = now_ns, LATER
+        self.passed_ns[cells], self._next_ns[cells] = now_ns, FAR_NS
         order = np.lexsort((self.turns[cells], now_ns))
         cells, now_ns = cells[order], now_ns[order]
         block, node = np.divmod(cells, self._nodes)
@@ -148,7 +148,7 @@ class FloodArrays:
         """Have copies arrive, of which the first at each node counts."""
         come = (crossed.due_ns >= 0) & (crossed.due_ns < self._links.ends_ns[crossed.life])
         goals = crossed.block.astype(np.int64) * self._nodes + self._links.head[crossed.life]
-        come &= self.passed_ns[goals] == LATER
+        come &= self.passed_ns[goals] == FAR_NS
         valid_ns = crossed.due_ns + self._validation_ns
         sooner = np.flatnonzero(come & (valid_ns < self._next_ns[goals]))
         goals, valid_ns = goals[sooner], valid_ns[sooner]

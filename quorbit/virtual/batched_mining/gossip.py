@@ -6,14 +6,14 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from quorbit.network.arrays import BoolArray, IntArray
+from quorbit.network.arrays import FAR_NS, BoolArray, IntArray
 from quorbit.network.bus import Directions
 from quorbit.network.delivery.forwarding import Direct
 from quorbit.network.delivery.internet import Internet
 from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.node.wire import Envelope
 from quorbit.virtual.assemble import Machine
-from quorbit.virtual.batched_mining.arrival_table import LATER, ArrivalTable, NeedsEventsError
+from quorbit.virtual.batched_mining.arrival_table import ArrivalTable, NeedsEventsError
 from quorbit.virtual.batched_mining.batch import Reached, ToSpread
 from quorbit.virtual.batched_mining.gossip_arrays import HEADER, REQUESTED, TOLD, Dispatched, GossipArrays, Numbers
 from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
@@ -33,7 +33,7 @@ class BatchedGossip:
         self._internet = messaging.channel
         cpu, validation_ns = machine.setup.config.cpu, machine.setup.messaging.validation_ns
         self._waves = GossipArrays(messaging.channel, rules, self._gossip.peers, messaging.compact, cpu, validation_ns)
-        self._told_ns = np.full((count, len(machine.hosts)), LATER)
+        self._told_ns = np.full((count, len(machine.hosts)), FAR_NS)
         """See `GossipBatch.told_ns`."""
         self._left_out_bytes = np.zeros(count, np.int64)
         self._sent: list[Dispatched] = []
@@ -119,7 +119,7 @@ class BatchedGossip:
                 peers = self._gossip.peers[member]
                 dues_ns = self._internet.carry_few(member, peers, news_bytes, int(told_ns[member]))
                 for peer, due_ns in zip(peers, dues_ns, strict=True):
-                    if due_ns < first_ns.get(peer, LATER):
+                    if due_ns < first_ns.get(peer, FAR_NS):
                         first_ns[peer] = due_ns
                         flying += due_ns > end_ns
         return flying

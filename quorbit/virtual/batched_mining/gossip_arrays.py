@@ -15,13 +15,12 @@ from typing import NamedTuple
 import numpy as np
 import numpy.typing as npt
 
-from quorbit.network.arrays import BoolArray, IntArray
+from quorbit.network.arrays import FAR_NS, BoolArray, IntArray
 from quorbit.network.delivery.internet import Internet, in_turn
 from quorbit.network.spreading.compact import Compact
 from quorbit.network.spreading.dissemination import Peers
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.node.cpu import Cpu
-from quorbit.virtual.batched_mining.arrival_table import LATER
 from quorbit.virtual.batched_mining.batch import Reached, ToSpread
 
 Numbers = npt.NDArray[np.signedinteger]
@@ -101,16 +100,16 @@ class GossipBatch:
         self._ways = ways
         self._mined = mined
         blocks, self._n = len(mined.miner), len(ways.degree)
-        self.came_ns = np.full((blocks, self._n), LATER)
+        self.came_ns = np.full((blocks, self._n), FAR_NS)
         """When each member has each block, int64[blocks, members]."""
-        self.told_ns = np.full((blocks, self._n), LATER)
+        self.told_ns = np.full((blocks, self._n), FAR_NS)
         """When each member has verified each block and tells its peers, int64[blocks, members]."""
         self.turns = np.zeros((blocks, self._n), np.int64)
         """When the last message that it needed was sent: of two that arrive at once, the first sent comes first."""
         self._sent: list[Dispatched] = []
         self._phase = np.zeros(blocks * self._n, np.int8)
-        self._next_ns = np.full(blocks * self._n, LATER)
-        self._heard_ns = np.full(blocks * self._n, LATER)
+        self._next_ns = np.full(blocks * self._n, FAR_NS)
+        self._heard_ns = np.full(blocks * self._n, FAR_NS)
         """When each member gets the first announcement of each block, by what is known so far."""
         self._whom = np.full(blocks * self._n, -1)
         self._live = np.arange(blocks)
@@ -139,15 +138,15 @@ class GossipBatch:
         if len(self._live) < len(next_ns):
             next_ns = next_ns[self._live]
         soonest_ns, group = next_ns.min(axis=1), self._mined.group[self._live]
-        until_ns = np.full(int(self._mined.group[-1]) + 1, LATER)
+        until_ns = np.full(int(self._mined.group[-1]) + 1, FAR_NS)
         np.minimum.at(until_ns, group, soonest_ns)
         # Whoever is asked answers, and the answer is told: that makes two messages until somebody else asks. Only where
         # a CPU has to get to the answer, something happens after one.
         ahead_ns = self._ways.internet.least_ns * (1 if self._ways.cpu.takes_time else 2)
-        until_ns[until_ns < LATER] += ahead_ns
+        until_ns[until_ns < FAR_NS] += ahead_ns
         some, member = np.divmod(np.flatnonzero(next_ns < until_ns[group][:, None]), self._n)
         cells = self._live[some] * self._n + member
-        self._live = self._live[soonest_ns < LATER]
+        self._live = self._live[soonest_ns < FAR_NS]
         return cells
 
     def advance(self, cells: IntArray) -> None:
@@ -224,7 +223,7 @@ class GossipBatch:
     def _take(self, cells: IntArray, now_ns: IntArray) -> None:
         """Let the CPUs of members that have the block now verify it, or sign it; then they tell their peers."""
         cpu, came_ns = self._ways.cpu, now_ns + self._ways.validation_ns
-        self._next_ns[cells], self._phase[cells] = LATER, HAS
+        self._next_ns[cells], self._phase[cells] = FAR_NS, HAS
         self.came_ns.ravel()[cells] = came_ns
         if cpu.takes_time:
             order = np.lexsort((self.turns.ravel()[cells], came_ns))

@@ -11,11 +11,11 @@ from typing import Final
 import numpy as np
 import numpy.typing as npt
 
-from quorbit.network.arrays import FloatArray, IntArray
+from quorbit.network.arrays import FAR_NS, FloatArray, IntArray
 from quorbit.network.delivery.in_flight import Link
 from quorbit.network.delivery.link_table import LinkTable
 from quorbit.network.routes.routing import Graph, ShortestPaths
-from quorbit.virtual.batched_mining.arrival_table import LATER, NeedsEventsError
+from quorbit.virtual.batched_mining.arrival_table import NeedsEventsError
 
 _ROOM: Final = 8_000_000
 """Number of delays that are remembered."""
@@ -33,7 +33,7 @@ class LinkArrays:
         """`wiring` learns of all links that there are until then."""
         plan = self._plan = wiring.plan
         self._wiring = wiring
-        self.steps_ns = np.array([0, *plan.changes_ns(until_ns), LATER], np.int64)
+        self.steps_ns = np.array([0, *plan.changes_ns(until_ns), FAR_NS], np.int64)
         """When each step begins, and the end of the last one."""
         self._ways: list[ShortestPaths] = []
         """The ways over the links, whenever others are there."""
@@ -73,7 +73,7 @@ class LinkArrays:
                     if link not in alive:
                         alive[link] = len(self.links)
                         self.links.append(link)
-                        ends_ns.append(LATER)
+                        ends_ns.append(FAR_NS)
                 self._ways.append(mesh.ways)
                 lives.append(np.array([alive[link] for link in self._wiring.present], np.int32))
                 if sum(map(len, lives)) > _MOST_EDGES:
@@ -83,7 +83,7 @@ class LinkArrays:
         self.graph_at = np.array(graphs, np.int64)
         """The number of the graph in each step."""
         self.ends_ns = np.array(ends_ns, np.int64)
-        """When each life ends, or `LATER`."""
+        """When each life ends, or `FAR_NS`."""
         self._lives = np.concatenate(lives)
         """The lives of each graph's edges, one graph after the other."""
         self._begin = np.cumsum([0, *map(len, lives[:-1])])
@@ -123,7 +123,7 @@ class LinkArrays:
             for each in new.tolist():
                 delay_ns = self._plan.mesh(int(self.steps_ns[each])).delay_ns
                 self._delay_ns[self._measured, : len(delay_ns)] = delay_ns
-                self._least_ns[each] = delay_ns.min(initial=LATER)
+                self._least_ns[each] = delay_ns.min(initial=FAR_NS)
                 self._row[each] = self._measured
                 self._measured += 1
         least_ns: IntArray = self._least_ns[step]

@@ -18,8 +18,8 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.measure.digest import of_blocks
 from quorbit.measure.ledger import NOT_YET
 from quorbit.measure.recorder import ListeningRecorder
-from quorbit.network.arrays import IntArray
-from quorbit.virtual.batched_mining.arrival_table import LATER, ArrivalTable, NeedsEventsError
+from quorbit.network.arrays import FAR_NS, IntArray
+from quorbit.virtual.batched_mining.arrival_table import ArrivalTable, NeedsEventsError
 from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
 
 _TOGETHER: Final = 50_000
@@ -48,11 +48,11 @@ class Replay:
         self._confirmations = confirmations
         self._end_ns = end_ns
         joined_ns, by = np.stack(known.joined_ns), np.stack(known.by)
-        self.held_ns = np.where(joined_ns <= end_ns, np.take_along_axis(done_ns, by, axis=0), LATER)
+        self.held_ns = np.where(joined_ns <= end_ns, np.take_along_axis(done_ns, by, axis=0), FAR_NS)
         cells = np.flatnonzero(joined_ns <= end_ns)
         self._row, self._replica = self._in_order(cells, joined_ns, by)
         """The block and the replica of each arrival, in the order in which they happen."""
-        self._place = np.full(joined_ns.shape, LATER)
+        self._place = np.full(joined_ns.shape, FAR_NS)
         """The place of each arrival among all, int64[blocks, replicas]."""
         self._place[self._row, self._replica] = np.arange(len(cells))
         self._ids = np.frombuffer(b"".join(block.id for block in known.blocks), "V32")
@@ -115,7 +115,7 @@ class Replay:
         adopted = np.full((len(by_height), self._n), -1)
         for height, rows in enumerate(by_height[1:], 1):
             places = self._place[rows]
-            adopted[height] = np.where(places.min(axis=0) < LATER, rows[places.argmin(axis=0)], -1)
+            adopted[height] = np.where(places.min(axis=0) < FAR_NS, rows[places.argmin(axis=0)], -1)
         return adopted
 
     def _commit(self) -> tuple[Commits, set[int]]:
@@ -156,14 +156,14 @@ class Replay:
     def tell(self, watch: Watch, mined_blocks: Sequence[MinedBlock]) -> None:
         """Tell all observers of a run."""
         self._tell_in_order(watch, mined_blocks)
-        committed_ns = np.full_like(self.held_ns, LATER)
+        committed_ns = np.full_like(self.held_ns, FAR_NS)
         commits = self._commits
         at_ns = self.held_ns[self._row[commits.by], commits.replica]
         np.minimum.at(committed_ns, (commits.row, commits.replica), at_ns)
         held_ns = self.held_ns.copy()
         for row, mined_block in enumerate(mined_blocks):  # a proposer has a block before it has signed it
             held_ns[row, mined_block.envelope.sender] = mined_block.proposed_ns
-        watch.ledger.know_all(*(np.where(each < LATER, each, NOT_YET) for each in (held_ns, committed_ns)))
+        watch.ledger.know_all(*(np.where(each < FAR_NS, each, NOT_YET) for each in (held_ns, committed_ns)))
         self._show_checks(watch)
         if isinstance(watch.recorder, ListeningRecorder):
             for came_ns, mined_block in zip(self._known.came_ns, mined_blocks, strict=True):
@@ -174,7 +174,7 @@ class Replay:
     def _tell_in_order(self, watch: Watch, mined_blocks: Sequence[MinedBlock]) -> None:
         observers = watch.observers()
         own = [int(self._place[row, mined_block.envelope.sender]) for row, mined_block in enumerate(mined_blocks)]
-        mined = iter([*zip(own, mined_blocks, strict=True), (LATER, None)])
+        mined = iter([*zip(own, mined_blocks, strict=True), (FAR_NS, None)])
         next_place, mined_block = next(mined)
         for begin in range(0, len(self._row), _TOGETHER):
             end = min(begin + _TOGETHER, len(self._row))
