@@ -47,6 +47,15 @@ class Answer(NamedTuple):
 
 
 def answer(result: Result) -> Answer:
+    """Build the headline of a run. If its scenario has programs, say that the numbers are not theirs."""
+    found = _of_run(result)
+    if not result.scenario.program:
+        return found
+    simulated = f" This is simulated {result.scenario.consensus.protocol}: the scenario's programs did not run."
+    return found._replace(after=found.after + simulated)
+
+
+def _of_run(result: Result) -> Answer:
     """What a run says of its question: what broke or, if nothing did, how soon transactions of clients or else blocks
     are final, and what faults cost; for a longest chain, how many blocks are in vain. An invalid run says nothing."""
     consensus = result.consensus

@@ -244,3 +244,8 @@ def test_a_block_that_fits_into_no_pass_names_the_key(block_max_bytes, fits):
         "carries 648,000 bytes, and messages are not split; set workload.block_max_bytes" in warnings(result)
     ) != fits
     assert (LOAD in warnings(result)) == fits
+
+
+def test_the_headline_says_that_a_scenario_s_programs_did_not_run():
+    result = run_matrix("pbft", constant(4, 10), 0.1, program=[{"command": ["etcd"]}])
+    assert answer(result).after.endswith("This is simulated pbft: the scenario's programs did not run.")
