@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from quorbit.checks.elections import Elections
+from quorbit.checks.fetched_bytes import FetchedBytes
 from quorbit.checks.invariants import (
     Agreement,
     CertificateSoundness,
@@ -112,6 +113,7 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
             NoDoubleVote(facts, honest, setup.view_name),
             CertificateSoundness(facts, committee, notary, honest, setup.view_name),
             *([Elections(honest, setup.view_name)] if facts.elected else []),
+            FetchedBytes(setup),
         ],
         in_one_order=isinstance(facts.shape, Dag),
     )

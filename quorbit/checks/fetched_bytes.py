@@ -1,0 +1,121 @@
+"""The check that catching up is cheap: a replica is sent the blocks that it has missed about once."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from dataclasses import dataclass, field
+from typing import Final
+
+from quorbit.checks.invariants import Check, Verdict
+from quorbit.consensus.messages import Block
+from quorbit.consensus.replica import Dag, Lottery
+from quorbit.consensus.types import BlockId, ReplicaId
+from quorbit.network.arrays import IntArray
+from quorbit.network.delivery.forwarding import UNDER_WAY
+from quorbit.node.wire import Envelope
+from quorbit.world.run_settings import Setup
+
+FACTOR: Final = 3
+"""Bytes that may be fetched for each byte that was missed."""
+ALLOWANCE_BYTES: Final = 1_000_000
+"""Bytes that may be fetched on top of that: a request for a few blocks may well go to several peers."""
+ABSENCES: Final = ("crash", "outage", "partition")
+"""The faults under which the check applies. Under others, answers are lost, late or false."""
+
+
+@dataclass(slots=True)
+class _Account:
+    """The answers to one replica since its last start, in bytes of transactions."""
+
+    fetched: int = 0
+    missed: int = 0
+    blocks: set[BlockId] = field(default_factory=set)
+
+
+class FetchedBytes(Check):
+    """The answers to a replica have at most `FACTOR` times the bytes that it missed, and `ALLOWANCE_BYTES`.
+
+    An answer is a message to one replica that has `blocks` and proposes none. Each block in answers counts as missed
+    once, unless the replica had committed its height by then. A restart begins a new account.
+    """
+
+    name = "fetched bytes"
+    subject = "answers with transactions"
+
+    def __init__(self, setup: Setup) -> None:
+        super().__init__()
+        self._excuse = _why_not_applicable(setup)
+        self._delta_ns = round(setup.scenario.consensus.delta_ms * 1e6)
+        self._bytes_per_delta = _slowest_bits_per_s(setup) / 8 * self._delta_ns / 1e9
+        self._one_chain = not isinstance(setup.facts.shape, Dag | Lottery)
+        self._heights: dict[ReplicaId, int] = {}
+        self._down: set[ReplicaId] = set()
+        self._accounts: defaultdict[ReplicaId, _Account] = defaultdict(_Account)
+        self._all = _Account()
+        self._blocks = 0
+        self._blamed: set[ReplicaId] = set()
+
+    def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
+        if self._one_chain:
+            self._heights[replica] = block.height
+
+    def stopped(self, now_ns: int, replica: ReplicaId) -> None:
+        self._down.add(replica)
+        self._accounts.pop(replica, None)
+
+    def restarted(self, now_ns: int, replica: ReplicaId) -> None:
+        self._down.discard(replica)
+
+    def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
+        to, message = envelope.to, envelope.message
+        if to is None or self._excuse or not message.payload_bytes or message.proposes() is not None:
+            return
+        blocks = [each for each in getattr(message, "blocks", ()) if isinstance(each, Block)]
+        if not blocks or to in self._down or (due_ns[0] < 0 and due_ns[0] != UNDER_WAY):
+            return
+        if due_ns[0] - now_ns > self._delta_ns:
+            self._excuse = "answers take longer than Δ"
+        self.seen += 1
+        account = self._accounts[to]
+        new = [each for each in blocks if each.id not in account.blocks and each.height > self._heights.get(to, 0)]
+        account.blocks.update(each.id for each in new)
+        self._blocks += len(new)
+        for each in (account, self._all):
+            each.fetched += message.payload_bytes
+            each.missed += sum(block.payload.size_bytes for block in new)
+        if account.fetched > FACTOR * account.missed + ALLOWANCE_BYTES and to not in self._blamed:
+            self._blamed.add(to)
+            self.violate(f"replica {to} has {_ratio(account)}", now_ns, [to], ())
+
+    def verdict(self) -> Verdict:
+        excuse = self._excuse
+        if not excuse and self._all.missed > self._blocks * self._bytes_per_delta:
+            excuse = "the slowest link takes longer than Δ for one block"
+        if excuse:
+            return Verdict(self.name, True, f"not applicable: {excuse}", applies=False)
+        if not self.seen:
+            return super().verdict()
+        return Verdict(self.name, not self.broken, _ratio(self._all), tuple(self.violations), self.first)
+
+
+def _ratio(account: _Account) -> str:
+    return f"fetched {account.fetched:,} bytes for {account.missed:,} that were missed"
+
+
+def _why_not_applicable(setup: Setup) -> str:
+    """Return the reason why a run's requests may have to be repeated any number of times; empty if there is none."""
+    kinds = [fault.kind for fault in setup.scenario.fault]
+    if not kinds:
+        return "no fault makes a replica miss blocks"
+    if others := [kind for kind in kinds if kind not in ABSENCES]:
+        return f"under {others[0]} faults, requests may have to be repeated"
+    return "answers wait for contacts" if setup.scenario.network.store_and_forward else ""
+
+
+def _slowest_bits_per_s(setup: Setup) -> float:
+    """Return the lowest rate of any kind of link in the scenario."""
+    scenario, network = setup.scenario, setup.scenario.network
+    gbps = [network.terrestrial_rate_gbps, *map(network.isl_rate_of, scenario.shell)]
+    ground = [rates for each in scenario.ground_station for rates in (each.gsl_rate_mbps, network.gsl_rate_mbps)]
+    mbps = [rate for rates in ground if rates is not None for rate in (rates.up, rates.down) if rate is not None]
+    return min([1e9 * rate for rate in gbps] + [1e6 * rate for rate in mbps])
