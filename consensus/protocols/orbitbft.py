@@ -129,7 +129,7 @@ class OrbitBft(Pbft):
         paper="our reading of the abstract of Sun et al., ICDCS 2026 (arXiv 2605.08132), not the authors' protocol",
         fault_bound="m > 3F planes",
         responsive="yes",
-        commit_delays="7δ",
+        commit_delays="7δ (our reading)",
         period="6δ (window 1)",
         messages_per_block="≈2m(m+s²)",
         view_change="m² view changes, m-1 new views",
