@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 from concurrent.futures.process import BrokenProcessPool
 from dataclasses import dataclass, field
@@ -28,16 +28,16 @@ from quorbit.node.contract import ProtocolError
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.scenario import ScenarioError
 
-SCENARIOS = 30
-"""Number of scenarios in one turn of a campaign."""
-TURN = {"steps": 60, "drawn": SCENARIOS, "aimed": 4, "twins": 2, "search": 1}
-"""Number of tasks of each strategy in one turn. They are spread evenly, and every strategy begins at once."""
+TURN = {"steps": 120, "drawn": 40, "aimed": 12, "twins": 3, "search": 1}
+"""Proportions in which the strategies' tasks are mixed; every strategy has a task at the start. Step schedules get
+about half of the time, and scenarios and aimed schedules a fifth each."""
 STEPS_STRETCH = 10
 """Number of step schedules that one process plays at a time."""
-STEPS_PER_SCENARIO = STEPS_STRETCH * TURN["steps"] // SCENARIOS
+STEPS_PER_SCENARIO = 20
+"""Number of step schedules for each scenario, unless the user gives one."""
 SHRINKING_DELIVERIES = 200_000
 """Deliveries that shrinking a scenario may take in all: a limit that does not depend on the machine."""
-SEARCH_STRETCH = 100
+SEARCH_STRETCH = 50
 """Number of runs of the search that one process plays at a time, each of which may learn from those before."""
 
 
@@ -123,7 +123,7 @@ def run_campaign(
 ) -> Campaign:
     """Run `steps` step schedules, `runs` scenarios, `schedules` Twins schedules and as many aimed ones, for at most
     `seconds`; None sets no limit. The strategies take turns, so that all have been tried when the campaign is stopped.
-    With Twins schedules there is also a search for habits with which one replica stops others.
+    With Twins schedules and no limit of `runs` there is also the slow search for habits that stop a protocol.
 
     After a failure nothing new begins. Ctrl-C ends it early, with what was seen so far. Raises `ProtocolError` if a
     protocol ends the process that it runs in.
@@ -161,12 +161,12 @@ def run_campaign(
 
 def _in_turns(campaign: Campaign, schedules: int, runs: int | None, steps: int | None) -> Iterator[Task]:
     """Yield the tasks of all strategies, mixed in the proportions of `TURN`."""
-    strategies = (
+    strategies: tuple[Iterable[Task], ...] = (
         _stepped(campaign, steps),
         _drawn(campaign, count() if runs is None else range(runs)),
         _aimed(campaign, schedules),
         _enumerated(campaign, schedules),
-        _searched(campaign, runs if schedules else 0),
+        _searched(campaign) if schedules and runs is None else (),
     )
     for _, task in merge(*map(enumerate, strategies), key=lambda each: each[0] / TURN[each[1].kind]):
         yield task
@@ -195,9 +195,8 @@ def _drawn(campaign: Campaign, numbers: count[int] | range) -> Iterator[Task]:
         yield Task("drawn", partial(campaign.add, number), _attempt_drawn, (campaign.protocol, campaign.seed, number))
 
 
-def _searched(campaign: Campaign, runs: int | None) -> Iterator[Task]:
-    """A stretch for as many scenarios as there are in a turn."""
-    for number in count() if runs is None else range(runs // SCENARIOS):
+def _searched(campaign: Campaign) -> Iterator[Task]:
+    for number in count():
         stretch = number * SEARCH_STRETCH, (number + 1) * SEARCH_STRETCH
         yield Task("search", campaign.search.add, play_search, (campaign.protocol, campaign.seed, *stretch))
 

@@ -196,5 +196,5 @@ def test_a_wrong_script_is_one_sentence(text, sentence, tmp_path, capsys):
 
 
 def test_every_strategy_has_a_task_at_the_start():
-    tasks = _in_turns(Campaign("pbft", 1), 2600, 150, 3000)
+    tasks = _in_turns(Campaign("pbft", 1), 2600, None, None)
     assert {next(tasks).kind for _ in TURN} == set(TURN)

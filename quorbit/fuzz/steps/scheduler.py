@@ -11,7 +11,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorbit.consensus.replica import Chained, Lottery
+from quorbit.consensus.replica import Chained, Dag, Lottery
 from quorbit.fuzz.draw import draw_parameters
 from quorbit.fuzz.steps.cluster import ADVERSARIES, DELTA_NS
 from quorbit.fuzz.steps.mutations import draw_changes
@@ -109,8 +109,9 @@ class Scheduler:
     def __init__(self, run: Run, rng: random.Random) -> None:
         self.steps: list[Step] = []
         self._run, self._rng = run, rng
-        self._round = min(run.n, 8) ** 2
-        """The unit of periods: about as many steps as one round of messages from all to all."""
+        self._round = min(run.n, 8) ** 2 * (3 if isinstance(run.facts.shape, Dag) else 1)
+        """The unit of periods: about as many steps as one round of messages from all to all. Where all replicas propose
+        at once, a decision takes more messages."""
         self._periods = rng.choice([1, 2, 3, 4, 6, 8])
         self._liar = None if run.script.byzantine is None else Liar(run, rng)
         # Probabilities for each step.
