@@ -193,6 +193,13 @@ class ProtocolFacts(msgspec.Struct, frozen=True, kw_only=True):
     aggregates: bool = False
     """True if its authors' implementation combines the signatures of a certificate into one. `[compute] verification`
     is then "aggregate", unless the scenario says otherwise."""
+    verifies_in_batches: bool = False
+    """True if its authors' implementation verifies the signatures of a certificate in one batch."""
+
+    @property
+    def published_verification(self) -> str:
+        """The value that `[compute] verification = "published"` stands for."""
+        return "aggregate" if self.aggregates else "batch" if self.verifies_in_batches else "single"
 
     @property
     def crashes_only(self) -> bool:

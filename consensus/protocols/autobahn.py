@@ -200,6 +200,7 @@ class Autobahn(LaneReplica):
         by_stake=True,
         timeout_deltas=TIMEOUT_DELTAS,
         final_phase=CONFIRM,
+        verifies_in_batches=True,  # `verify_batch` in the authors' primary/src/messages.rs
     )
     Parameters = AutobahnParameters
     parameters: AutobahnParameters

@@ -46,6 +46,7 @@ class Jolteon(ChainedReplica):
         timeout_deltas=8.0,
         one_vote_per=("view",),
         final_phase=PHASE,
+        verifies_in_batches=True,  # `QC::verify` of github.com/asonnino/hotstuff
     )
 
     def _safe(self, block: Block, justify: QuorumCertificate) -> bool:

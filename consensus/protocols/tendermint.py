@@ -157,6 +157,7 @@ class Tendermint(ChainReplica):
         timeout_deltas=TIMEOUT_DELTAS,
         one_vote_per=("view",),
         final_phase=PRECOMMIT,
+        verifies_in_batches=True,  # `VerifyCommit` in CometBFT's types/validation.go
     )
     Parameters = TendermintParameters
     messages = (TendermintProposal, Vote, Standing, Fetch, Ancestors)

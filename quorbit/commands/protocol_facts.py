@@ -29,6 +29,7 @@ def describe(name: str) -> dict[str, Any]:
         **{key: getattr(facts, key) for key in LABELS},
         "timeout_deltas": facts.timeout_deltas,
         "aggregates": facts.aggregates,
+        "verification": facts.published_verification,
         "by_plane": facts.by_plane,
         "recent_voters": facts.recent_voters,
         "class": f"{protocol.__module__}:{protocol.__qualname__}",

@@ -120,6 +120,8 @@ def _lines(described: dict[str, Any]) -> Iterator[str]:
         yield f"  {'timeout':<17} {described['timeout_deltas']:g} × delta_ms"
     if described["aggregates"]:
         yield f"  {'certificates':<17} one signature, combined from those of all signers"
+    elif described["verification"] == "batch":
+        yield f"  {'certificates':<17} its authors verify their signatures in one batch"
     if described["by_plane"]:
         yield from wrap(_PLANES, 80, initial_indent=f"  {'planes':<17} ", subsequent_indent=" " * 20)
     if described["recent_voters"]:

@@ -100,6 +100,9 @@ class ConsensusMetrics(ReportPart, frozen=True, kw_only=True):
     longest_pause_ms: Annotated[float | None, Unit("ms"), LESS] = None
     """Longest time in which no honest replica committed a new block, also at the end of the run. What passes before the
     first commit counts from the median finality on, as no block can be final sooner."""
+    view_timeout_ms: Annotated[float | None, Unit("ms"), NEITHER] = None
+    """Time after which replicas give up a first view: `consensus.timeout_ms`, or the protocol's multiple of Δ. It is a
+    setting and no measurement, and sets what a faulty leader costs."""
     plane_share: Annotated[PlaneShare | None, LESS] = None
     """Division of the final chain among orbital planes; only where members are in planes."""
     reversed_blocks: Annotated[int | None, LESS] = None

@@ -186,6 +186,8 @@ def _consensus(setup: Setup, metrics: BlockMetrics, mempool: Pool, bound: BoundC
     )
     quorum = setup.committee.quorum if led else None
     found = replace(found, downtime=downtime(ledger, metrics.duration_ns, quorum, setup.committee.stakes))
+    if setup.facts.timeout_deltas is not None:
+        found = replace(found, view_timeout_ms=view_ns_of(setup.scenario, setup.facts) / 1e6)
     if not led:
         found = add_reversals(found, setup, metrics, bound.stale_rate)
     # Theory knows the forks of honest miners.

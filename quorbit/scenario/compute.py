@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Annotated, Final, Literal
 
+from quorbit.consensus.replica import ProtocolFacts
 from quorbit.scenario.base import Table
 from quorbit.scenario.quantities import Choice, MicrosecondsOrZero
 
@@ -21,11 +22,11 @@ class Compute(Table):
     """Time in µs to make one signature."""
     verify_us: MicrosecondsOrZero = 130.0
     """Time in µs to check one signature alone."""
-    verification: Annotated[Literal["single", "batch", "aggregate"], Choice()] = "single"
+    verification: Annotated[Literal["single", "batch", "aggregate", "published"], Choice()] = "single"
     """Way to verify several signatures in one message. single: one by one. batch: all in one batch. aggregate: each
-    certificate as one signature, and it is sent as one: 96 bytes, and a bit for each replica. Signatures that were
-    verified lately take no time. When left out, it is aggregate for a protocol whose authors aggregate certificates
-    (alpenglow, monadbft)."""
+    certificate as one signature, and it is sent as one: 96 bytes, and a bit for each replica. published: the one of
+    these three that the protocol's authors use, at the times of a preset. Signatures that were verified lately take no
+    time. When left out, it is aggregate for a protocol whose authors aggregate certificates (alpenglow, monadbft)."""
     batch_base_us: MicrosecondsOrZero | None = None
     """verification = "batch": Fixed time in µs for each batch of two signatures or more."""
     batch_us: MicrosecondsOrZero | None = None
@@ -86,16 +87,20 @@ _PRESETS: Final[Mapping[str, Mapping[str, Mapping[str, float]]]] = {
 }
 
 
-def fill_in(tables: dict[str, object], *, aggregates: bool) -> None:
+def fill_in(tables: dict[str, object], facts: ProtocolFacts | None) -> None:
     """Give the keys of `[compute]` that the file leaves out the values of its preset and of its way of verifying.
 
-    That is "aggregate" for a protocol that `aggregates`, if the file names none.
+    That is "aggregate" for a protocol that aggregates, if the file names none. "published" is replaced by what it
+    stands for. `facts` is None if the protocol is not known.
     """
+    aggregates = facts is not None and facts.aggregates
     compute = tables.setdefault("compute", {}) if aggregates else tables.get("compute")
     if not isinstance(compute, dict):
         return
     if aggregates:
         compute.setdefault("verification", "aggregate")
+    if compute.get("verification") == "published" and "preset" in compute:
+        compute["verification"] = "single" if facts is None else facts.published_verification
     preset, verification = compute.get("preset"), compute.get("verification", "single")
     if isinstance(preset, str) and isinstance(verification, str):
         for key, time_us in _PRESETS.get(preset, {}).get(verification, {}).items():

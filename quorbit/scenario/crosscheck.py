@@ -332,6 +332,10 @@ def check_references(places: Places) -> Iterator[Mistake]:
 def check_verification(places: Places) -> Iterator[Mistake]:
     """Each way of verifying has its own keys, needs all of them, and no other has them."""
     compute = places.draft.compute
+    if compute.verification == "published":
+        text = 'needs the times of a preset, which differ between kinds of signatures; add preset = "server"'
+        yield Mistake(("compute", "verification"), text, "published")
+        return
     for verification, keys in VERIFICATION_KEYS.items():
         for key in keys:
             value = getattr(compute, key, ABSENT)

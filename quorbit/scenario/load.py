@@ -110,7 +110,7 @@ def _build(
         name_folder(program, folder)
     protocol = protocol_in(tables, folder)
     make_whole(tables, protocol)
-    fill_in(tables, aggregates=protocol is not None and protocol.facts.aggregates)
+    fill_in(tables, None if protocol is None else protocol.facts)
     fill_in_access(tables)
     _fill_in_rates(tables)
     station_lines, warnings, mistakes = _read_station_table(tables, folder)

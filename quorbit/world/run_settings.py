@@ -142,6 +142,7 @@ def _draws_leaders(scenario: Scenario, protocol: type[Replica]) -> bool:
 def cpu_of(scenario: Scenario) -> Cpu:
     """CPU costs of signing, verifying, hashing and executing, in nanoseconds."""
     compute = scenario.compute
+    assert compute.verification != "published", "loading a scenario replaces it"
 
     def rounded(cost_us: float | None) -> int:
         return round((cost_us or 0.0) * 1e3)

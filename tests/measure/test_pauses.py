@@ -73,3 +73,12 @@ def test_the_whole_run_is_a_pause_where_nothing_is_committed() -> None:
     result = run(1, cut_off(0))
     assert result.consensus.longest_pause_ms == 1000
     assert told(result) == []
+
+
+@pytest.mark.parametrize(
+    ("protocol", "given", "timeout_ms"),
+    [("autobahn", {}, 100), ("pbft", {"timeout_ms": 70}, 70), ("longest_chain", {}, None)],
+)
+def test_a_result_has_the_view_timeout_that_was_in_force(protocol, given, timeout_ms):
+    result = run_matrix(protocol, constant(4, 10), 0.1, consensus={"delta_ms": 20, **given})
+    assert result.consensus.view_timeout_ms == timeout_ms

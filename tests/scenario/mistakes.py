@@ -319,6 +319,7 @@ BREAKABLE: Final = {
             ("", '[compute]\npreset = "sever"', "40 compute.preset"),
             ("", "[compute]\npreset = 3", "40 compute.preset"),
             ("", '[compute]\nverification = "batched"', "40 compute.verification"),
+            ("", '[compute]\nverification = "published"', "40 compute.verification"),
             ("", "[compute]\nsign_us = -1", "40 compute.sign_us"),
             ("", "[compute]\nhash_us_per_mb = inf", "40 compute.hash_us_per_mb"),
             ("", '[compute]\nexecute_us = "fast"', "40 compute.execute_us"),

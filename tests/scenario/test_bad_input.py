@@ -268,5 +268,5 @@ def test_a_preset_of_no_table_is_a_mistake_and_no_crash(tmp_path):
     assert problems(tmp_path, text) == ("1: compute = 7: must be a table of keys",)
     assert problems(tmp_path, ORBIT + "[compute]\npreset = [1]\nverification = {}") == (
         '40: compute.preset = [1]: must be one of "server", "radiation_hardened"',
-        '41: compute.verification = {}: must be one of "single", "batch", "aggregate"',
+        '41: compute.verification = {}: must be one of "single", "batch", "aggregate", "published"',
     )

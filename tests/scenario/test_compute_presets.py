@@ -72,6 +72,15 @@ def test_a_protocol_whose_authors_aggregate_does_so_unless_the_scenario_says_oth
     assert cpu_of(scenario(alpenglow, verification="single")) == cpu_of(scenario("consensus.protocol=simplex"))
 
 
+@pytest.mark.parametrize(
+    ("protocol", "verification"),
+    [("autobahn", "batch"), ("jolteon", "batch"), ("alpenglow", "aggregate"), ("hotstuff", "single")],
+)
+def test_published_stands_for_the_verification_of_the_authors_at_its_own_price(protocol, verification):
+    published = scenario(f"consensus.protocol={protocol}", preset="server", verification="published")
+    assert published.compute == scenario(preset="server", verification=verification).compute
+
+
 def test_a_users_protocol_can_aggregate_too(tmp_path: Any) -> None:
     source = (
         "from quorbit.consensus.protocols.simplex import Simplex\n"
