@@ -28,6 +28,8 @@ Deviations:
 - A cut names the one that was decided k slots before, so the proofs of the last k slots prove all others. The authors'
   leader shows the certificate of slot s-k; here a member that lacks that decision asks for it.
 - All members acknowledge, not f+1 of them alone, and no member has a bad name for batches that others had to fetch.
+- What was missed is fetched in parts, as `consensus/fetching.py` says, and not in one exchange. After a restart or
+  a timeout a lane's batches begin small, too.
 - A lane of a Byzantine member may fork. Then what a cut names counts, above what is already ordered.
 
 Faults: n > 3f. Constant delay δ: a batch is final at all others 4δ after it was sent, and 6δ on the slow path: δ to the
@@ -44,6 +46,7 @@ from typing import ClassVar
 
 import msgspec
 from msgspec.structs import replace
+from quorbit.consensus.fetching import Request
 
 from quorbit.consensus.effects import (
     Broadcast,
@@ -85,7 +88,6 @@ TIMEOUT_DELTAS = 5.0
 """Multiples of Δ in which a proposal comes, and after that a decision. Lanes have news for the next leader within 3Δ,
 and its proposal takes Δ; from votes to a decision on the slow path it takes 4Δ."""
 MAX_DOUBLINGS = 10
-CUTS_PER_ANSWER = 1024
 _NEXT, _FETCH = "next", "fetch"
 _SLOT, _REPORT, _CONFIRM = "slot ", "report ", "confirm "
 
@@ -93,6 +95,12 @@ _SLOT, _REPORT, _CONFIRM = "slot ", "report ", "confirm "
 def _stride(committee: Committee) -> int:
     """The number of views that are set aside for each slot. Slots take turns: it is one more than a multiple of n."""
     return committee.n * (2**20 // committee.n) + 1
+
+
+def _decision_bytes(proven: Proven) -> int:
+    """Return the approximate size of a decision in an answer: 40 bytes for each name, and 68 for each signer."""
+    signers = 0 if proven.certificate is None else len(proven.certificate.signers)
+    return 40 * (1 + len(proven.cut.tips)) + 68 * signers
 
 
 class Promise(msgspec.Struct, frozen=True):
@@ -229,8 +237,10 @@ class Autobahn(LaneReplica):
         """The last proposal of each member that is for a slot which may not begin yet."""
         self._named: dict[int, BlockId] = {}
         """Slots whose decision I lack, with the name of the cut that a later decision gives."""
-        self._ask_cuts = (ReplicaId(0), 0)
-        """The member to ask for these next, and when."""
+        self._cuts_request: Request | None = None
+        """The request for these."""
+        self._cuts_asked = 0
+        """The latest slot that it has asked for."""
         self._quorums = Tally(seat.committee.quorum, seat.committee.stakes)
         self._whole = Tally(seat.committee.total, seat.committee.stakes)
         self._ordered = 0
@@ -262,7 +272,7 @@ class Autobahn(LaneReplica):
         self._recover_lanes(recovered)
         self.decided = {each.cut.slot: each for each in values if isinstance(each, Proven)}
         for slot in sorted(self.decided):
-            self._follow_chain(self.me, self.decided[slot].cut)
+            self._follow_chain(self.me, self.decided[slot])
         for promise in (each for each in values if isinstance(each, Promise)):
             if self._may_begin(slot := promise.view // self._stride):
                 self._slots[slot] = _Slot(promise, self.leader(self._first_view(slot)) == self.me)
@@ -560,8 +570,9 @@ class Autobahn(LaneReplica):
                 state.gave_up[sender] = message
                 self._change_view(slot, state)
         elif sender != self.me:
-            # I lack decisions that this slot needs.
-            self.emit(Send(sender, self._question(slot)))
+            # I lack decisions that this slot needs. The latest ones are enough, because they name all others.
+            above = max(self._first_undecided() - 1, slot - self.parameters.parallel_slots - 1)
+            self.emit(Send(sender, FetchCuts(Height(above), Height(slot))))
 
     def _change_view(self, slot: int, state: _Slot) -> None:
         """Join f+1 members that have given up a view, and begin the next one with a quorum of them."""
@@ -599,7 +610,7 @@ class Autobahn(LaneReplica):
         cut = proven.cut
         self.decided[cut.slot] = proven
         self.emit(Persist(f"cut {cut.slot}", proven))
-        self._follow_chain(source, cut)
+        self._follow_chain(source, proven)
         for slot in [slot for slot in self._slots if slot < self._next_in_chain(slot)]:
             del self._slots[slot]
             self.emit(CancelTimer(f"{_SLOT}{slot}"))
@@ -612,16 +623,17 @@ class Autobahn(LaneReplica):
                 self.handle_later(sender, self._early.pop(sender))
         self._order()
 
-    def _follow_chain(self, source: ReplicaId, cut: LaneCut) -> None:
+    def _follow_chain(self, source: ReplicaId, proven: Proven) -> None:
         """Advance the chain of a decided cut, and request the decision that the cut names if it is missing."""
-        apart = self.parameters.parallel_slots
+        cut, apart = proven.cut, self.parameters.parallel_slots
+        self._quota.held_bytes += _decision_bytes(proven)
         self._next[(cut.slot - 1) % apart + 1] = max(self._next_in_chain(cut.slot), cut.slot + apart)
         if cut.slot > self._known.slot:
             self._known = cut
         self._named.pop(cut.slot, None)
         if cut.slot > apart and cut.slot - apart not in self.decided:
-            if not self._named:
-                self._ask_cuts = (source, self.now_ns)
+            if self._cuts_request is None:
+                self._cuts_request = Request(self._seat, source, self.now_ns)
                 self._ask_at(self.now_ns)
             self._named[cut.slot - apart] = cut.before
 
@@ -658,7 +670,7 @@ class Autobahn(LaneReplica):
             return
         self._back_ns = self.now_ns
         if sender != self.me:
-            self.emit(Send(sender, self._question()))
+            self.emit(Send(sender, FetchCuts(Height(self._first_undecided() - 1), None)))
         if self._last is not None and not self._can_be_had():
             self._repeat()
         for slot in self._slots:
@@ -670,47 +682,34 @@ class Autobahn(LaneReplica):
             self.emit(SetTimer(_FETCH, max(1, at_ns - self.now_ns)))
 
     def _ask(self) -> None:
-        """Ask for all that should have come: for each batch one member after the other, first who named it."""
-        self._asking_ns, asked_again_ns = -1, self.now_ns + 2 * self.delta_ns
+        """Request the batches and decisions that should have come, and set the timer for the next requests."""
+        self._asking_ns = -1
         proposed = [state.waiting[1].cut.tips for state in self._slots.values() if state.waiting is not None]
         for (lane, tip), missing in list(self.lanes.missing.items()):
             if not missing.can_be_had and not any(tips[lane] == tip for tips in proposed):
                 del self.lanes.missing[lane, tip]
-            elif missing.ask_ns <= self.now_ns:
-                above = min(self.lanes.top[lane], tip.height - 1)
-                to = self._ask_one(missing.ask, FetchBatches(tip, Height(above)))
-                missing.ask, missing.ask_ns = to, asked_again_ns
-        if self._named and self._ask_cuts[1] <= self.now_ns:
-            to = self._ask_one(self._ask_cuts[0], self._question(max(self._named) + 1))
-            self._ask_cuts = (to, asked_again_ns)
-        times_ns = [missing.ask_ns for missing in self.lanes.missing.values()]
-        if self._named:
-            times_ns.append(self._ask_cuts[1])
+        times_ns = self._request_batches()
+        request = self._cuts_request = self._cuts_request if self._named else None
+        if request is not None:
+            if request.due_ns <= self.now_ns:
+                self._cuts_asked, peer = max(self._named), request.send(self.now_ns)
+                above, below = Height(self._first_undecided() - 1), Height(self._cuts_asked + 1)
+                self.emit(Send(peer, FetchCuts(above, below, request.max_bytes)))
+            times_ns.append(request.due_ns)
         if times_ns:
             self._ask_at(min(times_ns))
 
-    def _question(self, below: int | None = None) -> FetchCuts:
-        """A question for all decisions that I lack, up to the latest or the one before a slot."""
-        first = next(slot for slot in count(self._ordered + 1) if slot not in self.decided)
-        return FetchCuts(Height(first - 1), None if below is None else Height(below))
-
-    def _ask_one(self, member: ReplicaId, question: Message) -> ReplicaId:
-        """Ask a member, or the next one if that is me; returns the one after it, to ask if there is no answer."""
-        to = member if member != self.me else self._after(member)
-        self.emit(Send(to, question))
-        return self._after(to)
-
-    def _after(self, member: ReplicaId) -> ReplicaId:
-        return ReplicaId((member + 1) % self.committee.n)
+    def _first_undecided(self) -> int:
+        return next(slot for slot in count(self._ordered + 1) if slot not in self.decided)
 
     def _send_cuts(self, sender: ReplicaId, question: FetchCuts) -> None:
         latest = self._known.slot if question.below is None else min(question.below - 1, self._known.slot)
-        slots = range(latest, max(0, question.above, latest - CUTS_PER_ANSWER), -1)
-        if found := tuple(self.decided[slot] for slot in slots if slot in self.decided):
+        decisions = (self.decided[slot] for slot in range(latest, max(0, question.above), -1) if slot in self.decided)
+        if found := self._quota.take(sender, self.now_ns, decisions, _decision_bytes, question.max_bytes):
             self.emit(Send(sender, Cuts(found)))
 
     def _on_cuts(self, sender: ReplicaId, message: Cuts) -> None:
-        lacked = len(self.decided)
+        request, first = self._cuts_request, self._first_undecided()
         for proven in message.decisions:
             cut, certificate = proven.cut, proven.certificate
             if cut.slot in self.decided:
@@ -719,7 +718,8 @@ class Autobahn(LaneReplica):
                 self._decide(sender, proven)
             elif self._named.get(cut.slot) == cut.name:
                 self._decide(sender, Proven(cut))
-        if self._named and len(self.decided) > lacked:
-            # The rest comes in further parts.
-            self._ask_cuts = (sender, self.now_ns)
-            self._ask_at(self.now_ns)
+        slots = [each.cut.slot for each in message.decisions]
+        if request is not None and slots[:1] == [self._cuts_asked] and self._cuts_asked in self.decided:
+            size_bytes = sum(map(_decision_bytes, message.decisions))
+            if request.answered(sender, self.now_ns, size_bytes, complete=slots[-1] <= first):
+                self._ask_at(self.now_ns)

@@ -1,10 +1,17 @@
-"""The lanes of Autobahn: each replica sends its own chain of batches, and acknowledges those of the others."""
+"""The lanes of Autobahn: each replica sends its own chain of batches, and acknowledges those of the others.
+
+Missing batches are fetched as `consensus/fetching.py` says. Each lane has one request under way, which works its way
+down from the highest gap, so that no batch is requested twice.
+"""
 
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from math import ceil, inf
+
+from quorbit.consensus.fetching import BACKOFF_DELTAS, TURN_DELTAS, AnswerQuota, Request, block_bytes
 
 from quorbit.consensus.effects import (
     Broadcast,
@@ -14,7 +21,7 @@ from quorbit.consensus.effects import (
     Send,
     SetTimer,
 )
-from quorbit.consensus.messages import GENESIS, NO_BLOCK, Block, Message
+from quorbit.consensus.messages import GENESIS, MIN_ANSWER_BYTES, NO_BLOCK, AnyPayload, Block, Message
 from quorbit.consensus.protocols.autobahn_messages import (
     EMPTY,
     Acknowledge,
@@ -27,7 +34,8 @@ from quorbit.consensus.protocols.autobahn_messages import (
 from quorbit.consensus.replica import Recovered, Replica, Seat
 from quorbit.consensus.types import BlockId, Height, ReplicaId, View
 
-BATCHES_PER_ANSWER = 1024
+FULL_ANSWERS = 4
+"""The number of lanes that are fetched with answers of the full size at once. More lanes share those bytes."""
 _LANE = "lane"
 
 Claim = tuple[ReplicaId, Tip]
@@ -42,12 +50,31 @@ def _claim_of(block: Block) -> Claim:
 class _Missing:
     """A batch that others refer to and that is not here."""
 
-    ask: ReplicaId
-    """The member to ask for it next."""
-    ask_ns: int
-    """The time at which to ask that member: messages may take Δ, and most batches come by themselves."""
+    request: Request
     can_be_had: bool
     """True if f+1 members have said that they hold it."""
+    above: int = 0
+    """The height above which the last request asked for its lane."""
+    share: int = 1
+    """The number of lanes among which that request divided its bytes."""
+
+
+@dataclass(slots=True)
+class _SlowStart:
+    """The limit on a lane's batches while it works off a backlog, which at full size would block a thin link.
+
+    As in TCP, it begins small after a restart or a timeout. It doubles until acknowledgements take Δ/4 longer than they
+    did, and then grows slowly.
+    """
+
+    max_bytes: int = MIN_ANSWER_BYTES
+    fastest_ns: float = inf
+
+    def grow(self, round_trip_ns: int, delta_ns: int) -> None:
+        """Raise the limit, because a batch was acknowledged after this time."""
+        self.fastest_ns = min(self.fastest_ns, round_trip_ns)
+        queued = round_trip_ns > self.fastest_ns + delta_ns // 4
+        self.max_bytes += MIN_ANSWER_BYTES // 8 if queued else self.max_bytes
 
 
 class HeldLanes:
@@ -78,6 +105,13 @@ class HeldLanes:
     def get(self, name: BlockId) -> Block | None:
         """The batch of that name, if it is here."""
         return self.held.get(name) or self.early.get(name)
+
+    def downwards(self, name: BlockId, above: Height) -> Iterator[Block]:
+        """Yield a batch and those below it that are higher than `above`, as far as they are here."""
+        block = self.get(name)
+        while block is not None and block.height > max(0, above):
+            yield block
+            block = self.get(block.parent)
 
     def vouches_for(self, lane: int, tip: Tip) -> bool:
         """True if this is a batch of the lane that can surely be had: because it is here, or others hold it."""
@@ -150,6 +184,10 @@ class LaneReplica(Replica):
         self._made_ns = 0
         self._acknowledged: dict[ReplicaId, bytes] = {}
         """Who has acknowledged it."""
+        self._repeats = 0
+        """The number of times that it was sent again."""
+        self._slow_start: _SlowStart | None = None
+        self._quota = AnswerQuota(seat.delta_ns)
 
     @abstractmethod
     def _go_on(self) -> None:
@@ -170,13 +208,17 @@ class LaneReplica(Replica):
     def _recover_lanes(self, recovered: Recovered) -> None:
         """Rebuild the lanes from the persisted batches, and request those that were still missing below them."""
         self._last = recovered.get("made")
+        if self.now_ns > 0:
+            self._slow_start = _SlowStart()
         lanes = self.lanes
         for key, kept in recovered.items():
             if not isinstance(key, bytes):
                 continue
             if isinstance(kept, Car):
                 lanes.note(kept)
-            for block in lanes.add(kept.block if isinstance(kept, Car) else kept):
+            batch = kept.block if isinstance(kept, Car) else kept
+            self._quota.held_bytes += block_bytes(batch)
+            for block in lanes.add(batch):
                 height = lanes.acknowledged[block.proposer].height
                 if block.height >= height:
                     # Where a lane has forked, it is not known which of the two batches was acknowledged.
@@ -218,15 +260,33 @@ class LaneReplica(Replica):
             signatures = tuple(self._acknowledged[signer] for signer in signers)
             before = Availability(Tip(parent.height, parent.id), signers, signatures)
         height = Height(parent.height + 1)
-        block = Block(parent.id, height, View(height), self.me, self.payload_for(parent))
-        self._last, self._made_ns, self._acknowledged = Car(block, before), self.now_ns, {}
+        block = Block(parent.id, height, View(height), self.me, self._payload(parent))
+        self._last, self._made_ns, self._acknowledged, self._repeats = Car(block, before), self.now_ns, {}, 0
         self.emit(Persist("made", self._last))
-        self._repeat()
+        self._send_last()
+
+    def _payload(self, parent: Block) -> AnyPayload:
+        """Return the transactions of my next batch: all that fit, except during a slow start."""
+        payload, slow = self.payload_for(parent), self._slow_start
+        if slow is not None and self._last is not None and not self._repeats:
+            slow.grow(self.now_ns - self._made_ns, self.delta_ns)
+        if slow is not None and payload.size_bytes > slow.max_bytes:
+            return self._seat.payloads(self.now_ns, slow.max_bytes, parent)
+        self._slow_start = None
+        return payload
 
     def _repeat(self) -> None:
-        """Send my last batch, and again when acknowledgements should have come."""
-        assert self._last is not None, "somebody has made it"
-        self.emit(Broadcast(self._last), SetTimer(_LANE, 2 * self.delta_ns))
+        """Send my last batch again. Transactions may have piled up meanwhile."""
+        self._repeats += 1
+        self._slow_start = _SlowStart()
+        self._send_last()
+
+    def _send_last(self) -> None:
+        """Send my last batch, and wait 2Δ for acknowledgements. A large one gets longer: it may still be under way."""
+        assert self._last is not None, "a batch has been made"
+        for_size = 2 * (1 + self._last.payload_bytes // MIN_ANSWER_BYTES)
+        deltas = min(for_size, BACKOFF_DELTAS * (1 + self._repeats), TURN_DELTAS)
+        self.emit(Broadcast(self._last), SetTimer(_LANE, deltas * self.delta_ns))
 
     def _on_acknowledge(self, sender: ReplicaId, message: Acknowledge) -> None:
         if message.lane != self.me:
@@ -264,7 +324,7 @@ class LaneReplica(Replica):
             self.reject(sender, Reason.EQUIVOCATION)
         elif self.lanes.get(block.id) is None:
             self.lanes.note(car)
-            gap = block.height - self.lanes.top[block.proposer] > 2
+            gap = block.height - self.lanes.top[block.proposer] > 2 and self.lanes.get(block.parent) is None
             self._add(block, sender, self.now_ns if gap else ask_ns)
             if gap:
                 self._come_back(sender)
@@ -287,6 +347,7 @@ class LaneReplica(Replica):
     def _add(self, block: Block, source: ReplicaId, ask_ns: int) -> None:
         # A vote may promise a batch before those below it have come, and other voters will ask for its car.
         self.emit(Persist(block.id, self.lanes.cars.get(block.id, block)))
+        self._quota.held_bytes += block_bytes(block)
         joined = self.lanes.add(block)
         if not joined:
             self._want(block.proposer, Tip(Height(block.height - 1), block.parent), source, ask_ns)
@@ -309,20 +370,47 @@ class LaneReplica(Replica):
         if self.lanes.get(tip.block) is not None:
             return
         missing = self.lanes.missing.get((lane, tip))
-        if missing is None or (can_be_had and not missing.can_be_had):
-            self.lanes.missing[lane, tip] = _Missing(source, ask_ns, can_be_had)
+        if missing is None or (can_be_had and not missing.can_be_had and not missing.request.under_way):
+            self.lanes.missing[lane, tip] = _Missing(Request(self._seat, source, ask_ns), can_be_had)
             self._ask_at(ask_ns)
+        elif can_be_had:
+            missing.can_be_had = True
+
+    def _request_batches(self) -> list[int]:
+        """Send the requests for batches that are due. Returns the times in ns at which the next ones are."""
+        chosen: dict[ReplicaId | Claim, Claim] = {}
+
+        def rank(claim: Claim) -> tuple[bool, bool, Height]:
+            request = self.lanes.missing[claim].request
+            return request.under_way, request.due_ns <= self.now_ns, claim[1].height
+
+        for claim, missing in self.lanes.missing.items():
+            # A batch that may not exist must not hold up the rest of its lane.
+            queue = claim[0] if missing.can_be_had else claim
+            chosen[queue] = max(chosen.get(queue, claim), claim, key=rank)
+        for claim in chosen.values():
+            if self.lanes.missing[claim].request.due_ns <= self.now_ns:
+                self._request(claim)
+        return [self.lanes.missing[claim].request.due_ns for claim in chosen.values()]
+
+    def _request(self, claim: Claim) -> None:
+        """Ask the next peer for a missing batch and, if it is known to exist, for the gap below it."""
+        (lane, tip), missing = claim, self.lanes.missing[claim]
+        top = self.lanes.top[lane]
+        # At or below the top it is on a fork of unknown depth, so each request reaches twice as far down.
+        missing.above = min(top, max(0, 2 * tip.height - top - 1)) if missing.can_be_had else max(0, tip.height - 1)
+        missing.share = ceil(len({each for each, _ in self.lanes.missing}) / FULL_ANSWERS)
+        peer = missing.request.send(self.now_ns)
+        self.emit(Send(peer, FetchBatches(tip, Height(missing.above), missing.request.max_bytes // missing.share)))
 
     def _send_batches(self, sender: ReplicaId, question: FetchBatches) -> None:
-        found: list[Block] = []
-        block = self.lanes.get(question.tip.block)
-        while block is not None and block.height > max(0, question.above) and len(found) < BATCHES_PER_ANSWER:
-            found.append(block)
-            block = self.lanes.get(block.parent)
-        if found:
-            self.emit(Send(sender, Batches(tuple(found), self.lanes.cars.get(question.tip.block))))
+        below = self.lanes.downwards(question.tip.block, question.above)
+        if found := self._quota.take(sender, self.now_ns, below, block_bytes, question.max_bytes):
+            self.emit(Send(sender, Batches(found, self.lanes.cars.get(question.tip.block))))
 
     def _on_batches(self, sender: ReplicaId, message: Batches) -> None:
+        claims = [claim for claim in map(_claim_of, message.blocks) if claim in self.lanes.missing]
+        asked = {claim: each for claim in claims if (each := self.lanes.missing[claim]).request.under_way}
         if message.car is not None:
             self._take_in(sender, message.car, self.now_ns)
         for block in message.blocks:
@@ -335,4 +423,24 @@ class LaneReplica(Replica):
                 # A batch that only a proposal names counts with its car, which the sender may not have.
                 break
             self._add(block, sender, self.now_ns)
+        for claim, answered in asked.items():
+            if claim not in self.lanes.missing:
+                self._fetch_rest(sender, message, claim, answered)
         self._go_on()
+
+    def _fetch_rest(self, sender: ReplicaId, answer: Batches, claim: Claim, answered: _Missing) -> None:
+        """Hand a request that was answered down to the next gap of its lane, with what it has measured."""
+        (lane, tip), missing = claim, self.lanes.missing
+        gaps = [
+            each for each in missing if each[0] == lane and each[1].height < tip.height and missing[each].can_be_had
+        ]
+        lower = max(gaps, key=lambda each: each[1].height, default=None)
+        if lower is not None and not missing[lower].request.under_way:
+            missing[lower] = answered
+            answered.can_be_had = True
+            size_bytes = answered.share * sum(map(block_bytes, answer.blocks))
+            complete = answer.blocks[-1].height <= answered.above + 1
+            if answered.request.answered(sender, self.now_ns, size_bytes, complete=complete):
+                self._request(lower)
+        if missing:
+            self._ask_at(self.now_ns)

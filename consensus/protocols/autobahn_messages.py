@@ -8,7 +8,16 @@ from hashlib import blake2b
 
 import msgspec
 
-from quorbit.consensus.messages import GENESIS, Block, CastVote, Certificate, Evidence, Message, QuorumCertificate
+from quorbit.consensus.messages import (
+    GENESIS,
+    MIN_ANSWER_BYTES,
+    Block,
+    CastVote,
+    Certificate,
+    Evidence,
+    Message,
+    QuorumCertificate,
+)
 from quorbit.consensus.types import BlockId, Height, ReplicaId, View
 
 PREPARE, CONFIRM = "prepare", "confirm"
@@ -79,10 +88,11 @@ class Car(Message, frozen=True, array_like=True, tag=True):
 
 
 class FetchBatches(Message, frozen=True, array_like=True, tag=True):
-    """Please send this batch, and those below it in its lane that are higher than `above`."""
+    """Please send this batch, and those below it in its lane that are higher than `above`, up to `max_bytes`."""
 
     tip: Tip
     above: Height
+    max_bytes: int = MIN_ANSWER_BYTES
 
 
 class Batches(Message, frozen=True, array_like=True, tag=True):
@@ -193,10 +203,11 @@ class Commit(Message, frozen=True, array_like=True, tag=True):
 
 
 class FetchCuts(Message, frozen=True, array_like=True, tag=True):
-    """Please send what was decided after a slot, up to the one before `below` or to the latest."""
+    """Please send what was decided after a slot, up to the one before `below` or to the latest, up to `max_bytes`."""
 
     above: Height
     below: Height | None
+    max_bytes: int = MIN_ANSWER_BYTES
 
 
 class Cuts(Message, frozen=True, array_like=True, tag=True):

@@ -7,6 +7,7 @@ from typing import TypeVar
 
 import pytest
 
+from quorbit.consensus.messages import MIN_ANSWER_BYTES
 from quorbit.consensus.protocols.autobahn import (
     CONFIRM,
     EMPTY,
@@ -199,8 +200,7 @@ def test_a_second_batch_for_one_place_is_refused() -> None:
     assert tell(replica, 1, lane(1, 1, count=1)[0]) == [Rejected(ReplicaId(1), Reason.EQUIVOCATION)]
 
 
-def test_all_that_is_missing_of_a_lane_comes_in_one_answer() -> None:
-    """Whoever was cut off needs one exchange, however long that was."""
+def test_a_gap_of_small_batches_comes_in_one_answer() -> None:
     cars = lane(1, 50)
     other, replica = member(2), member()
     for car in cars:
@@ -216,16 +216,107 @@ def test_all_that_is_missing_of_a_lane_comes_in_one_answer() -> None:
     assert not replica.lanes.missing
 
 
+def holding(cars: Sequence[Car]) -> Autobahn:
+    """Start replica 2, and give it these batches."""
+    replica = member(2)
+    for car in cars:
+        tell(replica, car.block.proposer, car)
+    return replica
+
+
+def test_a_long_gap_is_fetched_once_in_growing_parts_with_one_request_under_way() -> None:
+    cars = lane(1, 31, count=10_000)
+    other, replica, decided = (
+        holding(cars),
+        member(),
+        LaneCut(Height(1), GENESIS.id, (EMPTY, tip(cars[9].block), EMPTY, EMPTY)),
+    )
+    tell(replica, 1, cars[-1])
+    tell(replica, 1, Commit(decided, votes(CONFIRM, decided)))
+    effects, sizes = replica.fire("fetch", 1), []
+    while questions := said(effects, FetchBatches):
+        (question,) = questions
+        assert not said(replica.fire("fetch", 1), FetchBatches)
+        (answer,) = said(tell(other, 0, question), Batches)
+        sizes.append(len(answer.blocks))
+        effects = tell(replica, 1, answer, 1)
+    assert sizes == [4, 7, 13, 6]
+    assert replica.lanes.top[1] == 31
+
+
+def test_many_lanes_share_the_bytes_of_their_answers() -> None:
+    replica = Autobahn(seat(0, AutobahnParameters(), n=13))
+    replica.start({}, 0)
+    for author in range(1, 13):
+        (*_, last) = lane(author, 3)
+        signers = tuple(map(ReplicaId, range(5)))
+        tell(replica, author, Car(last.block, Availability(last.before.tip, signers, (b"",) * 5)))
+    questions = said(replica.fire("fetch", 1), FetchBatches)
+    assert len(questions) == 12
+    assert sum(each.max_bytes for each in questions) <= 4 * MIN_ANSWER_BYTES
+
+
+def test_a_deep_fork_is_fetched_in_few_round_trips() -> None:
+    cars = lane(1, 60, count=1)
+    other, replica = holding(cars), holding(lane(1, 60))
+    decided = LaneCut(Height(1), GENESIS.id, (EMPTY, tip(cars[-1].block), EMPTY, EMPTY))
+    tell(replica, 1, Commit(decided, votes(CONFIRM, decided)))
+    effects = replica.fire("fetch", 1)
+    for _ in range(6):
+        (question,) = said(effects, FetchBatches)
+        effects = tell(replica, 1, said(tell(other, 0, question), Batches)[0], 1)
+    assert len([effect for effect in effects if isinstance(effect, Committed)]) == 60
+
+
+def test_a_peer_that_requests_the_same_batches_again_and_again_is_served_only_its_quota() -> None:
+    cars = lane(1, 10, count=100_000)
+    other, question = holding(cars), FetchBatches(tip(cars[-1].block), Height(0), 10**9)
+    answers = [each for _ in range(10) for each in said(tell(other, 3, question), Batches)]
+    assert sum(each.payload_bytes for each in answers) <= 2_100_000
+    assert said(tell(other, 0, question), Batches)
+
+
+def with_backlog(size_bytes: int) -> Autobahn:
+    """Make replica 0, whose mempool never has less than so many bytes."""
+
+    def payloads(now_ns: int, max_bytes: int, parent: Block) -> Payload:
+        return Payload(parent.payload.end, 1, min(size_bytes, max_bytes))
+
+    return Autobahn(seat(0, AutobahnParameters(), payloads=payloads, block_max_bytes=10**6))
+
+
+def test_a_large_batch_is_not_sent_again_while_it_may_be_under_way() -> None:
+    assert SetTimer("lane", 8 * DELTA_NS) in with_backlog(10**6).start({}, 0)
+    assert SetTimer("lane", 2 * DELTA_NS) in with_backlog(1_000).start({}, 0)
+
+
+@pytest.mark.parametrize(
+    ("round_trips_ns", "sizes_kb"),
+    [([10] * 6, [32, 64, 128, 256, 512, 1000]), ([10, 10, 20, 40, 40], [32, 64, 128, 132, 136])],
+    ids=["fast link", "thin link"],
+)
+def test_after_a_timeout_batches_begin_small(round_trips_ns: list[int], sizes_kb: list[int]) -> None:
+    replica = with_backlog(10**6)
+    replica.start({}, 0)
+    (car,), now_ns, found_kb = said(replica.fire("lane", 800), Car), 800, []
+    for round_trip_ns in round_trips_ns:
+        now_ns += round_trip_ns
+        acknowledge = Acknowledge(ReplicaId(0), tip(car.block))
+        (car,) = said(tell(replica, 0, acknowledge, now_ns) + tell(replica, 1, acknowledge, now_ns), Car)
+        found_kb.append(car.payload_bytes // 1000)
+    assert found_kb == sizes_kb
+
+
 def test_what_is_missing_is_asked_for_until_it_comes() -> None:
-    """Of one member after the other, each 2Δ after the one before."""
+    """Of one replica after the other, with a timeout that doubles from 2Δ to 8Δ."""
     replica, cars = member(), lane(1, 2)
     tell(replica, 1, cars[1])
     asked, now_ns = [], DELTA_NS
-    for _ in range(4):
+    for deltas in (2, 4, 8, 8):
         effects = replica.fire("fetch", now_ns)
         asked += [effect.to for effect in effects if isinstance(effect, Send)]
-        assert SetTimer("fetch", 2 * DELTA_NS) in effects
-        now_ns += 2 * DELTA_NS
+        assert SetTimer("fetch", deltas * DELTA_NS) in effects
+        now_ns += deltas * DELTA_NS
     assert asked == [1, 2, 3, 1]
 
 
@@ -354,6 +445,23 @@ def test_the_latest_decisions_prove_all_others() -> None:
     assert len([each for each in answer.decisions if each.certificate is not None]) < 16
     tell(replica, 2, answer)
     assert sorted(replica.decided) == [*range(1, 37), 40]
+
+
+def test_many_decisions_are_fetched_in_parts_with_one_request_under_way() -> None:
+    replica, other, cuts = member(), member(2), chain(300)
+    for each in cuts:
+        tell(other, 1, Commit(each, votes(CONFIRM, each)))
+    for each in cuts[-4:]:
+        tell(replica, 1, Commit(each, votes(CONFIRM, each)))
+    counts = []
+    while questions := said(replica.fire("fetch", 1), FetchCuts):
+        assert not said(replica.fire("fetch", 1), FetchCuts)
+        (answer,) = said(tell(other, 0, *questions), Cuts)
+        counts.append(len(answer.decisions))
+        tell(replica, 1, answer, 1)
+    assert len(counts) == 2
+    assert sum(counts) == 296
+    assert len(replica.decided) == 300
 
 
 def test_a_cut_that_no_decision_names_is_not_believed() -> None:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import numpy as np
 import pytest
 
+from quorbit import Observer, make_scenario, simulate
 from quorbit.consensus.protocols.autobahn import Acknowledge, Autobahn, Tip
 from quorbit.protocol import Broadcast, Send
 from tests.cases import quickly
@@ -16,7 +18,7 @@ DELAY_MS, DELTA_MS = 10.0, 20.0
 @pytest.mark.parametrize("length_s", quickly((1.0, 4.0, 16.0), (4.0).__ge__))
 @pytest.mark.parametrize("alone", [1, 3], ids=["with a quorum", "without"])
 def test_there_is_no_backlog_after_an_outage_however_long_it_was(length_s: float, alone: int) -> None:
-    """Lanes grow meanwhile where f+1 replicas hear each other, and one exchange brings what was missed."""
+    """Lanes grow meanwhile where f+1 replicas hear each other, and few exchanges bring what was missed."""
     cut = partition(list(range(alone)), 1.0, 1.0 + length_s)
     result = run_matrix(
         "autobahn", constant(7, DELAY_MS), 2.0 + length_s, consensus={"delta_ms": DELTA_MS}, fault=[cut]
@@ -95,3 +97,44 @@ def test_acknowledgements_under_a_wrong_height_stop_no_lane():
     delay_ns = constant(4, DELAY_MS)
     delay_ns[3, :] //= 2  # so that its acknowledgements come first
     assert min(heights(run(0.8, [byzantine(3)], WrongHeight, delay_ns))[:3]) > 25
+
+
+class CatchingUp(Observer):
+    """Adds up the bytes that replica 2 misses and fetches, and notes when the others commit after it has woken."""
+
+    def __init__(self, wakes_ns):
+        self.wakes_ns, self.missed_bytes, self.fetched_bytes = wakes_ns, 0, 0
+        self.commits_ns = {replica: [wakes_ns] for replica in (0, 1, 3)}
+
+    def sent(self, now_ns, envelope, due_ns, taken_ns):
+        if envelope.message.kind == "car" and 2e9 < now_ns < self.wakes_ns:
+            self.missed_bytes += envelope.size_bytes
+        elif envelope.message.kind in ("batches", "cuts"):
+            self.fetched_bytes += envelope.size_bytes
+
+    def committed(self, now_ns, replica, block):
+        if replica != 2 and now_ns > self.wakes_ns:
+            self.commits_ns[replica].append(now_ns)
+
+
+@pytest.mark.validate
+def test_a_satellite_that_slept_two_minutes_catches_up_over_thin_links_without_stopping_the_others():
+    shell = {"planes": 6, "satellites_per_plane": 11, "phasing": 2, "altitude_km": 780, "inclination_deg": 86.4}
+    scenario = {
+        "duration_s": 140,
+        "consensus": {"protocol": "autobahn", "delta_ms": 250},
+        "committee": [{"on": "star", "select": "spread", "count": 4}],
+        "shell": [{"name": "star", "pattern": "walker_star", **shell}],
+        "network": {"model": "links", "isl_rate_gbps": 0.01},
+        "workload": {"transactions_per_s": 300},
+        "compute": {"signatures": "modelled"},
+        "fault": [crash(2, 2, 122)],
+        "expect": {"progress_after_s": 138},
+    }
+    seen = CatchingUp(122 * 10**9)
+    result = simulate(make_scenario(scenario), observers=[seen])
+    assert result.ok
+    assert 5e6 < seen.fetched_bytes < 2 * seen.missed_bytes
+    assert (
+        max(np.diff(times_ns).max() for times_ns in seen.commits_ns.values()) < result.consensus.view_timeout_ms * 1e6
+    )
