@@ -426,7 +426,8 @@ class LaneReplica(Replica):
         for claim, answered in asked.items():
             if claim not in self.lanes.missing:
                 self._fetch_rest(sender, message, claim, answered)
-        self._go_on()
+        if any(claim not in self.lanes.missing for claim in claims):
+            self._go_on()
 
     def _fetch_rest(self, sender: ReplicaId, answer: Batches, claim: Claim, answered: _Missing) -> None:
         """Hand a request that was answered down to the next gap of its lane, with what it has measured."""

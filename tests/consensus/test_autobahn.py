@@ -327,6 +327,13 @@ def test_who_was_cut_off_asks_what_was_decided_and_sends_its_last_batch_again() 
     assert not said(tell(replica, 2, lane(2, 5)[-1]), FetchCuts), "once is enough"
 
 
+def test_an_answer_that_brings_nothing_new_has_no_effect() -> None:
+    """Not even on the next leader, which otherwise sets a timer to look at its lanes."""
+    replica, (car,) = member(1), lane(2, 1)
+    tell(replica, 2, car)
+    assert tell(replica, 3, Batches((car.block,))) == []
+
+
 def test_batches_that_nobody_has_asked_for_are_refused() -> None:
     made_up = Batches((lane(1, 1)[0].block,))
     assert Rejected(ReplicaId(2), Reason.UNREQUESTED) in tell(member(), 2, made_up)
