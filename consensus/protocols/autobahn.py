@@ -46,7 +46,6 @@ from typing import ClassVar
 
 import msgspec
 from msgspec.structs import replace
-from quorbit.consensus.fetching import Request
 
 from quorbit.consensus.effects import (
     Broadcast,
@@ -58,6 +57,7 @@ from quorbit.consensus.effects import (
     Send,
     SetTimer,
 )
+from quorbit.consensus.fetching import Request
 from quorbit.consensus.messages import GENESIS, Message, QuorumCertificate, Vote
 from quorbit.consensus.pacemaker import timeout_ns
 from quorbit.consensus.protocols.autobahn_lanes import LaneReplica

@@ -11,8 +11,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from math import ceil, inf
 
-from quorbit.consensus.fetching import BACKOFF_DELTAS, TURN_DELTAS, AnswerQuota, Request, block_bytes
-
 from quorbit.consensus.effects import (
     Broadcast,
     Held,
@@ -21,6 +19,7 @@ from quorbit.consensus.effects import (
     Send,
     SetTimer,
 )
+from quorbit.consensus.fetching import BACKOFF_DELTAS, TURN_DELTAS, AnswerQuota, Request, block_bytes
 from quorbit.consensus.messages import GENESIS, MIN_ANSWER_BYTES, NO_BLOCK, AnyPayload, Block, Message
 from quorbit.consensus.protocols.autobahn_messages import (
     EMPTY,
