@@ -201,7 +201,6 @@ def brute_dag(delay: list[list[int]], quorum: int, number: int, proposer: int) -
 
 
 @given(matrices(least=1, most=5), st.data())
-@settings(deadline=None)
 def test_all_to_all_is_the_luckiest_of_all_quorums(delay_ns: IntArray, data: st.DataObject) -> None:
     """Enumeration instead of order statistics, for every quorum size and up to three rounds of votes."""
     n = len(delay_ns)
@@ -220,7 +219,6 @@ def test_all_to_all_is_the_luckiest_of_all_quorums(delay_ns: IntArray, data: st.
 
 
 @given(matrices(least=1, most=5), st.data())
-@settings(deadline=None)
 def test_chained_is_the_luckiest_of_all_quorums(delay_ns: IntArray, data: st.DataObject) -> None:
     """Any matrix, any leaders; a vote for a block waits for the block's parent."""
     n = len(delay_ns)
@@ -236,7 +234,6 @@ def test_chained_is_the_luckiest_of_all_quorums(delay_ns: IntArray, data: st.Dat
 
 
 @given(matrices(least=1, most=5), st.data())
-@settings(deadline=None)
 def test_a_star_is_the_luckiest_of_all_quorums(delay_ns: IntArray, data: st.DataObject) -> None:
     """Any matrix: the leader's block goes out, votes come back, and word of them goes out."""
     n = len(delay_ns)
@@ -248,7 +245,6 @@ def test_a_star_is_the_luckiest_of_all_quorums(delay_ns: IntArray, data: st.Data
 
 
 @given(matrices(least=1, most=5), st.data())
-@settings(deadline=None)
 def test_a_dag_is_the_luckiest_of_all_quorums(delay_ns: IntArray, data: st.DataObject) -> None:
     """Any matrix, any quorum, all blocks of the first rounds."""
     n = len(delay_ns)
@@ -264,7 +260,6 @@ def test_a_dag_is_the_luckiest_of_all_quorums(delay_ns: IntArray, data: st.DataO
 
 
 @given(matrices(), st.data())
-@settings(deadline=None)
 def test_all_to_all_equals_the_oracle(delay_ns: IntArray, data: st.DataObject) -> None:
     """The reading list's oracle, written a second time, on any matrix."""
     n = len(delay_ns)
@@ -275,7 +270,6 @@ def test_all_to_all_equals_the_oracle(delay_ns: IntArray, data: st.DataObject) -
 
 
 @given(matrices().map(closed), st.data())
-@settings(deadline=None)
 def test_chained_equals_the_oracle(delay_ns: IntArray, data: st.DataObject) -> None:
     """On what routing gives, where no child overtakes its parent and the oracle need not wait for it."""
     n = len(delay_ns)
@@ -290,7 +284,6 @@ def test_chained_equals_the_oracle(delay_ns: IntArray, data: st.DataObject) -> N
 
 
 @given(matrices(least=1, most=5), st.data())
-@settings(deadline=None)
 def test_with_stakes_a_phase_ends_with_the_luckiest_set_that_has_the_votes(
     delay_ns: IntArray, data: st.DataObject
 ) -> None:
@@ -384,7 +377,7 @@ def test_tendermint_runs_at_its_bound_on_routed_matrices(delay_ns: IntArray) -> 
 
 
 @given(matrices())
-@settings(deadline=None, max_examples=12)
+@settings(max_examples=12)
 def test_tendermint_decides_its_first_block_at_its_bound_on_any_matrix(delay_ns: IntArray) -> None:
     """A replica prevotes a later one only when it has decided the one before, which may be late, but never early."""
     n = len(delay_ns)
@@ -424,7 +417,7 @@ def test_simplex_is_at_its_bound_on_any_matrix_until_a_child_overtakes_its_paren
 
 
 @given(matrices(least=6).map(closed))
-@settings(deadline=None, max_examples=12)
+@settings(max_examples=12)
 def test_minimmit_runs_at_its_bound_on_routed_matrices(delay_ns: IntArray) -> None:
     """One round of n-f votes; that fewer let the next leader go on is no help to a block."""
     n = len(delay_ns)
@@ -432,7 +425,7 @@ def test_minimmit_runs_at_its_bound_on_routed_matrices(delay_ns: IntArray) -> No
 
 
 @given(matrices(least=6))
-@settings(deadline=None, max_examples=8)
+@settings(max_examples=8)
 def test_minimmit_is_at_its_bound_on_any_matrix_until_a_child_overtakes_its_parent(delay_ns: IntArray) -> None:
     """The first block's parent is there already. No block is faster."""
     n = len(delay_ns)
