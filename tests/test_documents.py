@@ -23,6 +23,7 @@ from quorbit.report.table import render
 from quorbit.result.model import Result
 from quorbit.result.schema import metrics_markdown
 from quorbit.scenario.reference import scenario_markdown
+from tests.cases import validated
 from tests.shipped_runs import shipped_run
 
 ROOT = Path(__file__).parent.parent
@@ -66,7 +67,7 @@ def observer() -> str:
     ("file", "name", "text"),
     [
         ("docs/python.md", "observer", observer),
-        ("README.md", "demo", demo),
+        *validated([("README.md", "demo", demo)]),
         ("README.md", "decision", decision),
         ("docs/protocols.md", "parameters", parameters_markdown),
     ],

@@ -68,9 +68,17 @@ def sources(root: Path, folder: str) -> list[tuple[Path, ast.Module]]:
     ]
 
 
+def statements(node: ast.AST) -> Iterator[ast.AST]:
+    """Yield every statement below a node, however deep. It skips expressions, which are most of a tree."""
+    for block in ("body", "orelse", "finalbody", "handlers", "cases"):
+        for inner in getattr(node, block, ()):
+            yield inner
+            yield from statements(inner)
+
+
 def imported(tree: ast.Module) -> Iterator[str]:
     """The modules that a module imports, wherever in it, by their full names."""
-    for node in ast.walk(tree):
+    for node in statements(tree):
         if isinstance(node, ast.Import):
             yield from (alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
@@ -120,7 +128,7 @@ def circle(root: Path) -> list[str]:
             trees[".".join(("quorbit",) * (folder != "quorbit") + parts).removesuffix(".__init__")] = tree
     imports: dict[str, set[str]] = {name: set() for name in trees}
     for name, tree in trees.items():
-        for node in ast.walk(tree):
+        for node in statements(tree):
             if isinstance(node, ast.Import):
                 imports[name].update(alias.name for alias in node.names)
             elif isinstance(node, ast.ImportFrom):
@@ -204,7 +212,7 @@ def test_a_circle_is_caught(tmp_path: Path, back: str) -> None:
 def test_functions_stay_small() -> None:
     for folder in MAY_KNOW:
         for path, tree in sources(ROOT, folder):
-            for node in ast.walk(tree):
+            for node in statements(tree):
                 if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
                     assert (node.end_lineno or 0) - node.lineno < LONGEST_FUNCTION, f"{path}: {node.name}"
 

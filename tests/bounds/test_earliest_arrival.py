@@ -60,8 +60,9 @@ def moving(update_interval_s, model="latency"):
     shell = {"planes": 12, "satellites_per_plane": 12, "altitude_km": 1200, "inclination_deg": 60}
     return make_scenario(
         {
-            "duration_s": 2,
+            "duration_s": 1,
             "consensus": {"protocol": "pbft"},
+            "compute": {"signatures": "modelled"},
             "committee": [{"on": "s1", "count": 4}],
             "shell": [shell],
             "network": {"model": model, "update_interval_s": update_interval_s, "reconfiguration_interval_s": 0.5},

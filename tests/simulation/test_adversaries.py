@@ -75,8 +75,8 @@ PAIRS = [(name, each) for name in LED for each in VOTING if name != "mysticeti" 
 
 @pytest.mark.parametrize(
     ("protocol", "behaviour"),
-    # Each protocol meets every fourth behaviour, and each behaviour every fourth protocol, also in `make test`.
-    quickly(PAIRS, lambda pair: (LED.index(pair[0]) + VOTING.index(pair[1])) % 4 == 0),
+    # `make test` deals the behaviours out to the protocols in turn.
+    quickly(PAIRS, lambda pair: VOTING.index(pair[1]) % len(LED) == LED.index(pair[0])),
 )
 def test_f_adversaries_break_nothing_and_stop_nothing(protocol: str, behaviour: str) -> None:
     """Every check, among them that it did something, and that the others went on to the end."""

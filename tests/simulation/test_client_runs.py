@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 from dataclasses import replace
@@ -440,7 +441,7 @@ for seed in (1, 2):
 
 def test_the_digest_is_the_same_in_every_process_and_another_for_another_seed() -> None:
     def digests(hash_seed: str) -> list[str]:
-        environment = {"PYTHONHASHSEED": hash_seed, "PYTHONPATH": str(Path(__file__).parents[2])}
+        environment = {**os.environ, "PYTHONHASHSEED": hash_seed, "PYTHONPATH": str(Path(__file__).parents[2])}
         command = [sys.executable, "-c", TWO_SEEDS]
         return subprocess.run(command, env=environment, check=True, capture_output=True, text=True).stdout.splitlines()
 

@@ -158,7 +158,7 @@ def test_fresh_processes_agree_whatever_their_hash_seed(names: Sequence[str], tm
 
 def in_fresh_process(hash_seed: str, files: list[Path]) -> list[str]:
     """The digests of these scenarios, run one after the other in one new process."""
-    environment = {"PYTHONHASHSEED": hash_seed, "PATH": ""}
+    environment = {"PYTHONHASHSEED": hash_seed, "PATH": "", "OPENBLAS_NUM_THREADS": "1"}
     command = [sys.executable, "-c", RUN_ALL, *map(str, files)]
     run = subprocess.run(command, env=environment, cwd=ROOT, capture_output=True, text=True, check=True)
     return run.stdout.split()

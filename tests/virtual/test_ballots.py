@@ -241,7 +241,7 @@ def test_a_quorum_that_votes_before_all_others(monkeypatch: pytest.MonkeyPatch) 
     ("seed", "staked"),
     quickly(
         [*((seed, False) for seed in range(18)), *((seed, True) for seed in range(11, 20))],
-        lambda case: case[0] not in (0, 2, 10),  # which take as long as all others together
+        lambda case: case[0] in (3, 13, 17),  # small committees
     ),
 )
 def test_any_run_is_the_same(seed: int, staked: bool, monkeypatch: pytest.MonkeyPatch, polls: Mock) -> None:

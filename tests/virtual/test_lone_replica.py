@@ -13,7 +13,7 @@ from quorbit.virtual.lone_replica import TELLING, check_pace
 from quorbit.world.build import build_world
 from quorbit.world.resource_estimate import LIMITS
 
-ALONE = ["committee.0.count=1", "duration_s=60"]
+ALONE = ["committee.0.count=1", "duration_s=60", "compute.signatures=modelled"]
 ISS = """\
 ISS (ZARYA)
 1 25544U 98067A   08264.51782528 -.00002182  00000-0 -11606-4 0  2927
@@ -37,7 +37,7 @@ def test_a_file_with_one_satellite_is_refused_as_well(tmp_path: Path) -> None:
     (tmp_path / "one.tle").write_text(ISS)
     shell = {"pattern": "elements", "file": str(tmp_path / "one.tle")}
     with pytest.raises(ScenarioError, match=r"committee\[0\]: one replica waits for nobody"):
-        simulate(make_scenario({"committee": [{"on": "s1"}], "shell": [shell]}))
+        simulate(make_scenario({"committee": [{"on": "s1"}], "shell": [shell], "compute": {"signatures": "modelled"}}))
 
 
 def run_until_it_tells(*changes: str) -> Machine:

@@ -46,12 +46,13 @@ def text_of(renderable: Any) -> str:
     return out.getvalue()
 
 
-def test_progress_comes_in_order_and_ends_at_the_end() -> None:
+def test_progress_comes_in_order_and_ends_at_the_end(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("quorbit.virtual.simulation._SLICE", 20)
     seen: list[Progress] = []
-    simulate(make_scenario({**LABORATORY, "duration_s": 200}), progress=seen.append)
+    simulate(make_scenario({**LABORATORY, "duration_s": 2}), progress=seen.append)
     assert len(seen) > 1
     assert [step.virtual_s for step in seen] == sorted(step.virtual_s for step in seen)
-    assert (seen[-1].virtual_s, seen[-1].duration_s) == (200, 200)
+    assert (seen[-1].virtual_s, seen[-1].duration_s) == (2, 2)
 
 
 def test_ctrl_c_keeps_what_was_measured_and_says_partial() -> None:
@@ -70,11 +71,13 @@ def test_ctrl_c_keeps_what_was_measured_and_says_partial() -> None:
     assert signal.getsignal(signal.SIGINT) is before
 
 
-def test_a_partial_run_is_a_prefix_of_the_whole_one() -> None:
+def test_a_partial_run_is_a_prefix_of_the_whole_one(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("quorbit.virtual.simulation._SLICE", 100)
+
     def interrupt(progress: Progress) -> None:
         os.kill(os.getpid(), signal.SIGINT)
 
-    scenario = make_scenario({**LABORATORY, "duration_s": 300})
+    scenario = make_scenario({**LABORATORY, "duration_s": 15})
     partial, whole = simulate(scenario, progress=interrupt), simulate(scenario)
     rows = len(partial.blocks)
     columns = ["block", "height", "proposed_ns"]
