@@ -84,6 +84,7 @@ def cells_of_latex(text):
     return rows[:-1]
 
 
+@pytest.mark.validate
 @given(TABLES)
 @example([["[a]", "*b*"], ["*c", "--d---"], ["\\e{f}", "`g'"]])
 def test_latex(table):

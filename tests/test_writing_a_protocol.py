@@ -125,6 +125,7 @@ def test_a_group_is_made_as_shown() -> None:
     assert Grammar((names["Said"],), 12).fault_in(Broadcast(names["message"], (3, 7, 11))) is None
 
 
+@pytest.mark.validate
 def test_a_protocol_is_changed_as_shown(tmp_path: Path) -> None:
     """HotStuff takes seven delays, and three later leaders wait before a block is final."""
     *_, shown = blocks("py")

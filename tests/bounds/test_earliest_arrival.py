@@ -22,6 +22,7 @@ from quorbit.world.build import build_world
 from tests.laboratory import ZERO_LOAD, Stepping
 
 
+@pytest.mark.validate
 @given(st.data())
 def test_nothing_that_is_sent_later_arrives_sooner(data: st.DataObject) -> None:
     """Against every instant at which a message can leave, with routes that come and go."""
@@ -70,6 +71,7 @@ def moving(update_interval_s, model="latency"):
     )
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("model", ["latency", "links"])
 def test_delays_are_measured_when_somebody_needs_them_however_often_they_change(monkeypatch, model):
     """By messages, and by the bound."""
@@ -87,6 +89,7 @@ def test_delays_are_measured_when_somebody_needs_them_however_often_they_change(
     assert many < 2 * few
 
 
+@pytest.mark.validate
 def test_a_step_of_many_updates_is_a_floor_for_all_of_them():
     """Links of a hundred updates together are no longer than any one of them has, and hardly shorter."""
     exact, coarse = (simulate(moving(interval_s, "links")).bound for interval_s in (1e-2, 1e-3))
@@ -95,6 +98,7 @@ def test_a_step_of_many_updates_is_a_floor_for_all_of_them():
     assert coarse.finality_ms < exact.finality_ms
 
 
+@pytest.mark.validate
 def test_the_bound_is_the_same_whether_all_updates_are_looked_at_or_those_that_matter(monkeypatch):
     few = simulate(moving(1e-3)).bound
     within = PlanArrivals.within

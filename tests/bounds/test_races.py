@@ -30,6 +30,7 @@ def test_a_private_attack_on_one_confirmation_by_hand() -> None:
     assert found.reversed[0] == pytest.approx(3 * share**2 / 2, rel=0.01)
 
 
+@pytest.mark.validate
 def test_who_has_half_of_the_power_races_without_end() -> None:
     assert race(SELFISH, 0.5, confirmations=6, deepest=1) is None
 
@@ -54,6 +55,7 @@ def agrees(rate: Rate) -> bool:
     return 2 * rate.low - rate.value <= rate.predicted <= 2 * rate.high - rate.value
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(
     ("behaviour", "share", "confirmations"), [("selfish_mining", 0.35, 6), ("private_attack", 0.35, 2)]
 )

@@ -238,6 +238,7 @@ def test_protocols_as_json(capsys):
     }
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("encoding", ["cp1252", "ascii"])
 def test_what_an_encoding_lacks_is_written_otherwise(capsys, encoding):
     """As on Windows and under LANG=C: JSON has escapes, and people get signs that they can read."""
@@ -252,6 +253,7 @@ def test_what_an_encoding_lacks_is_written_otherwise(capsys, encoding):
     assert "commits after     3delta" in said("pbft").decode(encoding)
 
 
+@pytest.mark.validate
 def test_protocols_starts_quickly_because_it_imports_little():
     script = """
 import sys
@@ -264,6 +266,7 @@ assert not heavy, heavy
     assert (done.returncode, done.stderr) == (0, "")
 
 
+@pytest.mark.validate
 def test_a_laboratory_runs_without_what_only_geometry_and_gossip_need(tmp_path):
     script = f"""
 import sys
@@ -290,6 +293,7 @@ def test_the_scenario_schema_explains_every_key_of_every_table(capsys):
     assert (inclination["minimum"], inclination["maximum"]) == (0, 180)
 
 
+@pytest.mark.validate
 def test_a_closed_pipe_is_no_error():
     reader, writer = os.pipe()
     os.close(reader)
@@ -299,6 +303,7 @@ def test_a_closed_pipe_is_no_error():
     assert (done.returncode, done.stderr) == (141, b"")
 
 
+@pytest.mark.validate
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs a device that is always full")
 def test_a_full_disk_behind_the_output_is_a_sentence():
     command = [sys.executable, "-m", "quorbit.cli", "schema", "scenario"]
@@ -399,6 +404,7 @@ def test_a_failed_check_is_exit_code_1(capsys, tiny, tmp_path):
     assert json.loads((tmp_path / "out/result.json").read_text())["safety"]["ok"] is False
 
 
+@pytest.mark.validate
 def test_ctrl_c_leaves_a_partial_result_and_exit_code_130(tiny, tmp_path):
     script = f"""
 import os, signal

@@ -45,6 +45,7 @@ def ended(program, words, folder):
     )
 
 
+@pytest.mark.quick_cases(4)
 @pytest.mark.parametrize(
     ("module", "words"),
     [
@@ -65,6 +66,7 @@ def test_while_a_command_loads(tmp_path, module, words):
     assert not [file for file in tmp_path.rglob("*") if file.is_file()]
 
 
+@pytest.mark.validate
 def test_in_a_callback_from_where_no_exception_comes_out(tmp_path):
     found = ended(IN_A_CALLBACK, ["run", "smoke"], tmp_path)
     assert (found.returncode, found.stderr) == (130, "quorbit: stopped by Ctrl-C; nothing was written\n")
@@ -79,6 +81,7 @@ simulation._run = lambda *given: (os.kill(os.getpid(), signal.SIGINT), begin(*gi
 """
 
 
+@pytest.mark.validate
 def test_before_a_run_begins(tmp_path):
     found = ended(BEFORE_THE_CLOCK, ["run", "smoke"], tmp_path)
     assert (found.returncode, found.stdout) == (130, "")
@@ -103,6 +106,7 @@ popen_forkserver.Popen = Pressed
 """
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("number", [1, 2, 3])
 def test_while_workers_start(tmp_path, number):
     """The first process of all is there to wait for the others' beginning."""
@@ -114,6 +118,7 @@ def test_while_workers_start(tmp_path, number):
     assert "0 of 1 runs of the first repetition are made; the same command goes on" in sentence
 
 
+@pytest.mark.validate
 def test_again_while_a_study_is_written(tmp_path):
     """The first Ctrl-C ends the study, the second must not lose it."""
     program = """

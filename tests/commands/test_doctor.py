@@ -52,6 +52,7 @@ def test_whatever_is_missing_comes_with_what_to_do_and_harms_no_run(
         assert "pip install" in sentence or "apt install" in sentence
 
 
+@pytest.mark.validate
 def test_without_a_package_that_runs_need_it_says_which_and_fails() -> None:
     assert util.find_spec("sgp4") is not None
     program = "import sys; sys.modules['sgp4'] = None; from quorbit.cli import main; sys.exit(main(['doctor']))"

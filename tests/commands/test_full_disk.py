@@ -33,6 +33,7 @@ COMMANDS = {
 }
 
 
+@pytest.mark.validate
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no limit for the size of files")
 def test_a_full_disk_leaves_the_old_files(tmp_path):
     simulate(load_scenario("smoke", ["duration_s=1"])).write(tmp_path / "runs/latest")

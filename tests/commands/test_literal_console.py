@@ -31,6 +31,7 @@ def test_texts_are_printed_as_they_stand(title, header, cell):
     assert "".join(out.getvalue().split()) == "".join(shown.split())
 
 
+@pytest.mark.validate
 def test_a_study_whose_variants_have_markup_in_their_names(tmp_path, monkeypatch: pytest.MonkeyPatch, capsys):
     monkeypatch.chdir(tmp_path)
     vary, brief = ["--vary", 'title="[/b]","b"'], ["--set", "duration_s=0.5", "--repeat", "1", "--workers", "1"]

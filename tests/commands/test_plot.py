@@ -31,6 +31,7 @@ def test_without_a_figure_those_of_the_run_are_listed(capsys: pytest.CaptureFixt
     assert [line.split()[0] for line in listed] == ["finality", "propagation", "blocks", "messages", "lasers"]
 
 
+@pytest.mark.validate
 def test_a_pdf_is_as_wide_as_a_column(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["plot", "finality"]) == 0
     assert capsys.readouterr().out == "finality.pdf\n"

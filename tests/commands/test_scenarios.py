@@ -48,6 +48,7 @@ def test_a_file_of_that_name_wins(tmp_path: Path, name: str) -> None:
     assert load_scenario(name) == shipped, "a folder is no scenario"
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("command", ["run", "sky", "bound", "compare", "emulate"])  # the last two refuse it then
 def test_a_command_says_which_file_hides_an_example(command: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["scenarios", "--copy", "smoke"]) == 0
@@ -189,6 +190,7 @@ def completed(line: str, **environment: str) -> list[str]:
     return done.stdout.split()
 
 
+@pytest.mark.validate
 def test_tab_completes_commands_examples_files_and_protocols(tmp_path: Path) -> None:
     (tmp_path / "starling.toml").write_text(TINY)
     assert completed("quorbit sc") == ["scenarios", "schema"]

@@ -51,6 +51,7 @@ def test_a_cut_at_a_later_time_is_run_until_after_it(capsys):
     assert "duration_s=150" in planes["run"]
 
 
+@pytest.mark.validate
 def test_a_cut_lasts_until_replicas_come_back(capsys, tmp_path):
     # Three votes of four are a quorum: with one replica down, the plane of any other is a cut.
     down = [
@@ -70,6 +71,7 @@ def test_a_cut_lasts_until_replicas_come_back(capsys, tmp_path):
     assert result["consensus"]["committed_blocks"] > 0
 
 
+@pytest.mark.validate
 def test_who_sleeps_in_the_shadow_does_so_after_the_run_too(capsys):
     asleep = ["--set", 'fault.0={kind="outage", target="all", during="shadow"}', "--data", "32/66"]
     for at_s in ("0", "4", "600", "86400"):

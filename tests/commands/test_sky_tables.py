@@ -68,6 +68,7 @@ def test_a_mistake_in_a_place_is_a_sentence(
     assert why in err
 
 
+@pytest.mark.validate
 def test_a_survey_fits_into_80_columns_and_nothing_is_cut(
     cities: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -129,6 +130,7 @@ def test_blocks_that_cannot_spread(
     assert why in " ".join(capsys.readouterr().err.split())
 
 
+@pytest.mark.validate
 def test_a_network_of_contacts_says_what_follows_from_them(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["sky", "five_satellites"]) == 0
     told = " ".join(capsys.readouterr().out.split())
@@ -136,6 +138,7 @@ def test_a_network_of_contacts_says_what_follows_from_them(capsys: pytest.Captur
     assert "up to 2.75 h. Under pbft, Δ is 2.75 h, the first view lasts" in told
 
 
+@pytest.mark.validate
 def test_a_network_whose_members_never_meet_is_shown_all_the_same(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["sky", "five_satellites", "--set", "shell.five.inclination_deg=0"]) == 0
     out, err = (" ".join(told.split()) for told in capsys.readouterr())
@@ -143,6 +146,7 @@ def test_a_network_whose_members_never_meet_is_shown_all_the_same(capsys: pytest
     assert "no message gets from sat/five/00/00, sat/five/00/01, sat/five/00/02 and 2 more to any other place" in err
 
 
+@pytest.mark.validate
 def test_places_without_a_route_hear_of_each_other_all_the_same(capsys: pytest.CaptureFixture[str]) -> None:
     """Troll sees no satellite for 8.49 h, and after that each needs up to an orbit from one station to the other."""
     asked = ["sky", "five_satellites", "--between", "svalbard", "troll", "--set"]

@@ -17,6 +17,7 @@ def file(tmp_path_factory):
     return tmp_path_factory.mktemp("emulation") / "scenario.toml"
 
 
+@pytest.mark.validate
 @settings(max_examples=40)
 @given(st.lists(ARGUMENTS))
 @example(["-c", "\x1b[1m \x7f \u202e \r\n"])

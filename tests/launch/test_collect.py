@@ -232,6 +232,7 @@ def test_a_death_stands_where_it_belongs(events: list[TraceRecord], stops_ns: li
     assert alive(whole) == events
 
 
+@pytest.mark.validate
 @given(
     gaps=st.lists(st.tuples(st.integers(0, 5), st.booleans()), max_size=30),
     stops_ns=st.lists(st.integers(0, 80), max_size=8),

@@ -46,6 +46,7 @@ def test_propagation_answers_for_the_targets_in_their_order() -> None:
     assert due_ns.tolist() == [45, 16]
 
 
+@pytest.mark.validate
 def test_jitter_has_its_mean_and_spread_and_never_makes_a_message_faster() -> None:
     """The sum of k exponentially distributed times of mean m has the mean km and the variance km²."""
 

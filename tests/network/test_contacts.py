@@ -39,6 +39,7 @@ def plan_between(count: int, *contacts: Contact) -> ContactPlan:
     return ContactPlan(names, tuple(range(count)), contacts, (0,) * count, 10**13)
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("acquisition_s", [0, 45])
 @pytest.mark.parametrize("orbits", ["stations", "lasers"])
 def test_all_times_at_once_give_the_contacts_of_each_step(tmp_path: Path, orbits: str, acquisition_s: int) -> None:
@@ -59,6 +60,7 @@ def test_all_times_at_once_give_the_contacts_of_each_step(tmp_path: Path, orbits
     assert found
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("lasers", [2, 15])
 def test_contacts_are_the_same_in_whatever_order_one_asks(lasers: int) -> None:
     """With two lasers a satellite keeps those that it has, so that a choice hangs on all before it."""
@@ -82,6 +84,7 @@ def test_a_laser_carries_once_it_is_acquired_and_those_of_the_start_at_once(tmp_
     assert set(later) <= {begin_ns + 60 * SECOND_NS * (begin_ns > 0) for begin_ns in at_once}
 
 
+@pytest.mark.validate
 def test_arrivals_agree_with_a_graph_of_all_places_at_all_times(tmp_path: Path) -> None:
     """A node of that graph is a place at an instant. Waiting takes a step and crossing a link nothing, so a message is
     there in the step in which the graph first reaches its receiver."""

@@ -162,6 +162,7 @@ def test_only_so_many_trees_are_kept():
 # Floods
 
 
+@pytest.mark.validate
 @given(seed=st.integers(0, 2**32), rows=st.integers(3, 6), columns=st.integers(3, 6))
 def test_a_flood_arrives_by_shortest_paths_and_crosses_nearly_all_links_twice(seed, rows, columns):
     """E links both ways and n nodes take 2 E - (n - 1) copies: one over each, but not back to where it came from."""

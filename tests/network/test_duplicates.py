@@ -65,6 +65,7 @@ def test_a_share_is_doubled_inside_the_window_only() -> None:
     assert half / copies == pytest.approx(0.5, abs=0.1)
 
 
+@pytest.mark.validate
 def test_gossip_and_clients_bear_it() -> None:
     """Whom a client's transaction reaches has it once; batches and requests between replicas may come twice."""
     clients = [{"at": "sat/s1/02/03", "transactions_per_s": 200}]

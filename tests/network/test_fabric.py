@@ -80,6 +80,7 @@ def test_packets_over_unequal_links(rates, packets):
 LINKS = st.tuples(st.integers(0, 500), st.sampled_from([0.0, 1.0, 2.0, 3.0, 7.0]))
 
 
+@pytest.mark.validate
 @given(links=st.lists(LINKS, min_size=1, max_size=7), size=st.integers(1, 400), mtu=st.integers(1, 60))
 def test_one_message_over_any_chain_is_like_its_packets(links, size, mtu):
     edges, last = line(*links), len(links)
@@ -100,6 +101,7 @@ def crossing_flows(draw):
     return links, messages
 
 
+@pytest.mark.validate
 @given(crossing_flows())
 def test_single_packets_are_served_in_order_of_arrival(flows):
     links, messages = flows
@@ -111,6 +113,7 @@ def test_single_packets_are_served_in_order_of_arrival(flows):
     assert [due_ns[number] for number in range(len(messages))] == packet_by_packet(edges, 60, messages)
 
 
+@pytest.mark.validate
 @given(
     access=st.lists(st.sampled_from([6.0, 9.0, 12.0]), min_size=2, max_size=2),
     beyond=st.lists(st.sampled_from([3.0, 6.0, 9.0]), max_size=2),
@@ -135,6 +138,7 @@ def test_a_fast_link_fed_by_slow_ones_serves_packet_by_packet(access, beyond, si
     assert net.missing == 0
 
 
+@pytest.mark.validate
 @given(st.lists(st.tuples(st.integers(0, 1), st.integers(0, 300), st.integers(1, 300)), min_size=1, max_size=10))
 def test_messages_at_equal_rates_wait_for_whole_messages(sizes):
     """Where rates are equal a message keeps together: two that compete are served one after the other, not packet by
@@ -182,6 +186,7 @@ def test_each_part_of_delay_alone():
     assert (net.link(1, 2).messages, net.link(1, 2).bytes) == (3, 300)
 
 
+@pytest.mark.validate
 @given(crossing_flows())
 def test_the_parts_of_delay_add_up(flows):
     links, messages = flows

@@ -137,6 +137,7 @@ def test_what_is_on_a_vanished_link_begins_anew_at_the_node_before():
     assert net.missing == 0
 
 
+@pytest.mark.validate
 @given(st.lists(st.tuples(st.integers(0, 1500), st.integers(1, 400)), min_size=1, max_size=30))
 def test_rerouted_messages_keep_their_order(messages):
     net = changing(1600, "rerouted")
@@ -255,6 +256,7 @@ def misfortunes(seed: int, fabric: type[Fabric] = Fabric) -> tuple[Net, set[int]
     return net, wrong
 
 
+@pytest.mark.validate
 @given(st.integers(0, 2**32))
 def test_every_copy_is_delivered_dropped_or_under_way(seed):
     net, wrong = misfortunes(seed)

@@ -48,6 +48,7 @@ def waves(count: int, size: int, fabric: type[Fabric] = Fabric) -> tuple[list[in
     return left, bytes_left, flying
 
 
+@pytest.mark.validate
 def test_memory_grows_with_messages_in_flight_and_not_with_messages_sent() -> None:
     left, bytes_left, small = waves(7, 100)
     assert set(left) == {0}
@@ -82,6 +83,7 @@ class Noting(Fabric):
         self.noted.append(now_ns)
 
 
+@pytest.mark.validate
 def test_a_fabric_that_keeps_what_has_been_is_seen() -> None:
     left, _, _ = waves(3, 100, Keeping)
     assert 0 < left[0] < left[1] < left[2]

@@ -96,6 +96,7 @@ def play(case, fabric: type[Fabric] = Fabric) -> Net:
     return net
 
 
+@pytest.mark.validate
 @given(steps())
 def test_every_member_gets_everything_in_order_across_steps(case) -> None:
     delays_ns, _, messages = case

@@ -169,6 +169,7 @@ def test_a_link_reaches_its_rate_and_never_exceeds_it(size, ns_per_byte):
     assert sizes[len(due_ns) // 10 + 1 :].sum() * ns_per_byte / busy_ns == pytest.approx(1, abs=0.001)
 
 
+@pytest.mark.validate
 @given(st.lists(st.tuples(st.integers(0, 5000), st.integers(1, 200)), min_size=1, max_size=40), st.integers(20, 300))
 def test_no_window_sees_more_than_the_rate_behind_any_switch(messages, mtu):
     """Packets and whole messages, from two sides, through one link: whatever the order, its rate holds."""
@@ -189,6 +190,7 @@ def test_no_window_sees_more_than_the_rate_behind_any_switch(messages, mtu):
 # Two flows
 
 
+@pytest.mark.validate
 def test_two_flows_share_a_bottleneck_in_order_of_arrival():
     """Two sources over links of their own, both faster than the shared one; the shares are those of what is offered."""
     rng = np.random.default_rng(6)

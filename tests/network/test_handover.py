@@ -235,6 +235,7 @@ PLANS = {
 }
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("keys", PLANS.values(), ids=PLANS)
 def test_answers_hang_on_the_time_alone(star, keys):
     """Asked in order, shuffled, and each of a plan of its own."""
@@ -353,6 +354,7 @@ def test_turns_are_counted_by_hand(star):
     assert walked.handover.turns(300 * SECOND_NS) == turns
 
 
+@pytest.mark.validate
 def test_handovers_over_the_same_satellites_share_what_they_have_chosen(star):
     """Where lasers are short, each choice hangs on the one before, and each is made once."""
     few = Topology(star.constellation, rules=LinkRules({"s1": IslPolicy(kind="nearest")}, isl_terminals=3))
@@ -367,6 +369,7 @@ def test_handovers_over_the_same_satellites_share_what_they_have_chosen(star):
     assert elsewhere.lasers(60 * SECOND_NS) is not first.lasers(60 * SECOND_NS), "it chooses at other times"
 
 
+@pytest.mark.validate
 def test_without_room_for_all_choices_any_time_can_still_be_asked(star, monkeypatch):
     few = Topology(star.constellation, rules=LinkRules({"s1": IslPolicy(kind="nearest")}, isl_terminals=3))
     times_ns = range(0, 3600 * SECOND_NS, 15 * SECOND_NS)

@@ -63,6 +63,7 @@ def test_passes_and_gaps_are_those_of_skyfield(shell):
         assert coverage.longest_gap_s == pytest.approx(gap_s, abs=0.5)
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("policy", [{}, {"max_range_km": 2500.0}, {"shells": ("high",)}, {"kind": "best"}])
 def test_a_satellite_is_in_view_while_a_link_could_stand(policy):
     """Looking every ten seconds at which links there are gives the same share, to a look at each end of a gap."""
@@ -76,6 +77,7 @@ def test_a_satellite_is_in_view_while_a_link_could_stand(policy):
     assert [coverage.in_view for coverage in found] == pytest.approx(linked.tolist(), abs=0.005)
 
 
+@pytest.mark.validate
 def test_blocks_of_times_and_satellites_change_nothing(monkeypatch):
     whole = topology(LOW, HIGH).coverages(30_000.0)
     monkeypatch.setattr("quorbit.network.space.passes.PLACES_AT_ONCE", 40)

@@ -259,6 +259,7 @@ def check_real_lasers(name: str, hours: int, times_s) -> None:
     assert real.mean_ms <= 1.2 * paper.mean_ms
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("name", ON_PAPER)
 def test_real_satellites_fly_with_lasers_that_last(name):
     """Around the first choices, where lasers that are picked afresh would be dark."""

@@ -61,6 +61,7 @@ small_graphs = st.integers(2, 6).flatmap(
 )
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("few_costs", [0, sys.maxsize], ids=["Dijkstra", "settled"])
 @settings(max_examples=150)
 @given(drawn=small_graphs)

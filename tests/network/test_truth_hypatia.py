@@ -146,6 +146,7 @@ def assert_flood(delay_ns, row, source):
     return others
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("at_s", [0, 100])
 def test_flood_over_satellites(at_s):
     delay_ns = satellite_delays_ns(at_s)

@@ -140,6 +140,7 @@ anything = st.recursive(
 )
 
 
+@pytest.mark.validate
 @given(fields=st.lists(anything, min_size=4, max_size=7), body=st.lists(anything, max_size=6), tag=st.integers(-1, 10))
 @settings(max_examples=100)
 def test_well_formed_nonsense_is_refused(fields: list[Any], body: list[Any], tag: int) -> None:
@@ -147,6 +148,7 @@ def test_well_formed_nonsense_is_refused(fields: list[Any], body: list[Any], tag
         assert isinstance(judge(bytes(SIGNATURE_BYTES) + packed(content)), Refusal)
 
 
+@pytest.mark.validate
 @given(body=st.sampled_from(BODIES), place=st.integers(0, 10**6), junk=st.binary(max_size=9), cut=st.integers(0, 9))
 @settings(max_examples=500)
 def test_a_frame_that_was_tampered_with_is_refused(body: Body, place: int, junk: bytes, cut: int) -> None:

@@ -199,6 +199,7 @@ def test_what_is_no_frame_is_refused_and_leaves_nothing_behind() -> None:
     assert stage.released == [1, 2]
 
 
+@pytest.mark.validate
 @given(
     frames=st.lists(st.tuples(st.integers(0, 8), st.none() | st.integers(-5, 120)), max_size=40),
     most=st.integers(1, 6),

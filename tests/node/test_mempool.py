@@ -4,6 +4,7 @@ import time
 import tracemalloc
 
 import numpy as np
+import pytest
 
 from quorbit.node.mempool import Mempool
 from quorbit.protocol import GENESIS, Block, Height, Payload, ReplicaId, View
@@ -58,6 +59,7 @@ def test_a_transaction_of_a_later_century_comes_after_all_others():
     assert pool.arrived(9 * 10**18) == 9
 
 
+@pytest.mark.validate
 def test_the_transactions_of_a_day_without_blocks_are_there_at_once() -> None:
     """Where messages wait for hours, a leader may be the first to ask for 86 million transactions."""
     pool, begun_s = every(10**6), time.process_time()

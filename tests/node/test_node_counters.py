@@ -6,6 +6,7 @@ import math
 from fractions import Fraction
 
 import msgspec
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -29,6 +30,7 @@ def late(latenesses: list[int]) -> Lateness:
     return lateness
 
 
+@pytest.mark.validate
 @given(latenesses=latenesses_us, percent=shares, missing=st.integers(0, 30))
 @settings(max_examples=200)
 def test_a_share_of_the_deliveries_was_at_most_so_late(latenesses: list[int], percent: int, missing: int) -> None:

@@ -191,6 +191,7 @@ def test_help_is_no_mistake_and_says_where_secrets_come_from(capsys: pytest.Capt
         assert word in out
 
 
+@pytest.mark.validate
 def test_as_a_process_it_says_the_same() -> None:
     root = Path(__file__).parents[2]
     command = [

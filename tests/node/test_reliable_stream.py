@@ -194,6 +194,7 @@ def play(net: Net, story: list[Step], rng: random.Random, pause_ns: int = 0) -> 
             net.now_ns += rng.choice([1, REQUEST_TIMEOUT_NS - 1, REQUEST_TIMEOUT_NS, 3 * REQUEST_TIMEOUT_NS])
 
 
+@pytest.mark.validate
 @given(n=st.integers(2, 4), story=steps, seed=st.integers(0, 2**32), pause_ns=st.sampled_from([0, REQUEST_TIMEOUT_NS]))
 @settings(max_examples=300)
 def test_whatever_is_lost_everybody_has_everything_once_all_have_greeted(
@@ -212,6 +213,7 @@ def test_whatever_is_lost_everybody_has_everything_once_all_have_greeted(
     check(net)
 
 
+@pytest.mark.validate
 @given(n=st.integers(2, 4), story=steps, seed=st.integers(0, 2**32), kept=st.integers(0, 400))
 @settings(max_examples=150)
 def test_messages_that_have_left_the_buffer_hold_nobody_up(n: int, story: list[Step], seed: int, kept: int) -> None:

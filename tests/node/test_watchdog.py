@@ -111,6 +111,7 @@ class Careless(HotStuff):
 """
 
 
+@pytest.mark.validate
 def test_threads_that_a_protocol_has_left_keep_nobody_waiting(tmp_path: Path) -> None:
     (tmp_path / "careless.py").write_text(LEAVES_A_THREAD)
     command = [sys.executable, "-m", "quorbit", "run", "smoke", "--out", "out", "--set"]

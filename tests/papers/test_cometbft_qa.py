@@ -49,6 +49,7 @@ def test_there_are_175_validators_in_13_zones() -> None:
     assert sum(len(block.get("select", range(ZONES))) for block in tables["committee"]) == 175
 
 
+@pytest.mark.validate
 def test_with_latency_blocks_are_fewer_and_larger_and_throughput_is_the_same(one_zone: str) -> None:
     """Measured: 30 a minute become 10. Here 52 become 46: δ is 80 ms against a second between blocks."""
     near, far = run(1, 9.0, one_zone), run(1, 9.0)
@@ -61,6 +62,7 @@ def test_with_latency_blocks_are_fewer_and_larger_and_throughput_is_the_same(one
     assert near.to_dict()["consensus"]["view_changes"] == far.to_dict()["consensus"]["view_changes"] == 0
 
 
+@pytest.mark.validate
 def test_beyond_saturation_blocks_are_full_rounds_fail_and_little_gets_through() -> None:
     """A block of 4 MB takes 1.7 s from peer to peer at half the connections' rate, and a proposal may take 3 s."""
     offered_per_s = 4_000

@@ -118,6 +118,7 @@ def assert_two_miners(x: float, blocks: int, confirmations: int) -> None:
     assert within(interval_s(result), block_interval_s(result) * (2 + 2 * x) / (2 + x))
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(("x", "confirmations"), TWO_MINERS[::3])
 def test_two_miners_on_one_link(x: float, confirmations: int) -> None:
     """F2, the small version."""
@@ -181,6 +182,7 @@ def assert_many_delays(*results: Result, stale_tolerance: float) -> None:
     assert rate("stale_rate", *results).mean == pytest.approx(1 / (TEN + 1), rel=stale_tolerance)
 
 
+@pytest.mark.validate
 def test_many_delays() -> None:
     """F3, F4 and the stale rate, the small version: tolerances are three standard errors."""
     p = 1 / (TEN + 1)
@@ -195,6 +197,7 @@ def test_many_delays_in_detail() -> None:
     assert_many_delays(*results, stale_tolerance=0.03)
 
 
+@pytest.mark.validate
 def test_small_committees_are_near_the_prediction_for_large_ones() -> None:
     """definitions.md: for other n within max(3 SE, 1.5/n) relative."""
     n = 7
@@ -248,6 +251,7 @@ def test_both_rates_are_reported_with_counts_intervals_and_predictions() -> None
     }
 
 
+@pytest.mark.validate
 def test_ties_by_coin_fork_no_less() -> None:
     """Which of two tips of one height is kept changes who wins, not how many conflict."""
     x, blocks = 1.0, 3_000
@@ -260,6 +264,7 @@ def test_ties_by_coin_fork_no_less() -> None:
 # Mutants: a wrong rate, and too few confirmations
 
 
+@pytest.mark.validate
 def test_a_delay_a_fifth_too_long_is_seen() -> None:
     """F2 at x = 1 does not pass for a run at x = 1.2."""
     result = mine("flat", 2, 1.2, 6_000, 40)
@@ -287,6 +292,7 @@ def test_forks_outlive_the_next_block_as_often_as_delays_say(
     assert deepest.rate.count == 0
 
 
+@pytest.mark.validate
 def test_too_few_confirmations_are_seen() -> None:
     """Forks deeper than the confirmations reverse what was committed, which is a failure if the scenario says so."""
     consensus = {"parameters": {"block_interval_s": 0.25, "confirmations": 2}}

@@ -52,6 +52,7 @@ def writes_more(folder: Path) -> None:
     until(lambda: store.stat().st_size > before + 150_000, f"some blocks in {folder}")
 
 
+@pytest.mark.validate
 def test_nodes_join_from_other_shells_and_one_that_was_killed_goes_on(tmp_path: Path) -> None:
     """The run lasts until all of it has happened, however slow the machine is."""
     launcher = launch(write_scenario(tmp_path, starlink("hotstuff", 4, 300)), tmp_path, "--by-hand", "0", "2")
@@ -195,6 +196,7 @@ def test_nodes_join_from_another_host_over_tls_with_a_password_from_the_environm
     assert password not in artefacts + err
 
 
+@pytest.mark.validate
 def test_a_broker_that_nobody_vouches_for_is_refused(tmp_path: Path) -> None:
     with ExitStack() as stack:
         stack.enter_context(guest_host())

@@ -61,6 +61,7 @@ def gone(folder: Path, pids: dict[int, str]) -> bool:
     return not folder.exists() and not alive & pids.keys()
 
 
+@pytest.mark.validate
 def test_ctrl_c_keeps_what_was_measured_and_leaves_nothing_behind(tmp_path: Path) -> None:
     launcher = launch(write_scenario(tmp_path, starlink("hotstuff", 4, 300)), tmp_path)
     folder = private_folder(launcher.pid)
@@ -103,6 +104,7 @@ def test_nothing_outlives_a_launcher_that_was_killed(tmp_path: Path) -> None:
     until(lambda: gone(folder, pids), "everything being gone")
 
 
+@pytest.mark.validate
 def test_a_node_that_fails_ends_the_run_with_one_error_that_names_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -151,6 +151,7 @@ def test_an_entry_point_is_a_name_like_ours(site: Path, tmp_path: Path) -> None:
     assert simulate(load_scenario(write(tmp_path, "tide"))).ok
 
 
+@pytest.mark.validate
 def test_an_entry_point_is_known_to_every_command(site: Path, tmp_path: Path) -> None:
     file = write(tmp_path, "tide")
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join([str(site), str(ROOT)])}

@@ -373,6 +373,7 @@ leaves = st.integers() | st.floats() | st.booleans() | nasty_text | st.datetimes
 values = st.recursive(leaves, lambda inner: st.lists(inner, max_size=4) | st.dictionaries(words, inner, max_size=4))
 
 
+@pytest.mark.validate
 @given(st.dictionaries(words, values, max_size=6), st.booleans())
 def test_every_key_of_any_document_has_the_line_it_stands_on(tables, multiline):
     text = tomli_w.dumps(tables, multiline_strings=multiline)

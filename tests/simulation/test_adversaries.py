@@ -169,11 +169,13 @@ def test_what_adversaries_say_of_themselves_counts_for_nothing() -> None:
     assert report["faults"][0]["effect"]["unit"] == "misbehaviours"
 
 
+@pytest.mark.validate
 def test_adversaries_are_the_same_each_time() -> None:
     faults = [byzantine(name, i) for i, name in enumerate(("equivocate", "amnesia", "replay", "slow"))]
     assert run("tendermint", *faults, n=13).to_dict()["digest"] == run("tendermint", *faults, n=13).to_dict()["digest"]
 
 
+@pytest.mark.validate
 def test_adversaries_can_crash_too() -> None:
     crash = {"kind": "crash", "target": "replica/1", "window_s": [0.5, 1.0]}
     for behaviour in ("amnesia", "slow", "clock_skew", "double_vote"):
@@ -282,6 +284,7 @@ def quality_and_won(result: Result) -> tuple[float, Any]:
     return result.to_dict()["consensus"]["chain_quality"]["whole"], np.array(result.blocks["proposer"])[final] == 0
 
 
+@pytest.mark.validate
 def test_selfish_miners_lower_the_quality_of_the_chain() -> None:
     """A pool of 0.45 that loses ties has 0.65 of the chain, far more than its share."""
     result = mine("selfish_mining", 0.45, blocks=500)
@@ -349,6 +352,7 @@ def test_private_attacks_succeed_as_often_as_a_race_of_two_poisson_processes(mon
     assert result.to_dict()["consensus"]["max_reorg_depth"] >= 2
 
 
+@pytest.mark.validate
 def test_a_replica_can_have_a_thousand_adversaries():
     """Each wraps the one before, and Python allows so many calls in each other only if it is told."""
     fault = {"kind": "byzantine", "behaviour": "slow", "target": "replica/1"}

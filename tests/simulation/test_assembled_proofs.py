@@ -183,6 +183,7 @@ def far(replica: int, delay_ms: float) -> Any:
     return delay_ns
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(
     ("attack", "delay_ns"),
     [

@@ -15,6 +15,7 @@ from tests.simulation.runs import crash, heights, partition
 DELAY_MS, DELTA_MS = 10.0, 20.0
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("length_s", quickly((1.0, 4.0, 16.0), (4.0).__ge__))
 @pytest.mark.parametrize("alone", [1, 3], ids=["with a quorum", "without"])
 def test_there_is_no_backlog_after_an_outage_however_long_it_was(length_s: float, alone: int) -> None:

@@ -93,6 +93,7 @@ def test_a_trace_is_replayed_to_the_nanosecond(tmp_path: Path) -> None:
     assert sum(block.payload.size_bytes for block in diary.final.values()) == 260
 
 
+@pytest.mark.validate
 def test_poisson_arrivals_have_their_rate_and_their_spread() -> None:
     """Within 3 standard errors: the rate, and the variance of counts per second, which is the rate too."""
     stream = poisson(numpy_random(7, "client/0"), 400.0, 250)
@@ -105,6 +106,7 @@ def test_poisson_arrivals_have_their_rate_and_their_spread() -> None:
     assert abs(result.to_dict()["workload"]["submitted"] - 2000) < 3 * 2000**0.5
 
 
+@pytest.mark.validate
 def test_the_nearest_replica_changes_as_satellites_pass() -> None:
     """A client under a plane of satellites: each transaction goes where the plan's delay is least at that time."""
     scenario = make_scenario(
@@ -140,6 +142,7 @@ def test_the_nearest_replica_changes_as_satellites_pass() -> None:
     )
 
 
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("protocol", protocol_names())
 def test_every_protocol_orders_what_clients_send(protocol: str) -> None:
     consensus = {"parameters": {"block_interval_s": 0.2, "confirmations": 3}} if protocol == "longest_chain" else {}
@@ -180,6 +183,7 @@ def test_compact_blocks_refer_to_transactions_however_long_they_are(
     assert egress_kb[0]["max"] < 4
 
 
+@pytest.mark.validate
 def test_what_is_shorter_than_its_reference_goes_as_it_is(tmp_path: Path) -> None:
     client = {"at": "lab/0", "trace": trace(tmp_path, 0.5, 0.6, sizes=[5, 6])}
     sent = []
@@ -234,6 +238,7 @@ def evenly(folder: Path, per_s: int, duration_s: int) -> str:
     return trace(folder, *((number + 0.5) / per_s for number in range(per_s * duration_s)))
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(("per_s", "growth"), [(1250, 250.0), (1000, 0.0), (800, 0.0)])
 def test_a_backlog_grows_by_what_blocks_cannot_take(tmp_path: Path, per_s: int, growth: float) -> None:
     """Blocks of at most 100 transactions every 100 ms: 1,000 a second, whatever is submitted."""
@@ -250,6 +255,7 @@ def test_a_backlog_grows_by_what_blocks_cannot_take(tmp_path: Path, per_s: int, 
     assert workload["backlog"] == workload["submitted"] - workload["final"]
 
 
+@pytest.mark.validate
 def test_a_random_load_is_told_from_one_that_is_too_much() -> None:
     """M/D/1 in bulk: 1,000 transactions a second can be served."""
     found = {}
@@ -266,6 +272,7 @@ def test_a_random_load_is_told_from_one_that_is_too_much() -> None:
     assert abs(grown - 300) < 4 * se
 
 
+@pytest.mark.validate
 def test_what_full_mempools_refuse_is_counted_and_hides_no_growth(tmp_path: Path) -> None:
     """A mempool of 200 transactions serves 1,000 of 1,250 a second and refuses the rest."""
     client = {"at": "lab/0", "trace": evenly(tmp_path, 1250, 8)}
@@ -439,6 +446,7 @@ for seed in (1, 2):
 """
 
 
+@pytest.mark.validate
 def test_the_digest_is_the_same_in_every_process_and_another_for_another_seed() -> None:
     def digests(hash_seed: str) -> list[str]:
         environment = {**os.environ, "PYTHONHASHSEED": hash_seed, "PYTHONPATH": str(Path(__file__).parents[2])}

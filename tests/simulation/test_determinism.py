@@ -140,6 +140,7 @@ for file in sys.argv[1:]:
 """
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("names", [FEW, *validated([[*SCENARIOS]])], ids=["few", "all"])
 def test_fresh_processes_agree_whatever_their_hash_seed(names: Sequence[str], tmp_path: Path) -> None:
     """Two processes, two values of PYTHONHASHSEED, one digest for each scenario.
@@ -174,6 +175,7 @@ def small_run(protocol: str, seed: int = 1, delay_ms: float = 10.0, network: dic
     return run_matrix(protocol, constant(4, delay_ms), 1.0, seed=seed, **tables)
 
 
+@pytest.mark.quick_cases(3)
 @pytest.mark.parametrize("protocol", PROTOCOLS + RELATED)
 def test_the_same_run_twice_is_the_same(protocol: str) -> None:
     """Not only the digest: every number, but for what the run cost the machine."""
@@ -197,6 +199,7 @@ def test_another_delay_is_another_digest(protocol: str) -> None:
     assert small_run(protocol).digest != small_run(protocol, delay_ms=10.000001).digest
 
 
+@pytest.mark.quick_cases(3)
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_another_seed_draws_other_delays(protocol: str) -> None:
     """Random delays too come from the seed and from nothing else."""

@@ -52,6 +52,7 @@ def scenario(protocol: str, seed: int) -> Scenario:
     )
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 @drawn(1, 10)
 @given(seed=st.integers(0, 10_000))

@@ -3,6 +3,8 @@
 import cProfile
 import pstats
 
+import pytest
+
 from quorbit import make_scenario, simulate
 
 LABORATORY = {
@@ -21,6 +23,7 @@ def crashes(count):
     return {"fault": faults, "expect": {"progress": False}}
 
 
+@pytest.mark.validate
 def test_ten_times_the_crashes_take_at_most_ten_times_the_calls():
     simulate(make_scenario({**LABORATORY, **crashes(1)}))  # imports are no part of it
     few, many = (calls(crashes(count)) for count in (200, 2000))

@@ -85,6 +85,7 @@ def test_silent_replicas_cost_nothing_but_their_turns(n: int, f: int) -> None:
 # A partition
 
 
+@pytest.mark.validate
 def test_both_halves_of_a_partition_go_on_and_neither_is_final() -> None:
     """2f+1 of 5f+1 are less than a half: that is the price of fast views. One of the branches becomes final after."""
     halves = run("minimmit", constant(6, DELAY_MS), 2.0, partition([0, 1, 2], 0.5), parameters=EAGER)
@@ -227,6 +228,7 @@ class Watched(Minimmit):
         return broken
 
 
+@pytest.mark.validate
 @given(case=troubles())
 @quick
 def test_after_any_trouble_everyone_commits_again_and_nothing_was_contradicted(case: Any) -> None:
@@ -235,6 +237,7 @@ def test_after_any_trouble_everyone_commits_again_and_nothing_was_contradicted(c
     assert not Watched.found(case[0])
 
 
+@pytest.mark.validate
 @given(case=cases())
 @quick
 def test_restarts_are_safe_and_everyone_catches_up_and_nothing_was_contradicted(case: Any) -> None:

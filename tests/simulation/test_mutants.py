@@ -84,6 +84,7 @@ class PatientHotStuff(HotStuff):
         return ReplicaId(view // 4 % 4)
 
 
+@pytest.mark.validate
 def test_quorums_of_f_plus_1_break_agreement_and_certificates() -> None:
     split = partition([0, 1], 0.0, 2.0)
     assert not run("pbft", None, split)
@@ -152,6 +153,7 @@ class Skipping(Pbft):
         super().emit(*(e for e in effects if type(e) is not Committed or e.block.height % 2))
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("mutant", [Disorderly, Skipping])
 def test_unordered_commits_trip_commit_order(mutant: type[Replica]) -> None:
     assert not run("pbft", None)

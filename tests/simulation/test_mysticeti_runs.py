@@ -11,6 +11,7 @@ from quorbit import load_scenario, simulate
 from tests.laboratory import MS, run_matrix
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("free", [True, False])
 def test_leaders_that_may_jump_over_their_own_rounds_never_commit(free: bool) -> None:
     """The shipped attack: all ten are honest, all messages arrive within Δ, and one satellite starts late."""
@@ -30,6 +31,7 @@ def test_leaders_that_may_jump_over_their_own_rounds_never_commit(free: bool) ->
         assert committed > 800
 
 
+@pytest.mark.validate
 def test_leaders_that_are_late_at_any_time_make_their_vertices() -> None:
     """The same attack two seconds later, when slots are decided already: by then each is skipped as it begins."""
     windows = [fault.window_s for fault in load_scenario("attacks/round_jumping").fault]
@@ -44,6 +46,7 @@ def test_leaders_that_are_late_at_any_time_make_their_vertices() -> None:
     assert interval_ms.p50 >= 0, "blocks are committed in another order than they were proposed in"
 
 
+@pytest.mark.validate
 def test_who_shows_everybody_another_history_holds_nobody_up_for_long() -> None:
     """Replica 3 forgets, starts again from the first block, and sends each of its blocks to some only. What the others
     miss then is many blocks deep: asked for two rounds at a time they would commit 63 blocks, and not 123."""

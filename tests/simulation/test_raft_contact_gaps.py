@@ -34,6 +34,7 @@ def test_a_replica_that_was_cut_off_ends_the_term_of_a_working_leader_unless_it_
     assert (view_changes(result) == 0) == prevote
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("prevote", [True, False])
 def test_two_replicas_that_hear_one_other_each_leave_no_leader_in_peace(prevote: bool) -> None:
     """Howard and Abraham, "Raft does not Guarantee Liveness in the face of Network Faults", 2020, their first example:
@@ -54,6 +55,7 @@ def test_a_leader_that_hears_nobody_steps_down(prevote: bool) -> None:
     assert (max(heights(result)) > 2 * max(heights(result, until_ns=1_500_000_000))) == prevote
 
 
+@pytest.mark.validate
 def test_the_example_gives_what_the_documentation_says() -> None:
     page = (Path(__file__).parents[2] / "docs/protocols.md").read_text(encoding="utf-8")
     rules = [f"consensus.parameters.prevote={prevote}" for prevote in ("true", "false")]

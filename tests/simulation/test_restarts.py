@@ -80,6 +80,7 @@ def check_leader_based(protocol: str, case: tuple[int, Any, list[dict[str, Any]]
     assert max(reached) - min(reached) <= 8, reached
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(
     "protocol", ["pbft", "hotstuff", "jolteon", "hotstuff2", "monadbft", "tendermint", "streamlet", "alpenglow", "raft"]
 )
@@ -148,6 +149,7 @@ class ForgetfulRaft(Forgetful, Raft):
     pass
 
 
+@pytest.mark.validate
 def test_replicas_that_forget_what_they_prepared_lose_a_committed_block() -> None:
     """All who knew of the first blocks crash; a replica that was cut off till then must learn of them."""
     faults = [partition([3], 0.0, 0.7), *(crash(i, 0.5, 0.55 + i / 100) for i in range(3))]
@@ -157,6 +159,7 @@ def test_replicas_that_forget_what_they_prepared_lose_a_committed_block() -> Non
     assert {"no double vote", "agreement"} & failed(forgetful)
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(
     ("protocol", "mutant"),
     [
@@ -180,6 +183,7 @@ def test_replicas_that_forget_their_votes_vote_twice(protocol: str, mutant: Any)
     assert "no double vote" in failed(forgetful)
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(
     ("protocol", "down_s"),
     # One of each family: those left out fetch with the same code.

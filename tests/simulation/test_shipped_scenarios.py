@@ -31,6 +31,7 @@ def test_who_spreads_big_blocks_how() -> None:
     assert spread_ms["multicast"] < spread_ms["unicast"]
 
 
+@pytest.mark.validate
 def test_all_satellites_mine() -> None:
     """The last of 1,584 has a block of 1 MB after 46 hops of 7 ms at most and not before light could be there."""
     result = run("mining_starlink", "duration_s=8", "consensus.parameters.confirmations=1")

@@ -94,6 +94,7 @@ class Watched(Simplex):
         return {me: views & cls.gave_up[me] for me, views in cls.finalized.items() if views & cls.gave_up[me]}
 
 
+@pytest.mark.validate
 @given(case=troubles())
 @quick
 def test_nobody_finalizes_and_nullifies_one_view_in_any_trouble(case: Any) -> None:
@@ -104,6 +105,7 @@ def test_nobody_finalizes_and_nullifies_one_view_in_any_trouble(case: Any) -> No
     assert not Watched.both()
 
 
+@pytest.mark.validate
 @given(case=cases())
 @quick
 def test_nobody_does_over_restarts_and_everyone_catches_up(case: Any) -> None:
@@ -149,6 +151,7 @@ def test_finalizing_what_one_has_nullified_breaks_agreement() -> None:
     assert all(views == [2] for views in honest.committed)
 
 
+@pytest.mark.validate
 def test_random_delays_and_losses_do_not_stop_it() -> None:
     network = {"model": "normal", "delay_mean_ms": 10.0, "delay_std_ms": 3.0, "loss": 0.1}
     result = run_matrix("simplex", constant(4, 0), 5.0, network=network, consensus={"delta_ms": 20})

@@ -51,6 +51,7 @@ def test_restarts_are_safe_and_everyone_catches_up(case: Any) -> None:
     check_leader_based(STARTER, case)
 
 
+@pytest.mark.validate
 @given(case=troubles())
 @quick
 def test_after_any_trouble_everyone_commits_again(case: Any) -> None:
@@ -164,6 +165,7 @@ def troubles_of(protocol: type[MyProtocol], seed: int) -> set[str]:
     return failed(run_with_a_wicked_one(protocol, seed)) - OF_THE_WICKED_ONE
 
 
+@pytest.mark.quick_cases(5)
 @pytest.mark.parametrize("seed", range(8))
 def test_one_byzantine_of_four_breaks_nothing(seed: int) -> None:
     result = run_with_a_wicked_one(Wicked, seed)
@@ -180,6 +182,7 @@ def test_one_byzantine_of_four_breaks_nothing_on_many_seeds() -> None:
         test_one_byzantine_of_four_breaks_nothing(seed)
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("mutant", [Unlocked, Late])
 def test_both_halves_of_the_rule_about_locks_are_needed(mutant: type[MyProtocol]) -> None:
     assert any("agreement" in troubles_of(mutant, seed) for seed in range(40))

@@ -79,6 +79,7 @@ def test_two_epochs_in_a_row_are_not_enough() -> None:
     assert hiding.play(Streamlet).safe
 
 
+@pytest.mark.validate
 @given(seed=st.integers(0, 2**32 - 1), epochs=st.integers(1, 8))
 @quick
 def test_four_synchronous_epochs_make_a_new_block_final(seed: int, epochs: int) -> None:
@@ -90,6 +91,7 @@ def test_four_synchronous_epochs_make_a_new_block_final(seed: int, epochs: int) 
     assert run.safe
 
 
+@pytest.mark.validate
 @given(seed=st.integers(0, 2**32 - 1))
 @quick
 def test_a_twin_and_any_losses_are_safe(seed: int) -> None:

@@ -81,6 +81,7 @@ def test_a_dead_leader_costs_monadbft_one_timeout_and_no_block() -> None:
     assert not failed(result)
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(("protocol", "lost"), [("hotstuff", True), ("monadbft", False)])
 def test_tail_forking_takes_honest_blocks_from_hotstuff_and_none_from_monadbft(protocol: str, lost: bool) -> None:
     """The shipped attack: whoever leads after replica 2 hides the certificate of its blocks, and forks below them."""
@@ -198,6 +199,7 @@ def doubling(protocol: type[ChainedReplica]) -> Any:
     return Doubling
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(("protocol", "crash_s"), [(Jolteon, 0.56), (HotStuff2, 0.72)])
 def test_doubled_timers_stall_where_timeout_certificates_recover(protocol: Any, crash_s: float) -> None:
     """One replica is dead, another reboots while the timers of the rest are long; then the network is perfect.

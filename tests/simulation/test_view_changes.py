@@ -37,6 +37,7 @@ def run(protocol: str, delay_ns: Any, duration_s: float, *faults: dict[str, Any]
     return run_matrix(protocol, delay_ns, duration_s, consensus=consensus, fault=list(faults), **options)
 
 
+@pytest.mark.quick_cases(3)
 @pytest.mark.parametrize(
     ("protocol", "n"),
     # HotStuff of four is a case of its own: see test_hotstuff_needs_four_live_leaders_in_a_row.
@@ -117,6 +118,7 @@ def test_a_dead_leader_costs_hotstuff_three_commits_in_each_rotation() -> None:
     assert took_ms == {1: {None}, **late, **{left: {chain_ms} for left in (4, 5, 6)}}
 
 
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize(
     ("protocol", "side"),
     quickly(
@@ -132,6 +134,7 @@ def test_progress_resumes_when_a_partition_heals(protocol: str, side: list[int])
     assert max(reached) - min(reached) <= 4
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("protocol", quickly(LEADER_BASED, ("pbft", "hotstuff", "minimmit").__contains__))
 def test_a_partition_in_three_heals(protocol: str) -> None:
     faults = (partition([0, 1], 0.5, 2.0), partition([2], 1.0, 2.5), partition([3], 0.2, 1.5))
@@ -140,6 +143,7 @@ def test_a_partition_in_three_heals(protocol: str) -> None:
     assert min(heights(result)) > 50
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(
     ("protocol", "loss", "n"),
     quickly(
@@ -172,6 +176,7 @@ def test_a_new_view_proposes_what_was_prepared_again_under_its_own_name() -> Non
     assert kinds(result)["new_view"] >= 3
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("protocol", quickly(LEADER_BASED, ("pbft", "hotstuff", "minimmit").__contains__))
 def test_a_late_replica_fetches_what_it_missed(protocol: str) -> None:
     result = run(protocol, constant(max(4, least(protocol)), 10), 12.0, partition([3], 0.5, 6.0))
@@ -182,6 +187,7 @@ def test_a_late_replica_fetches_what_it_missed(protocol: str) -> None:
     assert 0 < counted["ancestors"] <= counted["fetch"] < 100
 
 
+@pytest.mark.validate
 def test_a_replica_that_nobody_joins_still_follows() -> None:
     """It asked for view 1 alone; blocks of view 0 reach it all the same, and it fetches none of them."""
     result = run("pbft", constant(4, 10), 10.0, partition([3], 0.5, 2.0))
@@ -237,6 +243,7 @@ def check_trouble(protocol: str, case: tuple[int, Any, list[dict[str, Any]], flo
         assert mine[mine == mine].max() > 8.5e9, replica
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("protocol", [protocol for protocol in LEADER_BASED if protocol not in WATCHED])
 @given(case=troubles())
 @quick

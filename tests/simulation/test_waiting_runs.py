@@ -45,6 +45,7 @@ def one_fault(**fault: object) -> dict[str, object]:
     return {"network": {"hybrid": True}, "fault": [fault]}
 
 
+@pytest.mark.quick_cases(3)
 @pytest.mark.parametrize(("stations", "protocol", "hours", "blocks"), A_DAY)
 def test_a_quorum_has_blocks_after_hours(stations: str, protocol: str, hours: float, blocks: int) -> None:
     result = run(network={"hybrid": stations == "fibre"}, consensus={"protocol": protocol})
@@ -55,6 +56,7 @@ def test_a_quorum_has_blocks_after_hours(stations: str, protocol: str, hours: fl
     assert result.consensus.finality_quorum_ms.p50 / HOUR_MS == pytest.approx(hours, abs=0.01 + 0.005 * hours)
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(("n", "hours"), quickly([(7, 3.91), (10, 2.59), (16, 2.03)], lambda case: case[0] == 7))
 def test_random_satellites_decide_after_the_hours_that_were_found_before(tmp_path: Path, n: int, hours: float) -> None:
     """The first decision of PBFT, proposed at the start: the median of ten draws, which belong to the values."""
@@ -101,6 +103,7 @@ def test_what_a_question_about_arrivals_takes_grows_no_faster_than_its_answer() 
     assert most_bytes < 2 * arrives_ns.nbytes
 
 
+@pytest.mark.validate
 def test_what_a_scenario_leaves_out_follows_from_its_contacts() -> None:
     result = run(network={"hybrid": True}, consensus={"parameters": {}})
     consensus = result.scenario.consensus
@@ -114,6 +117,7 @@ def test_what_a_scenario_leaves_out_follows_from_its_contacts() -> None:
     assert simulate(result.scenario).digest == result.digest
 
 
+@pytest.mark.quick_cases(5)
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_every_protocol_pauses_between_blocks(protocol: str) -> None:
     """Whoever is in touch with a quorum, or needs none for a batch, would make blocks as fast as light all day."""
@@ -125,6 +129,7 @@ def test_every_protocol_pauses_between_blocks(protocol: str) -> None:
         assert [paced.parameters[pace] for pace in PACES if pace in paced.parameters] == [480_000]
 
 
+@pytest.mark.validate
 def test_a_quorum_of_stakes_is_waited_for_like_one_of_replicas() -> None:
     def timeout_ms(*stakes: int) -> float:
         committee = [{"on": "s", "select": [f"sat/s/00/0{i}"], "weight": stake} for i, stake in enumerate(stakes)]
@@ -135,6 +140,7 @@ def test_a_quorum_of_stakes_is_waited_for_like_one_of_replicas() -> None:
     assert timeout_ms(40, 30, 10, 10, 10) > 4.9 * HOUR_MS, "the slowest leader has a tenth of the views"
 
 
+@pytest.mark.validate
 def test_the_first_view_outlasts_the_pause_before_a_block_also_where_nobody_waits() -> None:
     """Two stations linked by fibre have blocks in milliseconds, and make one a pass."""
     grounded = {"committee": [{"on": "ground", "select": "all"}], "network": {"hybrid": True}}
@@ -151,6 +157,7 @@ def test_a_satellite_that_votes_alone_never_gives_up_a_view() -> None:
     assert result.consensus.view_changes == 0
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("protocol", ["pbft", "longest_chain"])
 def test_clients_change_no_bound(protocol: str) -> None:
     client = {"at": "gs/svalbard", "transactions_per_s": 0.01}
@@ -165,11 +172,13 @@ def test_clients_change_no_bound(protocol: str) -> None:
     assert served["mean_delay_ms"] > HOUR_MS / 2
 
 
+@pytest.mark.validate
 def test_lanes_grow_by_a_batch_a_pass() -> None:
     result = run(consensus={"protocol": "autobahn", "parameters": {}}, duration_s=36_000)
     assert 5 < result.consensus.proposed_blocks <= 5 * (1 + 36_000 / 480)
 
 
+@pytest.mark.validate
 def test_who_is_out_of_reach_is_named() -> None:
     """A satellite above the equator never sees the stations at the poles, nor do those see it."""
     polar = {"planes": 1, "satellites_per_plane": 4, "phasing": 0, "altitude_km": 600, "isl": "none"}
@@ -191,6 +200,7 @@ def test_a_delta_of_its_own_that_is_too_short_is_pointed_out() -> None:
     assert any("messages may wait" in each or "a message may wait" in each for each in result.warnings)
 
 
+@pytest.mark.validate
 def test_a_run_that_is_shorter_than_messages_wait_is_pointed_out() -> None:
     told = "duration_s = 3600 is short for this network: a message may wait for 2.75 h, and a decision takes several"
     assert told in run(duration_s=3600, network={"hybrid": True}).warnings
@@ -209,6 +219,7 @@ def test_a_longest_chain_with_hardly_a_final_block_is_pointed_out() -> None:
         assert any("short for this chain" in warning for warning in warnings) == warned
 
 
+@pytest.mark.validate
 def test_without_the_key_messages_are_lost_as_before() -> None:
     result = run(duration_s=7200, network={"store_and_forward": False})
     assert result.consensus.committed_blocks == 0

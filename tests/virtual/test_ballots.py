@@ -165,6 +165,7 @@ def assert_same_by_chance(seed: int, staked: bool, monkeypatch: pytest.MonkeyPat
     assert_same(*runs)
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(
     ("protocol", "staked"), [("streamlet", False), ("pbft", True), *validated([("pbft", False), ("tendermint", True)])]
 )
@@ -185,6 +186,7 @@ def test_delays_that_move(protocol: str, staked: bool, monkeypatch: pytest.Monke
     assert counted.to_dict()["engine"]["signatures_verified"] < brought.to_dict()["engine"]["signatures_verified"]
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(
     ("protocol", "most", "counts"),
     [(Milestones, 1.0, True), (Milestones, 5.0, True), (Heads, 1.0, True), (Heads, 5.0, False)],
@@ -211,6 +213,7 @@ class Repeating(Milestones):
         super().emit(*effects, *again)
 
 
+@pytest.mark.validate
 def test_a_vote_that_is_said_again_completes_no_second_quorum(monkeypatch: pytest.MonkeyPatch) -> None:
     tables = {
         "duration_s": 2,

@@ -90,6 +90,7 @@ def test_a_laboratorys_client_shares_a_members_place() -> None:
     assert delay_ms[3:].tolist() == [[7, 7, 0], [0, 7, 7]]
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("network", ["laboratory", "fibre", "orbit"])
 def test_memory_grows_with_clients_and_not_with_their_square(network):
     few, many = (plan_bytes(network, clients) for clients in (500, 5000))

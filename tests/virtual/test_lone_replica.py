@@ -21,6 +21,7 @@ ISS (ZARYA)
 """
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(("protocol", "interval"), [("pbft", "block_interval_ms"), ("mysticeti", "round_interval_ms")])
 def test_a_replica_alone_that_nothing_delays_is_refused(protocol: str, interval: str) -> None:
     told = rf"one replica waits for nobody, .* in 60 s; let 4 or more vote, or set consensus.parameters.{interval};"
@@ -33,6 +34,7 @@ def test_a_replica_alone_that_takes_its_time_runs(setting: str) -> None:
     assert 100 < simulate(load_scenario("smoke", [*ALONE, setting])).consensus.committed_blocks < 200
 
 
+@pytest.mark.validate
 def test_a_file_with_one_satellite_is_refused_as_well(tmp_path: Path) -> None:
     (tmp_path / "one.tle").write_text(ISS)
     shell = {"pattern": "elements", "file": str(tmp_path / "one.tle")}
@@ -47,6 +49,7 @@ def run_until_it_tells(*changes: str) -> Machine:
     return machine
 
 
+@pytest.mark.validate
 def test_the_limit_can_be_lifted() -> None:
     machine = run_until_it_tells()
     with pytest.raises(ScenarioError):
@@ -54,6 +57,7 @@ def test_the_limit_can_be_lifted() -> None:
     check_pace(machine.setup, machine.watch.ledger, {LIMITS: "off"})
 
 
+@pytest.mark.validate
 def test_a_pace_that_the_scenario_sets_is_kept() -> None:
     """As in the first release, however many blocks that makes."""
     machine = run_until_it_tells("consensus.parameters.block_interval_ms=0.1")

@@ -179,12 +179,14 @@ def draw_flood(dice: random.Random) -> dict[str, Any]:
 
 
 # The last two end while a block spreads, and extend a branch that others have forgotten.
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("seed", [*range(16), 314, 318])
 def test_any_run_is_the_same(seed: int, runs: Runs) -> None:
     assert_same(*runs.both(make_scenario(draw(random.Random(seed)))))
 
 
 # Of these, one has two miners at one satellite, and most lose copies: to full buffers, or as links go away.
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("seed", [16, 21, 37, 50])
 def test_any_flood_is_the_same(seed: int, runs: Runs) -> None:
     assert_same(*runs.both(make_scenario(draw_flood(random.Random(seed)))))
@@ -239,6 +241,7 @@ IN_STEP = {"committee": [{"on": "laboratory", "count": 3}], "network": {"model":
 """Three who hear of blocks at once, so that their CPUs are busy with the same."""
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(
     ("tables", "sign_us", "verify_us", "interval_s"), [(IN_STEP, 4_000, 11_000, 0.02), (GOSSIP, 0, 900_000, 2)]
 )
@@ -261,6 +264,7 @@ JITTER = {
 PUSHED = {"network": GOSSIP["network"] | {"gossip": {"peers": 8}}}
 
 
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize(
     ("more", "parameters", "lazy"),
     [
@@ -297,6 +301,7 @@ def test_who_observes_single_events_or_ends_a_run_by_them_gets_them(runs: Runs) 
     assert runs.ended == 0
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("tables", [FIXED, GOSSIP, FLOOD])
 def test_a_run_that_is_stopped_has_what_happened_until_then(
     tables: dict[str, Any], runs: Runs, monkeypatch: pytest.MonkeyPatch

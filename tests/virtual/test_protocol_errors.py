@@ -357,6 +357,7 @@ def test_a_handler_that_does_not_return_in_another_thread() -> None:
     assert said[0].startswith(f"{WHERE}{OVERDUE}")
 
 
+@pytest.mark.validate
 def test_a_handler_may_take_its_time_and_a_run_much_longer() -> None:
     assert run(with_deed(lambda self: time.sleep(0.2)), patience_s=4).ok
     began_s = time.perf_counter()
@@ -475,6 +476,7 @@ def test_patience_is_a_number_of_seconds(quorbit: Command, monkeypatch: pytest.M
     assert "QUORBIT_PATIENCE_S=long: must be a number of seconds, more than 0" in err
 
 
+@pytest.mark.validate
 def test_a_handler_that_nothing_interrupts_ends_the_command(folder: Path) -> None:
     deaf = "consensus.protocol=outside_errors:Deaf"
     done = subprocess.run(

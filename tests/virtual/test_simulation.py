@@ -153,6 +153,7 @@ def test_every_key_of_a_result_is_defined_and_every_definition_is_used(protocol:
     assert list(differences(report, result_schema())) == []
 
 
+@pytest.mark.validate
 def test_what_only_some_runs_report_is_defined_too() -> None:
     """Satellites and a station, with queues on links and gossip between members."""
     station = {"name": "kiruna", "latitude_deg": 67.86, "longitude_deg": 20.22}
@@ -314,6 +315,7 @@ def test_a_network_without_any_delay_is_a_mistake_not_a_hang(n: int, protocol: s
         simulate(make_scenario(tables))
 
 
+@pytest.mark.validate
 def test_much_that_is_due_at_one_instant_is_no_standstill(monkeypatch):
     """Two thousand shreds of each message, all of them equally long on their way."""
     monkeypatch.setattr(simulation, "_STANDSTILL", 100)
@@ -323,6 +325,7 @@ def test_much_that_is_due_at_one_instant_is_no_standstill(monkeypatch):
     assert simulate(make_scenario({**LABORATORY, **tables})).consensus.committed_blocks
 
 
+@pytest.mark.validate
 def test_time_that_passes_only_at_one_replica_passes() -> None:
     """A committee of one that signs for 50 µs a block makes 20,000 blocks a second, more than any event may cause."""
     tables = {**LABORATORY, "duration_s": 1, "committee": [{"on": "laboratory", "count": 1}]}
