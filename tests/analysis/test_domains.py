@@ -41,6 +41,7 @@ def first_shell():
     return world([FIRST_SHELL], "s1")
 
 
+@pytest.mark.validate
 def test_two_planes_halt_starlinks_first_shell(first_shell):
     found = rows(first_shell)
     assert found["planes"] == {
@@ -73,6 +74,7 @@ def test_one_plane_halts_a_star_with_an_open_seam():
     )
 
 
+@pytest.mark.validate
 def test_operators_altitudes_and_stations_are_domains_too():
     low = FIRST_SHELL | {"name": "low", "planes": 6, "satellites_per_plane": 10, "operator": "north"}
     high = low | {"name": "high", "altitude_km": [1200, 1230, 1300], "operator": "south", "links_to": ["low"]}
@@ -103,6 +105,7 @@ def test_cities_are_cut_off_by_the_planes_that_they_see():
     assert 1 <= planes["cut_at_least"] <= planes["cut_at_most"] < 6
 
 
+@pytest.mark.validate
 def test_a_city_that_hears_two_parts_leads_both():
     # Ten planes without lasers, and each city sees three of them: whoever leads hears the votes of four more cities.
     cities = [[(city + step) % 10, 10 + city] for city in range(10) for step in range(3)]
@@ -126,6 +129,7 @@ def test_clients_have_no_votes():
     assert with_client == without
 
 
+@pytest.mark.validate
 def test_what_a_fault_has_taken_already_is_gone():
     low = FIRST_SHELL | {"planes": 24, "satellites_per_plane": 12, "altitude_km": 525, "inclination_deg": 30}
     asleep = {"kind": "outage", "target": "all", "during": "shadow"}
@@ -150,6 +154,7 @@ def test_a_committee_without_satellites_has_no_such_domains():
         domain_rows(build_world(laboratory), Coding(), 0.0)
 
 
+@pytest.mark.validate
 def test_the_smallest_cut_is_what_trying_all_of_them_finds():
     dice, sizes = np.random.default_rng(5), set()
     for _ in range(10):

@@ -89,6 +89,7 @@ def test_fibre_hands_nothing_over_and_no_route_has_no_delay() -> None:
     assert (never.min_ms, never.mean_ms, never.without_route_s, never.route_changes) == (None, None, 2, 0)
 
 
+@pytest.mark.validate
 def test_a_long_history_is_read_at_the_choices_of_links(monkeypatch: pytest.MonkeyPatch) -> None:
     """It tells nearly what every update would: what changes in between is the length of links, for 15 s."""
     shell = {"planes": 12, "satellites_per_plane": 12, "altitude_km": 1200, "inclination_deg": 60.0}
@@ -207,6 +208,7 @@ def test_conditions_are_counted_until_the_end_of_a_long_run() -> None:
         assert (shadow["least"], shadow["most"], shadow["most_members"]) == (0, most, most)
 
 
+@pytest.mark.validate
 def test_stations_are_told_what_they_see_before_any_run() -> None:
     """Over a day, or longer if a later time is asked for; where that takes long, a sentence says so."""
     found = survey(scenario(), [0.0, 60.0])["stations"]

@@ -22,6 +22,7 @@ from tests.laboratory import constant, run_matrix
 from tests.shipped_runs import demo
 
 
+@pytest.mark.validate
 def test_the_answer_has_the_number_and_the_range_over_blocks() -> None:
     result = demo()
     finality = result.consensus.finality_ms
@@ -38,12 +39,14 @@ def test_a_run_that_reaches_its_bound_says_so() -> None:
     )
 
 
+@pytest.mark.validate
 def test_the_page_also_says_when_everybody_has_a_block() -> None:
     result = run_matrix("pbft", constant(4, 10), 1.0)
     assert reach(result) == "All replicas have a block after 10 ms."
     assert f"delays allow. {reach(result)}</h1>" in report_page(result, Path("runs/one")).replace("\xa0", " ")
 
 
+@pytest.mark.validate
 def test_nothing_is_said_of_everybody_where_that_is_no_answer() -> None:
     """A replica alone, a longest chain, whose answer says it already, and a run without final blocks."""
     alone = run_matrix("pbft", constant(1, 10), 0.1, compute={"signatures": "modelled", "sign_us": 1000})
@@ -52,6 +55,7 @@ def test_nothing_is_said_of_everybody_where_that_is_no_answer() -> None:
     assert [reach(result) for result in (alone, mined, short)] == ["", "", ""]
 
 
+@pytest.mark.validate
 def test_a_replica_alone_has_no_bound_to_speak_of() -> None:
     compute = {"signatures": "modelled", "sign_us": 1000}
     assert "least" not in answer(run_matrix("pbft", constant(1, 10), 0.1, compute=compute)).text
@@ -129,6 +133,7 @@ def test_who_never_committed_anything_is_named() -> None:
     assert text.endswith(" Replica 3 committed nothing.")
 
 
+@pytest.mark.validate
 def test_an_invalid_run_answers_nothing_else() -> None:
     result = run_matrix("pbft", constant(4, 10), 0.1)
     late = replace(result, engine=replace(result.engine, broker="nats", invalid="messages were late"))
@@ -169,6 +174,7 @@ def test_what_was_made_slow_is_found(settings: list[str], part: str) -> None:
     assert getattr(found, part) > 0.8 * (sum(found) - found.light) > 1
 
 
+@pytest.mark.validate
 def test_all_is_processors_where_no_message_takes_time() -> None:
     """Without their time, a replica alone would make blocks without end."""
     result = simulate(load_scenario("smoke", ["committee.0.count=1", "duration_s=0.01"]))
@@ -184,6 +190,7 @@ def test_timeouts_are_told_apart() -> None:
     assert found.timeouts > 10 > found.processors
 
 
+@pytest.mark.validate
 def test_what_a_partition_costs_is_not_put_down_to_processors() -> None:
     """With a third cut off Alpenglow takes three message delays for two, and the bound knows nothing of it."""
     away = {"kind": "partition", "target": ["replica/0", "replica/1"], "window_s": [0.5, 1.5]}
@@ -202,6 +209,7 @@ def test_what_a_fault_costs_that_lasts_all_the_time_is_not_said_of_links() -> No
     assert found.timeouts > 5
 
 
+@pytest.mark.validate
 def test_hours_of_an_outage_are_not_put_down_to_links() -> None:
     """The outage begins and ends within the life of a block, whose contacts are known, and what is out is not."""
     out = {"kind": "outage", "target": "gs/svalbard", "window_s": [3600, 25_200]}
@@ -211,6 +219,7 @@ def test_hours_of_an_outage_are_not_put_down_to_links() -> None:
     assert found.timeouts > 3 * HOUR_MS
 
 
+@pytest.mark.validate
 def test_the_page_says_what_keeps_blocks_waiting_beside_contacts() -> None:
     page = report_page(simulate(five_satellites(consensus={"protocol": "hotstuff"})), Path("here"))
     assert "missed contacts</dt>" in page

@@ -61,6 +61,7 @@ def packets(run: Result) -> dict[str, Any]:
     return {packet["id"]: packet for packet in json.loads(msgspec.json.encode(czml_packets(run)))}
 
 
+@pytest.mark.validate
 def test_the_same_run_gives_the_same_bytes(run: Result, tmp_path: Path) -> None:
     run.write(tmp_path / "run")
     for name in FILES:

@@ -291,6 +291,7 @@ def test_satellites_of_element_sets_stand_where_their_orbits_are(iridium_file) -
         assert abs((across - node_deg[endpoint] + 180) % 360 - 180) < 20
 
 
+@pytest.mark.validate
 def test_a_paper_column_holds_every_label(runs: dict[str, Result]) -> None:
     """Nothing sticks out of the figure, and the labels of curves do not lie on each other."""
     for name in ("demo", "forks", "crash"):
@@ -363,6 +364,7 @@ print(sha256(drawn.encode()).hexdigest())
 """
 
 
+@pytest.mark.validate
 def test_the_same_run_gives_the_same_bytes_and_no_warning_without_a_home(
     runs: dict[str, Result], drawn: dict[str, dict[str, str]], tmp_path: Path
 ) -> None:

@@ -102,6 +102,7 @@ def test_it_shows_the_run_grow_and_the_run_does_not_notice(
         np.testing.assert_allclose(then, now, rtol=1e-3)
 
 
+@pytest.mark.validate
 def test_a_run_leaves_its_report_and_ctrl_c_keeps_what_was_measured(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -53,6 +53,7 @@ def in_terminal(result: Result) -> str:
     return text.getvalue()
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_no_time_has_five_digits_before_its_unit(runs: dict[str, Result], protocol: str) -> None:
     result = runs[protocol]
@@ -91,6 +92,7 @@ def test_axes_have_the_unit_of_their_range_and_ticks_of_a_clock(runs: dict[str, 
     )
 
 
+@pytest.mark.validate
 def test_times_that_nobody_can_tell_apart_do_not_stretch_an_axis() -> None:
     """Replicas compute for a part of a millisecond, which is all that blocks of an hour differ from their bound."""
     result = slow_run("pbft", fault=[])

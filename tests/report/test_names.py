@@ -63,6 +63,7 @@ def study_of(names, question=""):
     return {**found.to_dict(), "variants": variants, "header": found.header, "cells": found.cells(), **texts}
 
 
+@pytest.mark.validate
 @settings(max_examples=12)
 @given(st.lists(TEXTS, min_size=2, max_size=3, unique_by=lambda text: " ".join(text.split())))
 def test_a_studys_page_and_its_chart(names):

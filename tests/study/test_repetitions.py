@@ -106,6 +106,7 @@ def test_every_variant_that_cannot_be_read_has_its_sentence() -> None:
     assert len(str(caught.value).splitlines()) == 5
 
 
+@pytest.mark.validate
 def test_protocols_of_three_phases_take_equally_long_over_all_leaders() -> None:
     """PBFT keeps the leader it began with, and so is up to 8 % faster or 12 % slower than Tendermint by luck alone."""
     settings = [

@@ -115,6 +115,7 @@ def test_a_file_of_somebody_else_is_left_alone(folder, capsys):
     assert (folder / "runs.jsonl").read_text() == '{"loss": 0.1}\n'
 
 
+@pytest.mark.validate
 def test_another_study_of_the_same_scenario_takes_no_page_away(folder, capsys):
     """The last one is in the folder that is called like the scenario, with its own page or none."""
     assert main(["sweep", "smoke", *SHORT]) == 0

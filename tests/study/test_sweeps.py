@@ -73,6 +73,7 @@ def on_workers(groups: Sequence[Sequence[Job]], file: Path, workers: int) -> lis
     return [row for group in groups for row in rows.of(group)]
 
 
+@pytest.mark.validate
 def test_workers_give_what_one_process_gives(tmp_path: Path) -> None:
     groups = [Sweep.of(VARIANTS).jobs(number) for number in (1, 2)]
     alone = [row.digest for group in groups for row in rows_of(group)]
@@ -106,6 +107,7 @@ def test_a_row_is_kept_as_soon_as_its_run_is_over(tmp_path: Path, monkeypatch: p
     assert [row.variant for row in Rows(tmp_path / "runs.jsonl").of(jobs)] == ["pbft"]
 
 
+@pytest.mark.validate
 def test_a_run_that_ends_its_process_is_a_row_and_the_others_go_on(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -224,6 +226,7 @@ def test_a_study_shows_several_numbers_beside_each_other() -> None:
     assert as_csv(comparison).splitlines()[1].startswith("blocks,hotstuff loss 0,50.0,")
 
 
+@pytest.mark.validate
 def test_a_chart_has_as_many_panels_as_there_is_room_for(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -251,6 +254,7 @@ def test_a_chart_has_as_many_panels_as_there_is_room_for(
     assert "[study]: network.bites: is no number of a result; did you mean network.bytes?" in capsys.readouterr().err
 
 
+@pytest.mark.validate
 def test_sweep_and_compare(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     monkeypatch.chdir(tmp_path)
     Path("mine.toml").write_text(STUDY)
@@ -277,6 +281,7 @@ def test_sweep_and_compare(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caps
     assert "one repetition cannot tell who is ahead" in out
 
 
+@pytest.mark.validate
 def test_runs_that_fail_can_be_repeated_and_warnings_are_said(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -297,6 +302,7 @@ def test_runs_that_fail_can_be_repeated_and_warnings_are_said(
     assert drawn[0] == drawn[1] != drawn[2]
 
 
+@pytest.mark.validate
 def test_a_study_without_any_value_says_why(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -407,6 +413,7 @@ def test_times_of_hours_are_compared_in_minutes_and_stored_in_ms() -> None:
     assert axes.get_lines()[0].get_xydata().tolist() == pytest.approx(np.array([[20, 60], [40, 120], [60, 180]]))
 
 
+@pytest.mark.validate
 def test_workers_end_with_a_study_that_is_killed(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "quorbit", "sweep", "smoke", "--set", "duration_s=600", "--repeat", "2"]
     study = subprocess.Popen(command, cwd=tmp_path, start_new_session=True, stderr=subprocess.DEVNULL)

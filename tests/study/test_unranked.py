@@ -40,6 +40,7 @@ def compared(
     return Comparison.of(rows, metric, ("start",), grid)
 
 
+@pytest.mark.validate
 def test_a_protocol_that_an_outage_stops_is_not_ahead(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -24,14 +24,17 @@ def share_that_differs(seed: int, truth: float, spread: float, repetitions: int,
     return found / STUDIES
 
 
+@pytest.mark.validate
 def test_equal_variants_differ_in_one_study_of_twenty() -> None:
     assert 0.035 <= share_that_differs(seed=1, truth=1.0, spread=0.1, repetitions=20) <= 0.065
 
 
+@pytest.mark.validate
 def test_more_variants_do_not_make_false_differences_more_frequent() -> None:
     assert share_that_differs(seed=2, truth=1.0, spread=0.1, repetitions=10, variants=5) <= 0.065
 
 
+@pytest.mark.validate
 def test_a_difference_of_two_percent_is_found_with_twenty_repetitions() -> None:
     """Where the paired differences spread by 2 %, though the values themselves spread by 20 %."""
     assert share_that_differs(seed=3, truth=1.02, spread=0.02 / 2**0.5, repetitions=20) >= 0.95

@@ -64,6 +64,7 @@ def test_a_battery_lasts_for_a_while():
             assert found[replicas] == begin_ns + 300 * 10**9
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("after_s", [9000, 10**7])
 def test_who_never_leaves_the_belt_was_there_long_ago(after_s):
     high = {**ORBIT["shell"][0], "altitude_km": 3000, "inclination_deg": 0, "planes": 1}
@@ -78,6 +79,7 @@ def test_a_window_and_a_condition_mean_both_at_once():
     assert struck_at(world, 800) == dark_at(world, 800)
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(
     "more", [{"kind": "slow", "delay_ms": 50}, {"kind": "loss", "rate": 0.5}, {"kind": "partition"}]
 )
@@ -102,6 +104,7 @@ def test_an_outage_where_no_satellite_comes_changes_nothing():
     assert build_world(orbit(nowhere)).outage_effect(0) == 0
 
 
+@pytest.mark.validate
 def test_replicas_lie_in_the_dark_and_are_honest_in_the_sun():
     lying = {"kind": "byzantine", "behaviour": "silent", "target": "all", "during": "shadow"}
     result = simulate(orbit(lying, duration_s=20, expect={"progress": False}))
@@ -113,6 +116,7 @@ def test_replicas_lie_in_the_dark_and_are_honest_in_the_sun():
         assert lies == dark_at(world, at_s)
 
 
+@pytest.mark.validate
 def test_a_result_says_that_everybody_lied_at_some_time():
     """Else it would only say that nothing was committed."""
     lying = {"kind": "byzantine", "behaviour": "silent", "target": "all", "during": "shadow"}
@@ -124,6 +128,7 @@ def test_a_result_says_that_everybody_lied_at_some_time():
     assert any("nobody is left whose commits count" in warning for warning in result.warnings)
 
 
+@pytest.mark.validate
 def test_the_result_says_who_slept_and_for_how_long_there_was_no_quorum():
     seldom = {"protocol": "simplex", "delta_ms": 500, "parameters": {"block_interval_ms": 10_000}}
     result = simulate(orbit(DARK, consensus=seldom))
@@ -220,6 +225,7 @@ def test_crashes_are_drawn_inside_the_window_only():
     assert 39_000e9 < max(begins) < 40_000e9
 
 
+@pytest.mark.validate
 def test_a_result_says_when_somebody_had_crashed():
     scenario = laboratory(count=4, crashes_per_day=20, reboot_s=1000)
     result, (episodes,) = simulate(scenario), build_world(scenario).episodes

@@ -42,6 +42,7 @@ def tables(folder: Path) -> dict[str, Any]:
     }
 
 
+@pytest.mark.validate
 def test_a_run_reads_each_file_once(tmp_path: Path, opened: Counter[str]) -> None:
     (tmp_path / "iss.tle").write_text("\n".join(ISS))
     (tmp_path / "trace.csv").write_text("at_s,bytes\n0.1,200\n0.2,300\n")

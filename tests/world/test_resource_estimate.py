@@ -135,6 +135,7 @@ def test_what_is_in_a_file_that_is_no_table_of_ours_stays_there(
     assert not {"hunter2", "admin", "staff", "alice"} & {*told.replace(":", " ").replace(",", " ").split()}
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(
     ("tables", "sentence"),
     [
@@ -157,6 +158,7 @@ def test_clients_and_faults_have_room_and_are_named_where_they_have_not(monkeypa
     assert any(sentence in problem for problem in error.value.problems)
 
 
+@pytest.mark.validate
 def test_fibre_between_all_stations_of_a_hybrid_network_needs_room():
     stations = [{"name": f"g{number}", "latitude_deg": 0, "longitude_deg": number / 100} for number in range(10_000)]
     shell = {"planes": 6, "satellites_per_plane": 8, "altitude_km": 1200, "inclination_deg": 70}
