@@ -1,9 +1,10 @@
 """The cost of one faulty replica, for every protocol: blocks, time and messages.
 
 `python -m benchmarks.one_faulty [PROTOCOL ...]` prints the table of `docs/protocols.md`. A committee is as small as can
-tolerate one Byzantine replica. That one does each thing of the menu in turn, and what a search of 50 runs has found to
-slow the protocol most (see `quorbit.fuzz.search`). Each runs in the same ten networks, whose pairs of replicas draw
-delays of 5 to 45 ms; Δ is 50 ms. Computing takes no time. What costs most on average is shown.
+tolerate one Byzantine replica; where planes agree first, it is four planes of four. That replica does each thing of the
+menu in turn, and what a search of 50 runs has found to slow the protocol most (see `quorbit.fuzz.search`). Each runs in
+the same ten networks, whose pairs of replicas draw delays of 5 to 45 ms; Δ is 50 ms. Computing takes no time. What
+costs most on average is shown.
 """
 
 from __future__ import annotations
@@ -83,7 +84,10 @@ def tables_of(name: str, network: int, fault: Tables | None) -> Tables:
         "expect": {},
         "fault": [{"kind": "byzantine", "target": [f"replica/{EVIL}"], "window_s": [0.0], "behaviour": "silent"}],
     }
-    if not is_bearable(tables, facts):
+    if facts.by_plane:
+        # Without planes it would be PBFT. Replica 0 represents its plane, where a faulty one does most harm.
+        tables["committee"][0]["count"], tables["consensus"]["parameters"] = n * n, {"plane_size": n}
+    elif not is_bearable(tables, facts):
         tables["committee"][0]["count"] = n + 1
     if fault is None:
         del tables["fault"]

@@ -1,6 +1,7 @@
 """What studies say in docs/: `make studies` writes their tables, and draws their charts.
 
-It takes some quarter of an hour on two cores. Runs that are in `studies/` already are not made again.
+All of it takes hours of CPU time. `python -m benchmarks.studies NAME ...` writes only the tables of these names. Runs
+that are in `studies/` already are not made again.
 """
 
 from __future__ import annotations
@@ -8,6 +9,7 @@ from __future__ import annotations
 import re
 import subprocess
 import sys
+from collections.abc import Collection
 from functools import cache
 from pathlib import Path
 from typing import Final
@@ -28,12 +30,21 @@ BLOCK: Final = re.compile(
 )
 
 
-def main() -> int:
-    """Write each study's table, and its chart, wherever a page has a place for it."""
+def main(names: Collection[str]) -> int:
+    """Write each study's table, and its chart, wherever a page has a place for it; only those of `names`, if any."""
     pages = {file: file.read_text(encoding="utf-8") for file in PAGES}
+    known = {block[2] for page in pages.values() for block in BLOCK.finditer(page)}
+    if unknown := set(names) - known:
+        print(f"there is no table {min(unknown)}: use {', '.join(sorted(known))}", file=sys.stderr)
+        return 2
+    wanted = set(names) or known
+
+    def rewrite(block: re.Match[str]) -> str:
+        return f"{block[1]}{printed(block[3])}{block[4]}" if block[2] in wanted else block[0]
+
     for file, page in pages.items():
-        file.write_text(BLOCK.sub(lambda block: f"{block[1]}{printed(block[3])}{block[4]}", page), encoding="utf-8")
-    for study in sorted(set(re.findall(r"pictures/(\w+)\.svg", "".join(pages.values())))):
+        file.write_text(BLOCK.sub(rewrite, page), encoding="utf-8")
+    for study in sorted(wanted.intersection(re.findall(r"pictures/(\w+)\.svg", "".join(pages.values())))):
         draw(study)
     return 0
 
@@ -54,4 +65,4 @@ def draw(study: str) -> None:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(sys.argv[1:]))
