@@ -59,6 +59,7 @@ def test_a_cell_is_what_its_runs_give() -> None:
     scenario = load_scenario(study.scenario, (*study.settings, *variant.settings))
     sweep = Sweep.of({"pbft": scenario}, study.over, {"pbft": worlds_of(scenario)[world]})
     rows = [row for number in range(1, study.repeat + 1) for row in rows_of(sweep.jobs(number))]
-    measured = Comparison.of(rows, "consensus.finality_ms.p50", sweep.over).cells()[0][1]
+    measured = Comparison.of(rows, "consensus.finality_ms.p50", sweep.over, columns=study.columns).cells()[0][1:]
     header, _, *found = table("protocols")
-    assert next(row for row in found if row[0] == "pbft")[header.index(world)] == measured
+    cells, place = next(row for row in found if row[0] == "pbft")[1:], header[0].split(" / ").index(world)
+    assert [cell.split(" / ")[place] for cell in cells] == measured
