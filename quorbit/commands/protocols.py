@@ -24,6 +24,7 @@ _PLANES = (
 """What there is to know of protocols that agree plane by plane."""
 _ABOUT = """
 δ is the delay of a message, Δ the longest that replicas allow for (delta_ms).
+orbitbft is our reading of its paper's abstract, not the authors' protocol.
 quorbit protocols NAME also shows the paper, the view change and the parameters."""
 
 

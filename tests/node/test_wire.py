@@ -42,10 +42,10 @@ from quorbit.consensus.protocols.monadbft import (
     TipCertificate,
     TipTimeout,
 )
-from quorbit.consensus.protocols.mysticeti import FetchVertices, Reference, Vertex, Vertices
+from quorbit.consensus.protocols.mysticeti import FetchRounds, FetchVertices, Reference, Vertex, Vertices
 from quorbit.consensus.protocols.orbitbft import InPlane
 from quorbit.consensus.protocols.pbft import NewView, Prepared, PrePrepare, StableCheckpoint, ViewChange
-from quorbit.consensus.protocols.raft import AppendEntries, Granted, LeaderHeartbeat, Outdated, RequestVote
+from quorbit.consensus.protocols.raft import AppendEntries, Behind, Granted, LeaderHeartbeat, Outdated, RequestVote
 from quorbit.consensus.protocols.streamlet import Echo
 from quorbit.consensus.protocols.tendermint import NIL, RoundCertificate, Standing, TendermintProposal
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
@@ -128,6 +128,7 @@ SAMPLES: dict[type[Message], tuple[Message, int, int]] = {
     TipTimeout: (TipTimeout(View(5), CERTIFICATE, TIPS, TIP, signature=b"s" * 64), 0, 8),
     Vertex: (VERTEX, 2048, 1),
     FetchVertices: (FetchVertices((b"n" * 32,), View(1), signature=b"s" * 64), 0, 1),
+    FetchRounds: (FetchRounds(((View(1), View(9)),), 32_000, signature=b"s" * 64), 0, 1),
     Vertices: (Vertices((VERTEX,), signature=b"s" * 64), 2048, 2),
     Car: (CAR, 512, 4),
     Acknowledge: (Acknowledge(ReplicaId(3), BATCH, signature=b"s" * 64), 0, 1),
@@ -143,6 +144,7 @@ SAMPLES: dict[type[Message], tuple[Message, int, int]] = {
     LeaderHeartbeat: (LeaderHeartbeat(View(3), BLOCK.id, Height(1), Height(0), signature=b"s" * 64), 0, 1),
     RequestVote: (RequestVote(View(4), View(3), Height(1), True, signature=b"s" * 64), 0, 1),
     Granted: (Granted(View(4), False, signature=b"s" * 64), 0, 1),
+    Behind: (Behind(View(4), signature=b"s" * 64), 0, 1),
     Outdated: (Outdated(View(4), signature=b"s" * 64), 0, 1),
 }
 """Each kind of message with the bytes of transactions beside it and the distinct signatures that it carries."""
