@@ -6,7 +6,8 @@ a delay map answers in integer nanoseconds.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Final, Protocol
@@ -136,22 +137,56 @@ def _linked(delay_ns: IntArray) -> BoolArray:
     return linked
 
 
-class DelayMap(Protocol):
+class DelayMap(ABC):
     """Answers delay questions for the members of a committee, and for clients who send to them."""
 
-    @property
-    def endpoints(self) -> tuple[str, ...]:
-        """The members' endpoints in replica order; two replicas may share one."""
+    endpoints: tuple[str, ...]
+    """The members' endpoints in replica order; two replicas may share one."""
 
     @property
+    @abstractmethod
     def constant(self) -> bool:
         """True if `at` gives the same snapshot at every time."""
 
+    @abstractmethod
     def at(self, now_ns: int) -> Snapshot:
         """The snapshot in force `now_ns` after the start; the same object within an update step."""
 
+    @abstractmethod
     def changes_ns(self, until_ns: int) -> list[int]:
         """The times in (0, `until_ns`] at which another snapshot may come into force, ascending."""
+
+    # The defaults below are for delays that do not follow from orbits.
+
+    def link_changes_ns(self, until_ns: int) -> Collection[int]:
+        """Return the times in (0, `until_ns`] at which links may come or go. Their delays may change more often."""
+        return self.changes_ns(until_ns)
+
+    def choices_ns(self, until_ns: int) -> Collection[int]:
+        """Return those of `link_changes_ns` at which links are chosen anew. They are quicker to find."""
+        return self.changes_ns(until_ns)
+
+    def measured(self, now_ns: int) -> Snapshot:
+        """Return the snapshot in force with the delays of this very time; those of `at` may be older."""
+        return self.at(now_ns)
+
+    def struck(self, begin_ns: int) -> IntArray | None:
+        """Count for each receiver the senders that an outage beginning then cuts off or reroutes, int64[receivers].
+        Returns None if only a map without the outage can tell."""
+        return None
+
+    def detour_ns(self) -> int | None:
+        """Return a time within which all members reach each other at the start; None if only routes can tell."""
+        return None
+
+    def reuse_links(self, other: DelayMap, until_ns: int | None = None) -> None:
+        """Take the links that another map of the scenario has found: all of them, or those before `until_ns` if its
+        outages differ from then on."""
+        return
+
+    def forget(self) -> None:
+        """Free the memory of delays that can be computed again."""
+        return
 
 
 @dataclass(frozen=True)
@@ -211,7 +246,7 @@ class DirectRoutes:
 _NONE: Final = frozenset[int]()
 
 
-class MatrixDelays:
+class MatrixDelays(DelayMap):
     """A plan from a fixed matrix of one-way delays: laboratory networks and fibre.
 
     Every pair has a link of its own and members do not relay, so an outage of an endpoint cuts its pairs, an
@@ -294,7 +329,7 @@ class MatrixDelays:
         return cut
 
 
-class Among:
+class Among(DelayMap):
     """The first `count` members of a plan, by themselves: see `DelayMap`. The committee, where clients come after
     it."""
 

@@ -15,6 +15,7 @@ from quorbit.result.model import Result
 from quorbit.scenario import Scenario, make_scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world.episodes import episodes_of
+from quorbit.world.plans import network_model_of
 from quorbit.world.targets import Directory
 
 MS = 1_000_000
@@ -31,7 +32,7 @@ def constant(n: int, delay_ms: float) -> IntArray:
     return delay_ns
 
 
-class Stepping:
+class Stepping(DelayMap):
     """A plan that goes from matrix to matrix at given times."""
 
     constant = False
@@ -56,6 +57,7 @@ def world_over(plan: DelayMap, scenario: Scenario) -> Any:
         scenario=scenario,
         plan=plan,
         whole_plan=plan,
+        network=network_model_of(scenario, plan),
         weights=tuple(block.weight for block in scenario.committee for _ in range(block.count or 0)),
         warnings=(),
         target=directory.resolve,

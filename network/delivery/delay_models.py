@@ -17,8 +17,8 @@ from quorbit.network.menu import Key
 
 
 @dataclass(frozen=True)
-class NetworkModel:
-    """All that scenarios, plans and channels need to know of a network model (see `network.menu`)."""
+class ModelEntry:
+    """One choice of `network.model`: its keys, and where its delays come from (see `network.menu`)."""
 
     name: str
     does: str
@@ -62,20 +62,20 @@ _INTERVAL = (
     Key("delay_high_ms", "ms or 0", "Greatest one-way delay in ms."),
 )
 
-MODELS: dict[str, NetworkModel] = {
+MODELS: dict[str, ModelEntry] = {
     model.name: model
     for model in (
-        NetworkModel(
+        ModelEntry(
             "latency", "routed propagation delay, and transmission at the slowest link of the route", laboratory=False
         ),
-        NetworkModel("links", "messages cross every link one by one, with queues", laboratory=False),
-        NetworkModel(
+        ModelEntry("links", "messages cross every link one by one, with queues", laboratory=False),
+        ModelEntry(
             "fixed",
             "one delay for all pairs",
             keys=(Key("delay_ms", "ms or 0", "One-way delay in ms of every message."),),
             typical_ms=lambda delay_ms: delay_ms,
         ),
-        NetworkModel(
+        ModelEntry(
             "normal",
             "each message draws its delay from a normal distribution",
             keys=(
@@ -86,7 +86,7 @@ MODELS: dict[str, NetworkModel] = {
             mean_ms=_mean_above_zero,
             draw=lambda rng, count, mean_ms, std_ms: rng.normal(mean_ms, std_ms, count),
         ),
-        NetworkModel(
+        ModelEntry(
             "uniform",
             "each message draws its delay from an interval",
             keys=_INTERVAL,
@@ -94,15 +94,15 @@ MODELS: dict[str, NetworkModel] = {
             mean_ms=_middle,
             draw=lambda rng, count, low_ms, high_ms: rng.uniform(low_ms, high_ms, count),
         ),
-        NetworkModel(
+        ModelEntry(
             "pairs",
             "each pair draws one delay from an interval for the whole run, so that a way round may be the shortest",
             keys=_INTERVAL,
             typical_ms=_middle,
             draw_pairs=lambda rng, count, low_ms, high_ms: rng.uniform(low_ms, high_ms, count),
         ),
-        NetworkModel("matrix", "the delays of a CSV", file="file"),
-        NetworkModel(
+        ModelEntry("matrix", "the delays of a CSV", file="file"),
+        ModelEntry(
             "internet", "regions with uplinks and downlinks, where each message draws its latency", file="regions_file"
         ),
     )

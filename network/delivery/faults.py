@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import random
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import ClassVar, Literal
 
@@ -455,3 +455,9 @@ class Doubling(Forwarding):
 NETWORK_FAULTS: dict[str, type[NetworkFault]] = {
     fault.name: fault for fault in (Partition, OneWayPartition, Losing, LosingSent, LosingReceived, Slow, Duplicate)
 }
+
+
+def doubled(forwarding: Forwarding, faults: Iterable[NetworkFault]) -> Forwarding:
+    """Wrap a forwarding in those of the faults that duplicate messages, if there are any."""
+    duplicates = [fault for fault in faults if isinstance(fault, Duplicate)]
+    return Doubling(forwarding, duplicates) if duplicates else forwarding

@@ -5,7 +5,7 @@ The description is plain numbers, so that it can travel: the virtual engine and 
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from quorbit.network.delay_map import DelayMap
@@ -39,6 +39,10 @@ class ChannelConfig:
     storage: StoreAndForwardRules | None = None
     """The rules by which messages wait for a contact; None where they need a route at once."""
 
+    def undisturbed(self) -> ChannelConfig:
+        """Return the same channels without faults, in which each message takes the delay of its route at once."""
+        return replace(self, by_links=False, faults=(), storage=None)
+
 
 class ChannelStack(NamedTuple):
     """The channels of a run."""
@@ -47,11 +51,6 @@ class ChannelStack(NamedTuple):
     """The outermost channel, which every passage enters."""
     faults: dict[int, NetworkFault]
     """The faults that strike on it, by their number."""
-
-    @property
-    def storing(self) -> StoreAndForward | None:
-        """The channel in which messages wait, if they do."""
-        return self.channel if isinstance(self.channel, StoreAndForward) else None
 
 
 def channels(conditions: ChannelConfig, plan: DelayMap, chance: Chance) -> ChannelStack:

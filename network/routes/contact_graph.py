@@ -11,7 +11,10 @@ from collections.abc import Collection, Iterable
 from heapq import heappop, heappush
 from typing import Final, NamedTuple
 
-from quorbit.network.routes.contacts import Contact
+import numpy as np
+
+from quorbit.network.arrays import UNREACHABLE, IntArray
+from quorbit.network.routes.contacts import Contact, ContactPlan
 
 Edge = tuple[int, int]
 """A directed link, as the nodes at its ends."""
@@ -103,3 +106,28 @@ class ContactGraph:
             legs.append(found[node])
             node = found[node].before
         return legs[::-1]
+
+
+class ContactDelays:
+    """The least delays between members whose messages wait for contacts, but neither queue nor take time to send."""
+
+    def __init__(self, plan: ContactPlan) -> None:
+        self._plan = plan
+        self._graph = ContactGraph(plan.contacts, len(plan.names))
+        self._known: dict[tuple[int, int], IntArray] = {}
+
+    def from_member(self, source: int, sent_ns: int) -> IntArray:
+        """Return the delay to each member of a message sent at a time, int64[members], or `UNREACHABLE`."""
+        if (source, sent_ns) not in self._known:
+            self._known[source, sent_ns] = np.array(self._search(source, sent_ns), dtype=np.int64)
+        return self._known[source, sent_ns]
+
+    def _search(self, source: int, sent_ns: int) -> list[int]:
+        start, within_ns = self._plan.members[source], self._plan.within_ns[source]
+        found = self._graph.arrivals(start, sent_ns, booked=False)
+        delays_ns = [
+            within_ns if node == start else found[node].arrives_ns - sent_ns if node in found else UNREACHABLE
+            for node in self._plan.members
+        ]
+        delays_ns[source] = 0
+        return delays_ns

@@ -21,7 +21,7 @@ import numpy as np
 
 from quorbit.network.arrays import UNREACHABLE, IntArray
 from quorbit.network.cache import Cache
-from quorbit.network.delay_map import Outage, Snapshot
+from quorbit.network.delay_map import DelayMap, Outage, Snapshot
 from quorbit.network.routes.contacts import ContactFinder, ContactPlan
 from quorbit.network.routes.handover import Choices, Handover, grid_ns
 from quorbit.network.routes.isl_cache import KEPT, ROOM_BYTES
@@ -34,7 +34,7 @@ from quorbit.network.space.isl import crosses_planes
 from quorbit.network.space.links import LinkRates, Links, Topology
 
 
-class OrbitDelays:
+class OrbitDelays(DelayMap):
     """See `DelayMap`. With None for an interval, links or delays stay as they were at the start."""
 
     def __init__(
@@ -78,7 +78,7 @@ class OrbitDelays:
         self.receivers = self._nodes.receivers(self.senders)
         self._receiving = len(self.endpoints) if receivers is None else receivers
         self._update_interval_ns = update_interval_ns
-        self._outages = tuple(outages)
+        self.outages = tuple(outages)
         boundaries_ns = tuple(sorted({time for outage in outages for time in outage.boundaries_ns}))
         choices = Choices(reconfiguration_interval_ns, reconfiguration_offset_ns, boundaries_ns)
         self.handover = Handover(topology, choices, outages, isl_acquisition_ns)
@@ -99,7 +99,7 @@ class OrbitDelays:
     def constant(self) -> bool:
         """True if links and delays never change."""
         moves = self._update_interval_ns is not None or self.handover.choices.interval_ns is not None
-        return not moves and not self._outages
+        return not moves and not self.outages
 
     def at(self, now_ns: int) -> Snapshot:
         """See `DelayMap.at`."""
@@ -115,14 +115,11 @@ class OrbitDelays:
         return snapshot
 
     def measured(self, now_ns: int) -> Snapshot:
-        """The snapshot in force, with delays of this very time: those of `at` may be older, and differ between plans
-        whose links were chosen at different times."""
+        """See `DelayMap.measured`."""
         return self._snapshot(self._step(now_ns)[0], now_ns)
 
     def struck(self, begin_ns: int) -> IntArray | None:
-        """For each receiver the number of senders whose messages an outage that begins then cuts off or sends another
-        way, int64[receivers]. None where links change for another reason, too, so that only a plan without the outage
-        can tell."""
+        """See `DelayMap.struck`. It is None where links change for another reason, too."""
         if begin_ns not in self._alone_ns or self.handover.changes_anyway(begin_ns):
             return None
         if begin_ns not in self._struck:
@@ -163,8 +160,7 @@ class OrbitDelays:
         return ContactFinder(self.topology, self._nodes, self._rates, foreseen, self.handover.acquisition_ns)
 
     def detour_ns(self) -> int | None:
-        """A time in ns within which all members reach each other at the start; None if only routes can tell, which cost
-        much more (see `ShortestPaths.detour_ns`)."""
+        """See `DelayMap.detour_ns`. Routes cost much more (see `ShortestPaths.detour_ns`)."""
         mesh = self.mesh(0)
         detour_ns = mesh.ways.detour_ns(self.senders, self.receivers)
         if detour_ns is None or (mesh.within_ns == UNREACHABLE).any():
@@ -180,6 +176,25 @@ class OrbitDelays:
         updates_ns = np.arange(self._update_interval_ns, until_ns + 1, self._update_interval_ns)
         both_ns: list[int] = np.union1d(updates_ns, np.array(times_ns, dtype=np.int64)).tolist()
         return both_ns
+
+    def link_changes_ns(self, until_ns: int) -> set[int]:
+        """See `DelayMap.link_changes_ns`."""
+        return self.handover.changes_ns(until_ns)
+
+    def choices_ns(self, until_ns: int) -> set[int]:
+        """See `DelayMap.choices_ns`."""
+        return self.handover.choices.until_ns(until_ns)
+
+    def reuse_links(self, other: DelayMap, until_ns: int | None = None) -> None:
+        """See `DelayMap.reuse_links`."""
+        if not isinstance(other, OrbitDelays):
+            return
+        if until_ns is None:
+            self.handover.share(other.handover)
+        else:
+            self.handover.follow(other.handover, until_ns)
+        if self.endpoints == other.endpoints:
+            self._contacts = other._contacts  # they do not depend on outages
 
     def _step(self, now_ns: int) -> tuple[int, int]:
         """The times `begin_ns` and `instant_ns` of the step in force."""
@@ -225,7 +240,7 @@ class OrbitDelays:
 
     def _choose(self, begin_ns: int) -> OrbitInterval:
         """The interval that begins at `begin_ns`, with those of the chosen links that carry."""
-        active = [outage for outage in self._outages if outage.active(begin_ns)]
+        active = [outage for outage in self.outages if outage.active(begin_ns)]
         down = self._nodes.down(name for outage in active for name in outage.endpoints)
         chosen_ns = self.handover.choices.last_ns(begin_ns)
         links = self.handover.links(chosen_ns)

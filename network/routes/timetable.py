@@ -20,7 +20,7 @@ EVERYBODY: Final = slice(None)
 
 
 @dataclass(frozen=True, eq=False)
-class Timetable:
+class Timetable(DelayMap):
     """See `DelayMap`; knows the routes of one member only, or those of all.
 
     `times_ns` is int64[steps], ascending from 0: from each of them the same row of `delay_ns` and `hops`, both

@@ -166,8 +166,8 @@ def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatch
     Raises ValueError if members do not speak through satellites.
     """
     # Clients have places in the world's own plan, and no votes.
-    plan, scenario = world.plan_between(world.plan.endpoints), world.scenario
-    if not isinstance(plan, OrbitDelays) or not plan.endpoints:
+    plan, scenario = world.over(world.plan_between(world.plan.endpoints)).network.orbits, world.scenario
+    if plan is None or not plan.endpoints:
         raise ValueError("needs a committee that speaks through satellites")
     protocol = protocol_of(scenario.consensus.protocol, scenario.consensus.protocol_folder)
     committee = committee_of(world, protocol)
@@ -228,12 +228,11 @@ def _halted_until_s(world: World, committee: Committee, down: BoolArray, at_s: f
     """When a quorum hangs together again after the places in `down`, bool[place], have failed at a time, and the others
     have chosen their links anew: that time itself if they halt nobody, None if it is not before the end of the run."""
     scenario, at_ns = world.scenario, round(at_s * SECOND_NS)
-    members = world.plan_between(world.plan.endpoints)
-    assert isinstance(members, OrbitDelays), "members speak through satellites"
+    members = world.over(world.plan_between(world.plan.endpoints)).network.mesh()
     outage = Outage(at_ns, None, frozenset(members.node_names[place] for place in np.flatnonzero(down).tolist()))
     outages = [*outages_of(scenario, world.episodes), outage]
-    without = plan_of(scenario, members.endpoints, world.topology, outages)
-    assert isinstance(without, OrbitDelays), "an outage leaves a plan what it is"
+    without = world.over(plan_of(scenario, world.plan.endpoints, world.topology, outages)).network.orbits
+    assert without is not None, "an outage leaves a plan what it is"
     lost = down[without.senders]
     if int(_stakes(committee)[~lost].sum()) < committee.quorum:
         return None

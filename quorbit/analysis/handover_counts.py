@@ -3,9 +3,8 @@
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
-from quorbit.network.delay_map import DelayMap
+from quorbit.network.model import NetworkModel
 from quorbit.network.routes.handover import Turn
-from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.links import Topology
 
@@ -13,24 +12,25 @@ MOST_UNSEEN: Final = 2000
 """Greatest number of choices of links that a result looks at again: about 10 s of work for a shell of Starlink."""
 
 
-def turns_until(plan: DelayMap, until_ns: int) -> dict[int, Turn] | None:
+def turns_until(network: NetworkModel, until_ns: int) -> dict[int, Turn] | None:
     """What each choice of links after the start brought that was not there before, by its time.
 
     None without satellites, and where a run passed by more than `MOST_UNSEEN` choices without asking for a route.
     """
-    if not isinstance(plan, OrbitDelays) or plan.handover.unseen(until_ns) > MOST_UNSEEN:
+    plan = network.orbits
+    if plan is None or plan.handover.unseen(until_ns) > MOST_UNSEEN:
         return None
     return dict(zip(sorted(plan.handover.choices.until_ns(until_ns)), plan.handover.turns(until_ns), strict=True))
 
 
-def lasers_at_start(plan: DelayMap) -> int | None:
+def lasers_at_start(network: NetworkModel) -> int | None:
     """Number of laser links that are chosen at the start; None without satellites."""
-    return len(plan.handover.lasers(0).pairs) if isinstance(plan, OrbitDelays) else None
+    return None if network.orbits is None else len(network.orbits.handover.lasers(0).pairs)
 
 
 def handover_rows(
     topology: Topology | None,
-    plan: DelayMap,
+    network: NetworkModel,
     until_ns: int,
     each: Callable[[Sequence[int]], Iterable[int]] = iter,
 ) -> list[dict[str, float | None]]:
@@ -40,9 +40,9 @@ def handover_rows(
     lasers together were chosen, by the number of acquisitions. `each` goes through the times of the choices, and may
     tell somebody how many are done.
     """
-    if topology is None or not isinstance(plan, OrbitDelays):
+    if topology is None or network.orbits is None:
         return []
-    handover = plan.handover.over(topology)
+    handover = network.orbits.handover.over(topology)
     times_ns = sorted(handover.choices.until_ns(until_ns))
     if not times_ns:
         return []

@@ -42,8 +42,8 @@ class Arrivals:
 def plan_from(world: World, names: Sequence[str]) -> OrbitDelays:
     """The plan from these places. Raises ValueError for one that is not in the network or does not speak through
     satellites."""
-    plan = world.plan_between(names)
-    if not isinstance(plan, OrbitDelays):
+    plan = world.over(world.plan_between(names)).network.orbits
+    if plan is None:
         raise ValueError("needs satellites, and a place that speaks through them")
     return plan
 
@@ -51,10 +51,10 @@ def plan_from(world: World, names: Sequence[str]) -> OrbitDelays:
 def everywhere_ms(world: World, replica: int, at_ns: int) -> float | None:
     """The least time in ms from a replica to the last satellite; None where all satellites are replicas or none is,
     where messages wait for contacts, and where there is no way to some."""
-    plan, constellation = world.whole_plan, world.constellation
+    plan, constellation = world.network.orbits, world.constellation
     in_orbit = sum(place_of(endpoint) == ORBIT for endpoint in set(world.plan.endpoints))
-    waits = world.scenario.network.store_and_forward
-    if not isinstance(plan, OrbitDelays) or constellation is None or waits or not 0 < in_orbit < len(constellation):
+    waits = world.network.contacts is not None
+    if plan is None or constellation is None or waits or not 0 < in_orbit < len(constellation):
         return None
     delay_ns, _ = plan.mesh(at_ns).ways.arrivals(int(plan.senders[replica]))
     last_ns = int(delay_ns[: len(constellation)].max())

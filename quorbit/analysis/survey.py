@@ -13,7 +13,6 @@ from quorbit.analysis.handover_counts import handover_rows
 from quorbit.analysis.station_coverage import station_rows, watched_s
 from quorbit.network.arrays import UNREACHABLE, IntArray
 from quorbit.network.delay_map import DelayMap, Snapshot
-from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constants import SECOND_NS, propagation_ns
 from quorbit.scenario import Scenario
 from quorbit.world.build import World, build_world
@@ -84,7 +83,7 @@ def survey(
         "conditions": condition_rows(world, at_s[0], max(at_s) or scenario.duration_s),
         "stations": station_rows(world, watched_s(at_s)),
         "handovers": handover_rows(
-            world.topology, world.whole_plan, until_ns, lambda times: each(times, "counting handovers")
+            world.topology, world.network, until_ns, lambda times: each(times, "counting handovers")
         ),
         "links": links,
         "routes": routes,
@@ -205,9 +204,9 @@ def route_histories(
 def _read_ns(plan: DelayMap, until_ns: int) -> list[int]:
     """The times in (0, `until_ns`] at which histories are read, ascending."""
     changes_ns = plan.changes_ns(until_ns)
-    if len(changes_ns) <= MOST_READ or not isinstance(plan, OrbitDelays):
+    if len(changes_ns) <= MOST_READ:
         return changes_ns
-    return sorted(plan.handover.choices.until_ns(until_ns).union(range(MINUTE_NS, until_ns + 1, MINUTE_NS)))
+    return sorted({*plan.choices_ns(until_ns), *range(MINUTE_NS, until_ns + 1, MINUTE_NS)})
 
 
 def _history(

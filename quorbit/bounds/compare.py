@@ -9,11 +9,9 @@ from typing import Annotated, NamedTuple
 
 import numpy as np
 
-from quorbit.bounds.contact_arrivals import ContactArrivals
 from quorbit.bounds.dag import DagRounds, leaders_of
-from quorbit.bounds.earliest_arrival import PlanArrivals
+from quorbit.bounds.earliest_arrival import earliest_arrivals
 from quorbit.bounds.prediction import (
-    RANDOM_MODELS,
     Prediction,
     mean_delay_s,
     monte_carlo_bound,
@@ -31,9 +29,7 @@ from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.report_part import DW13, NEITHER, OR_INF, ReportPart, Source, Unit
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
-from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.spreading import DISSEMINATIONS
-from quorbit.scenario.places import ORBIT, place_of
 from quorbit.world.features import Feature
 from quorbit.world.run_settings import Setup, epoch_length_ns, protocol_parameters
 
@@ -122,11 +118,11 @@ def compare(setup: Setup, metrics: BlockMetrics) -> tuple[BoundComparison, Block
         return _no_bound("the protocol, with these parameters, has no known bound"), NO_BLOCKS
     if any(fault.leaders is not None for fault in setup.scenario.fault):
         return _no_bound("a schedule says who leads"), NO_BLOCKS
-    if setup.scenario.network.model == "internet":
-        return _no_bound("uplinks queue, and every message draws its own latency"), NO_BLOCKS
+    if why := setup.world.network.why_no_bound:
+        return _no_bound(why), NO_BLOCKS
     if not len(metrics.finality_ns[0]):
         return _no_bound("no block became final"), NO_BLOCKS
-    if setup.scenario.network.model in RANDOM_MODELS:
+    if setup.world.network.draws is not None:
         if isinstance(shape, Dag):
             return _no_bound("every message draws its delay, and a DAG's rounds all hang together"), NO_BLOCKS
         return _monte_carlo_bound(setup, metrics), NO_BLOCKS
@@ -153,7 +149,7 @@ def _no_bound(why: str, forks: Prediction | None = None, stale: Prediction | Non
 
 def bounds_of_blocks(setup: Setup, metrics: BlockMetrics) -> BlockBounds:
     """The bounds of all blocks that are final for the median replica of their base."""
-    ledger, plan = metrics.ledger, _plan_arrivals(setup, metrics.duration_ns)
+    ledger, plan = metrics.ledger, earliest_arrivals(setup.world, metrics.duration_ns)
     rows, measured_ns = metrics.finality_ns
     start_ns = ledger.proposed_ns[rows]
     final_ns = start_ns + measured_ns
@@ -223,21 +219,6 @@ def _lead(setup: Setup, ledger: Ledger) -> Leaders:
         return in_turn
     led = {block.view: block.proposer for block in ledger.blocks}
     return lambda committee, view: led.get(view, in_turn(committee, view))
-
-
-def _plan_arrivals(setup: Setup, until_ns: int) -> PlanArrivals | ContactArrivals:
-    """The earliest arrivals of what a scenario's replicas say to each other."""
-    if setup.config.conditions.storage is not None:
-        return ContactArrivals(setup.config.conditions.storage.plan)
-    network, whole_plan = setup.scenario.network, setup.world.whole_plan
-    relayed = DISSEMINATIONS[network.dissemination].relayed
-    # Satellites are on the routes anyway.
-    around = [replica for replica, endpoint in enumerate(setup.world.plan.endpoints) if place_of(endpoint) != ORBIT]
-    one_by_one = relayed or network.model == "links"
-    links = whole_plan if one_by_one and isinstance(whole_plan, OrbitDelays) else None
-    jumps_ns = whole_plan.handover.changes_ns(until_ns) if isinstance(whole_plan, OrbitDelays) else None
-    passing_on = around if relayed else None
-    return PlanArrivals(setup.world.plan, until_ns, links=links, passing_on=passing_on, jumps_ns=jumps_ns)
 
 
 def _incidents(
@@ -320,9 +301,7 @@ def _monte_carlo_bound(setup: Setup, metrics: BlockMetrics) -> BoundComparison:
     shape = setup.facts.shape
     # Neighbours in a chain share all but one of its periods: at most `chain` times the variance of independent ones.
     independent = len(measured) / (shape.chain if isinstance(shape, Chained) else 1)
-    mean_ns, se_ns, draws = monte_carlo_bound(
-        setup.scenario, setup.facts, setup.committee, DRAWN_PER_BLOCK * independent
-    )
+    mean_ns, se_ns, draws = monte_carlo_bound(setup.world, setup.facts, setup.committee, DRAWN_PER_BLOCK * independent)
     # A sound run's blocks scatter as the draws do. Their own scatter is a bad estimate where they are few.
     measured_se = se_ns * math.sqrt(draws / independent)
     finding = _beside_draws(setup, metrics.ledger, measured_mean - mean_ns, math.hypot(se_ns, measured_se))
@@ -368,9 +347,9 @@ def _not_as_drawn(setup: Setup, ledger: Ledger) -> str:
 def _predictions(setup: Setup, metrics: BlockMetrics) -> tuple[Prediction, Prediction] | None:
     """Fork rate and stale rate from the delays alone or, where blocks take other ways or their size counts, from how
     this run's have spread; None where there is no mean delay."""
-    network = setup.scenario.network
+    network = setup.world.network
     interval_s = protocol_parameters(setup.scenario, setup.protocol).block_interval_s
-    if network.model in ("internet", "links") or DISSEMINATIONS[network.dissemination].relayed:
+    if network.queues or DISSEMINATIONS[setup.scenario.network.dissemination].relayed:
         found = metrics.propagation()
         # Theory does not know of miners whom no block reaches.
         mean_s = None if found.t100_ms is None or found.mean_weighted_ms is None else found.mean_weighted_ms / 1e3

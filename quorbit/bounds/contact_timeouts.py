@@ -16,11 +16,12 @@ from quorbit.consensus.replica import Dag, Lockstep, Lottery, ProtocolFacts, Rep
 from quorbit.consensus.types import View, round_robin
 from quorbit.measure.statistics import reached_at
 from quorbit.network.arrays import BoolArray, IntArray
+from quorbit.network.model import DAY_NS
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.scenario.mistakes import Mistake
 from quorbit.time_units import length_text
 from quorbit.world.run_settings import Setup, committee_of, protocol_parameters
-from quorbit.world.storing import DAY_NS, contacts_until, longest_wait_s, usual_pass_s, waits_over_ns, who_is_apart
+from quorbit.world.storing import contacts_until, longest_wait_s, usual_pass_s, waits_over_ns, who_is_apart
 
 if TYPE_CHECKING:
     from quorbit.scenario import Scenario
@@ -44,7 +45,7 @@ INTERVALS: Final = (*PACES, MINING_INTERVAL)
 def setup_of(world: World, protocol: type[Replica]) -> Setup:
     """The setup of a run, with what the scenario leaves to the waits of its network. Raises `ScenarioError` where
     somebody never hears of somebody else, and nobody says what Δ is."""
-    if not world.scenario.network.store_and_forward:
+    if world.network.contacts is None:
         return Setup(world, protocol)
     scenario = world.scenario
     consensus, found = scenario.consensus, from_contacts(world, protocol)
@@ -91,7 +92,7 @@ def _too_short(world: World, timeout_ms: float | None) -> Iterator[str]:
 
 def _intact_contacts(scenario: Scenario, found: Mapping[str, float]) -> Iterator[str]:
     """Warn if Δ was `found` from contacts of which faults take some away."""
-    kinds = dict.fromkeys(each.kind for each in scenario.fault if bound_ignores(scenario, each.kind, each.behaviour))
+    kinds = dict.fromkeys(each.kind for each in scenario.fault if bound_ignores(each.kind, each.behaviour, waits=True))
     if kinds and "delta_ms" in found:
         yield (
             f"the bound and Δ = {length_text(found['delta_ms'] / 1e3)} are those of the intact network: under its"

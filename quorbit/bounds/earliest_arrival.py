@@ -13,12 +13,16 @@ from typing import Final
 
 import numpy as np
 
+from quorbit.bounds.contact_arrivals import ContactArrivals
 from quorbit.bounds.zero_load import FAR
 from quorbit.network.arrays import UNREACHABLE, FloatArray, IntArray
 from quorbit.network.delay_map import DelayMap
-from quorbit.network.routes.mesh import Mesh
-from quorbit.network.routes.orbit_delays import OrbitDelays
+from quorbit.network.model import AHEAD_NS
+from quorbit.network.routes.mesh import Mesh, MeshSource
 from quorbit.network.routes.routing import HOPS, Graph
+from quorbit.network.spreading import DISSEMINATIONS
+from quorbit.scenario.places import ORBIT, place_of
+from quorbit.world.build import World
 
 MANY: Final = 1 << 62
 """Stands for more times of sending than there are steps."""
@@ -104,7 +108,7 @@ class PlanArrivals:
         plan: DelayMap,
         until_ns: int,
         *,
-        links: OrbitDelays | None = None,
+        links: MeshSource | None = None,
         passing_on: Sequence[int] | None = None,
         jumps_ns: Iterable[int] | None = None,
     ) -> None:
@@ -181,7 +185,29 @@ class PlanArrivals:
         return delay_ns
 
 
-def over_links(meshes: Sequence[Mesh], plan: OrbitDelays, members: int, slack_ns: int = 0) -> IntArray:
+def earliest_arrivals(world: World, until_ns: int | None = None) -> PlanArrivals | ContactArrivals:
+    """Return the earliest arrivals between replicas in a run until `until_ns`.
+
+    Without `until_ns` they are for a prediction: over the routes of the start, or over contacts beyond the run's end.
+    """
+    network, orbits = world.network, world.network.orbits
+    if network.contacts is not None:
+        return ContactArrivals(network.contacts(network.duration_ns + (AHEAD_NS if until_ns is None else 0)))
+    if until_ns is None:
+        return PlanArrivals(world.plan, 0)
+    relayed = DISSEMINATIONS[world.scenario.network.dissemination].relayed
+    # Satellites are on the routes anyway.
+    around = [replica for replica, endpoint in enumerate(world.plan.endpoints) if place_of(endpoint) != ORBIT]
+    return PlanArrivals(
+        world.plan,
+        until_ns,
+        links=orbits if relayed or network.hop_by_hop else None,
+        passing_on=around if relayed else None,
+        jumps_ns=None if orbits is None else orbits.link_changes_ns(until_ns),
+    )
+
+
+def over_links(meshes: Sequence[Mesh], plan: MeshSource, members: int, slack_ns: int = 0) -> IntArray:
     """Delays of the shortest ways between the first `members` of a plan, int64[source, target], over all links that
     any of the meshes has, each with its least delay there less `slack_ns`."""
     nodes = len(plan.node_names)

@@ -9,43 +9,31 @@ from typing import TYPE_CHECKING, Annotated, NamedTuple
 import numpy as np
 from msgspec.structs import replace
 
-from quorbit.bounds.contact_arrivals import ContactArrivals
 from quorbit.bounds.contact_timeouts import setup_of
 from quorbit.bounds.dag import DagRounds
-from quorbit.bounds.earliest_arrival import PlanArrivals
+from quorbit.bounds.earliest_arrival import earliest_arrivals
 from quorbit.bounds.zero_load import FAR, Arrive, Proposals, block_bounds, first_views, rank, turns_needed
 from quorbit.consensus.replica import Dag, LaneCuts, Lottery, ProtocolFacts, Shape
 from quorbit.consensus.types import Committee, View, round_robin
 from quorbit.measure.report_part import Beside, ReportPart, Unit
 from quorbit.measure.statistics import MS, Summary, reached_at, summary
-from quorbit.network.arrays import UNREACHABLE, FloatArray, IntArray
-from quorbit.network.delivery.delay_models import MODELS
-from quorbit.network.routes.orbit_delays import OrbitDelays
+from quorbit.network.arrays import FloatArray, IntArray
 from quorbit.node.chance import numpy_random
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.scenario.quantities import seconds
-from quorbit.world.run_settings import committee_of, draws_of, epoch_length_ns, protocol_parameters
+from quorbit.world.run_settings import committee_of, epoch_length_ns, protocol_parameters
 from quorbit.world.stakes import replicas_within
 
 if TYPE_CHECKING:
     from quorbit.scenario import Scenario
     from quorbit.world.build import World
 
-RANDOM_MODELS = tuple(name for name, model in MODELS.items() if model.draw is not None)
 DRAWS = 400
 """Greatest number of blocks whose delays are drawn for a Monte-Carlo bound."""
 ROUND = 50
 """Number of them that are drawn before its error is looked at again; fewer would not tell how much blocks differ."""
 PRECISE = 0.001
 """Standard error of a Monte-Carlo bound, as a share of it, that nobody needs smaller."""
-AHEAD_NS = 10 * 86_400 * 10**9
-"""Time after the end of a run until which contacts are looked for, where messages wait."""
-WAIT_SAMPLES = 100
-"""Number of instants at which the mean time is taken for which they do."""
-SAMPLES = 16
-"""Number of instants at which a moving network's mean delay is taken."""
-ROUTED_AT_MOST = 8_000
-"""Number of replicas to route to, at all these instants together; larger committees get fewer instants."""
 LEADERS = 60
 """Greatest number of leaders that are tried when a whole scenario's bound is asked for."""
 SETTLED = 10
@@ -113,14 +101,12 @@ class MonteCarlo(NamedTuple):
     """Number of blocks over which it is the mean."""
 
 
-def monte_carlo_bound(
-    scenario: Scenario, facts: ProtocolFacts, committee: Committee, at_least: float = 0
-) -> MonteCarlo:
+def monte_carlo_bound(world: World, facts: ProtocolFacts, committee: Committee, at_least: float = 0) -> MonteCarlo:
     """Draw the delays of `at_least` so many blocks, and of more until the mean is precise; never of more than `DRAWS`.
 
     A block takes n² draws, and the more replicas there are, the less do blocks differ.
     """
-    draws = draws_of(scenario)
+    scenario, draws = world.scenario, world.network.draws
     assert draws is not None, "only random delays need drawing"
     draw = draws.drawer(numpy_random(scenario.seed, "bound"))
 
@@ -163,40 +149,10 @@ def _prediction(p: float, of: int) -> Prediction:
 
 
 def mean_delay_s(world: World, weights: FloatArray, duration_ns: int) -> float | None:
-    """The power-weighted mean delay Σᵢⱼ wᵢwⱼDᵢⱼ over the run, with the diagonal as zero; None where a pair has no
-    route.
-
-    None also where delays are no property of pairs: in an `internet` they hang on what else goes over the uplinks.
-    """
-    scenario, plan = world.scenario, world.plan
-    if scenario.network.model == "internet":
-        return None
+    """Return the power-weighted mean delay Σᵢⱼ wᵢwⱼDᵢⱼ over the run, with the diagonal as zero; None where a pair has
+    no route, or where delays depend on the load."""
     shares = weights / weights.sum()
-    pairs = np.outer(shares, shares)
-    if scenario.network.model in RANDOM_MODELS:
-        mean_ms = MODELS[scenario.network.model].mean_ms
-        assert mean_ms is not None, "what is drawn has a mean"
-        return mean_ms(*scenario.network.values_ms) / 1e3 * float(pairs.sum() - np.trace(pairs))
-    if scenario.network.store_and_forward and isinstance(world.whole_plan, OrbitDelays):
-        return _mean_wait_s(world.whole_plan, pairs, duration_ns)
-    samples = 1 if plan.constant else min(SAMPLES, max(2, ROUTED_AT_MOST // len(weights)))
-    instants = [duration_ns * k // samples for k in range(samples)]
-    means = []
-    for instant in instants:
-        delay_ns = plan.at(instant).mean_delay_ns
-        if (delay_ns == UNREACHABLE).any():
-            return None
-        means.append(float((pairs * delay_ns).sum()) / 1e9)
-    return sum(means) / len(means)
-
-
-def _mean_wait_s(plan: OrbitDelays, pairs: FloatArray, duration_ns: int) -> float | None:
-    """The weighted mean over pairs where messages wait for contacts; None if some never arrive."""
-    everybody = np.arange(len(pairs))
-    arrive = ContactArrivals(plan.contacts(duration_ns + AHEAD_NS))
-    sent_ns = np.linspace(0, duration_ns, WAIT_SAMPLES, endpoint=False).astype(np.int64)[:, None, None]
-    taken_ns = arrive(sent_ns, everybody[:, None], everybody) - sent_ns
-    return None if (taken_ns >= FAR // 2).any() else float((pairs * taken_ns).sum()) / WAIT_SAMPLES / 1e9
+    return world.network.mean_delay_s(np.outer(shares, shares), duration_ns)
 
 
 def shape_of(facts: ProtocolFacts) -> Shape | None:
@@ -239,25 +195,17 @@ def scenario_bound(scenario: Scenario) -> ScenarioBound:
         quorum=committee.quorum,
     )
     shape = shape_of(facts)
-    if shape is None or scenario.network.model == "internet" or scenario.consensus.leaders != "in_turn":
+    if shape is None or world.network.why_no_bound or scenario.consensus.leaders != "in_turn":
         return found
-    if isinstance(shape, Dag):
-        if scenario.network.model in RANDOM_MODELS:
+    if world.network.draws is not None:
+        if isinstance(shape, Dag):
             return found
-        if isinstance(shape, LaneCuts):
-            return _over_leaders(found, facts, _at_start(world), committee, None)
-        return _over_rounds(found, shape, _at_start(world), committee, parameters.leaders)
-    if scenario.network.model in RANDOM_MODELS:
-        drawn = monte_carlo_bound(scenario, facts, committee)
+        drawn = monte_carlo_bound(world, facts, committee)
         return replace(found, finality_ms=drawn.mean_ns / MS, se_ms=drawn.se_ns / MS, draws=drawn.draws)
-    return _over_leaders(found, facts, _at_start(world), committee, epoch_length_ns(scenario, facts))
-
-
-def _at_start(world: World) -> Arrive:
-    """The earliest arrivals of what is said from the start on, over the delays of that moment or over contacts."""
-    if world.scenario.network.store_and_forward and isinstance(world.whole_plan, OrbitDelays):
-        return ContactArrivals(world.whole_plan.contacts(seconds(world.scenario.duration_s) + AHEAD_NS))
-    return PlanArrivals(world.plan, 0).within(0, 0)
+    arrive = earliest_arrivals(world).within(0, 0)
+    if isinstance(shape, Dag) and not isinstance(shape, LaneCuts):
+        return _over_rounds(found, shape, arrive, committee, parameters.leaders)
+    return _over_leaders(found, facts, arrive, committee, epoch_length_ns(scenario, facts))
 
 
 def _over_leaders(

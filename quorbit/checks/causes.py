@@ -106,14 +106,14 @@ def _round_trip_ns(setup: Setup) -> int:
 
 def _oversized_block(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
     """Warn if the largest block that some replica lacks is larger than any pass towards that replica can carry."""
-    storage, ledger = setup.config.conditions.storage, metrics.ledger
-    if storage is None:
+    contacts, ledger = setup.world.network.contacts, metrics.ledger
+    if contacts is None:
         return
     lacking = ledger.held_ns == NOT_YET
     row = max(np.flatnonzero(lacking.any(axis=1)), key=lambda row: ledger.blocks[row].payload.size_bytes, default=None)
     if row is None:
         return
-    plan, block = storage.plan, ledger.blocks[row]
+    plan, block = contacts(setup.config.duration_ns), ledger.blocks[row]
     size_bytes, graph = block.payload.size_bytes, ContactGraph(plan.contacts, len(plan.names))
     small, large = (graph.arrivals(plan.members[block.proposer], 0, size) for size in (0, size_bytes))
     if not any(plan.members[replica] in small.keys() - large.keys() for replica in np.flatnonzero(lacking[row])):

@@ -109,7 +109,7 @@ def _why_not_applicable(setup: Setup) -> str:
         return "no fault makes a replica miss blocks"
     if others := [kind for kind in kinds if kind not in ABSENCES]:
         return f"under {others[0]} faults, requests may have to be repeated"
-    return "answers wait for contacts" if setup.scenario.network.store_and_forward else ""
+    return "" if setup.world.network.contacts is None else "answers wait for contacts"
 
 
 def _slowest_bits_per_s(setup: Setup) -> float:

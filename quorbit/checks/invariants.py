@@ -15,10 +15,10 @@ from quorbit.checks.proposers import Entitled
 from quorbit.consensus.messages import GENESIS, Block, Certificate, Message, QuorumCertificate, votes_in
 from quorbit.consensus.replica import NUMBERED, Dag, Lottery, ProtocolFacts, ViewNames
 from quorbit.consensus.types import BlockId, Committee, ReplicaId, View
-from quorbit.measure.network_load import Copies
 from quorbit.measure.report_part import ReportPart, Unit
 from quorbit.network.arrays import IntArray
 from quorbit.network.cache import Cache
+from quorbit.network.usage import CopyCounts
 from quorbit.node.keys import Notary
 from quorbit.node.mempool import Pool
 from quorbit.node.trace import Observer
@@ -473,7 +473,7 @@ def something_happened_verdict(
     return Verdict("something happened", not violations, detail, tuple(violations))
 
 
-def conservation_verdict(copies: Copies) -> Verdict:
+def conservation_verdict(copies: CopyCounts) -> Verdict:
     """The verdict that each copy of a message was delivered, dropped with a reason, or under way at the end."""
     missing = copies.sent - copies.delivered - copies.dropped - copies.under_way
     if not copies.sent and not missing:

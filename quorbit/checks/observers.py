@@ -25,14 +25,10 @@ from quorbit.measure.digest import Digest
 from quorbit.measure.ledger import Ledger
 from quorbit.measure.one_order import OneOrder
 from quorbit.measure.recorder import ListeningRecorder, Recorder
-from quorbit.network.arrays import IntArray
-from quorbit.network.bus import Directions
-from quorbit.network.delivery.store_and_forward import StoreAndForward
-from quorbit.network.delivery.traffic import Traffic
 from quorbit.node.keys import Notary
 from quorbit.node.mempool import Pool
 from quorbit.node.trace import Observer
-from quorbit.node.wire import Envelope, can_aggregate
+from quorbit.node.wire import can_aggregate
 from quorbit.scenario.fault_menu import FAULTS
 from quorbit.world.run_settings import Setup, protocol_parameters
 from quorbit.world.stakes import committee_with, in_stakes
@@ -45,7 +41,6 @@ AMPLE: Final = 3.0
 class Watch:
     """The observers of one run."""
 
-    traffic: Traffic
     ledger: Ledger
     digest: Digest
     recorder: Recorder
@@ -60,37 +55,6 @@ class Watch:
         return [self.digest, self.ledger, self.recorder, *self.checks]
 
 
-class TrafficWatch(Observer):
-    """Counts each message on the links of its routes, as it leaves."""
-
-    def __init__(self, traffic: Traffic, n: int) -> None:
-        self._traffic = traffic
-        self._directions = Directions(n)
-
-    def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
-        targets = self._directions.targets(envelope.sender, envelope.to)
-        self._traffic.count(envelope.sender, targets, due_ns, envelope.size_bytes, now_ns)
-
-    def carried(
-        self, now_ns: int, source: int, target: int | None, kind: str, size_bytes: int, due_ns: IntArray
-    ) -> None:
-        self._traffic.count(source, self._directions.targets(source, target), due_ns, size_bytes, now_ns)
-
-
-class StorageWatch(Observer):
-    """Follows each message from contact to contact, as its sender did when it left: nodes only tell when it arrives."""
-
-    def __init__(self, traffic: Traffic, storing: StoreAndForward, n: int) -> None:
-        self._traffic = traffic
-        self._storing = storing
-        self._directions = Directions(n)
-
-    def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
-        targets = self._directions.targets(envelope.sender, envelope.to)
-        self._traffic.count_drops(envelope.sender, targets, due_ns, envelope.size_bytes, now_ns)
-        self._storing.carry(envelope.sender, targets, envelope.size_bytes, now_ns)
-
-
 def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
     """The observers for a run; the checks verify signatures with `notary`."""
     facts, committee, honest = setup.facts, setup.committee, setup.honest
@@ -103,7 +67,6 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
     # Where messages do not know their arrivals when they leave, the recorder notes these itself.
     recorder = Recorder if setup.messaging.arrivals_known else ListeningRecorder
     return Watch(
-        traffic=Traffic(setup.world.whole_plan, setup.config.duration_ns),
         ledger=ledger,
         digest=Digest(f"{facts.name}/{n}".encode()),
         recorder=recorder(ledger, mined=mined),

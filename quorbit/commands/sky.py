@@ -2,7 +2,7 @@
 
 import os
 from collections.abc import Sequence
-from dataclasses import asdict, replace
+from dataclasses import asdict
 from itertools import chain, combinations
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -123,7 +123,6 @@ def _show_network(
     from quorbit.analysis.station_coverage import watched_s, why_uncounted
     from quorbit.analysis.survey import span_s, survey
     from quorbit.commands.sky_files import DELAY_COLUMNS, delay_rows, write_delays, write_links
-    from quorbit.network.routes.orbit_delays import OrbitDelays
     from quorbit.world.build import build_world
     from quorbit.world.storing import longest_wait_s, who_is_apart
 
@@ -138,14 +137,14 @@ def _show_network(
         if graph is not None:
             write_links(graph, world, at_s[0])
         found = survey(scenario, at_s, world, plan, line.each) if as_json or not between else {}
-        if found and world.plan.endpoints and scenario.network.store_and_forward:
+        if found and world.plan.endpoints and world.network.contacts is not None:
             line.begin("finding contacts")
             found["contacts"] = _contacts(world)
         if between:
             found["between"] = _histories(plan, until_s, line)
-            if scenario.network.store_and_forward and isinstance(plan, OrbitDelays):
+            if world.over(plan).network.contacts is not None:
                 line.begin("finding contacts")
-                found["longest_wait_s"] = longest_wait_s(replace(world, plan=plan, whole_plan=plan))
+                found["longest_wait_s"] = longest_wait_s(world.over(plan))
         if between or as_json or delays is not None:
             rows = list(delay_rows(plan, line.each(at_s, "finding delays"))) if plan.endpoints else []
             found["delays"] = [dict(zip(DELAY_COLUMNS, row, strict=True)) for row in rows]
@@ -251,13 +250,14 @@ def _export_delays(scenario: "Scenario", at_s: Sequence[float], form: str) -> No
 
     if form not in TESTBEDS:
         raise typer.BadParameter(f"{form}: must be {', '.join(TESTBEDS)}", param_hint="--export")
-    if scenario.network.store_and_forward:
-        text = "messages that wait for a contact have no delay that a testbed could keep"
-        raise typer.BadParameter(text, param_hint="--export")
     with ProgressLine("building the network") as line:
         last_s = at_s[-1] if len(at_s) > 1 else scenario.duration_s
         _check_span(scenario, last_s, delays=True)
-        plan = _usual_plan(build_world(scenario, line.begin, to_run=False))
+        world = build_world(scenario, line.begin, to_run=False)
+        if world.network.contacts is not None:
+            text = "messages that wait for a contact have no delay that a testbed could keep"
+            raise typer.BadParameter(text, param_hint="--export")
+        plan = _usual_plan(world)
         _check_senders(plan, "--export")
         line.begin("finding delays")
         try:

@@ -29,15 +29,14 @@ from quorbit.emulate.placeholders import PREFIX_BITS, places_in, started_at
 from quorbit.emulate.program_logs import ProgramLogs
 from quorbit.emulate.requirements import check_members_run, unused_keys
 from quorbit.emulate.running import claimed, delete_earlier
-from quorbit.measure.network_load import NetworkUsage, carried_by_routes
 from quorbit.network.clock import VirtualClock
-from quorbit.network.delivery.traffic import Traffic
 from quorbit.network.space.constants import SECOND_NS
+from quorbit.network.usage import NetworkUsage, RouteCounter, fabric_usage
 from quorbit.result.columns import links_table, loads_table
 from quorbit.result.fold import fault_report
 from quorbit.result.model import LatenessPercentiles
 from quorbit.scenario.quantities import seconds
-from quorbit.virtual.simulation import link_uses, no_collection
+from quorbit.virtual.simulation import no_collection
 from quorbit.world.fault_effects import crashes_of, fault_effects, windows_down
 
 if TYPE_CHECKING:
@@ -384,14 +383,12 @@ class Emulation:
 
     def _carried(self, account: PacketAccount, lasted_ns: int) -> NetworkUsage:
         """The load of the links."""
-        fabric = self._network.fabric
-        if fabric is not None:
-            links = link_uses(fabric.wiring.links, fabric.wiring.node_names, lasted_ns)
-            return NetworkUsage(links, fabric.account.drops, loads=fabric.loads())
-        traffic = Traffic(self._world.plan, lasted_ns)
+        if self._network.fabric is not None:
+            return fabric_usage(self._network.fabric, lasted_ns)
+        traffic = RouteCounter(self._world.plan, lasted_ns)
         for begin_ns, packets, size_bytes in account.by_window():
             traffic.add(packets, size_bytes, begin_ns)
-        return carried_by_routes(traffic)
+        return traffic.usage()
 
     def _pairs(self, account: PacketAccount) -> Iterator[PairTraffic]:
         for source, target in permutations(self._places, 2):

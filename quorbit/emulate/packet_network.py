@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
 from quorbit.emulate.carrier import InOrder
 from quorbit.network.clock import VirtualClock
-from quorbit.network.delivery.faults import Chancy, Doubling, Duplicate, NetworkFault
-from quorbit.network.delivery.forwarding import Direct, Forwarding, HopByHop
+from quorbit.network.delivery.faults import Chancy, NetworkFault, doubled
+from quorbit.network.delivery.forwarding import Direct, Forwarding
 from quorbit.network.delivery.stack import channels
+from quorbit.network.model import DeliveryParts
 from quorbit.network.routes.timetable import EVERYBODY, Timetable
-from quorbit.node.chance import numpy_random
-from quorbit.scenario.quantities import seconds
-from quorbit.virtual.messaging import fabric_of
-from quorbit.world.messaging_rules import fabric_rules_of
+from quorbit.node.chance import numpy_random, python_random
 from quorbit.world.plans import plan_of
 from quorbit.world.run_settings import conditions_of
 
@@ -26,7 +24,7 @@ if TYPE_CHECKING:
 
 def still_transport_of(world: World, clock: VirtualClock) -> Forwarding:
     """The network as it is at the start, without faults, for as long as programs get ready."""
-    conditions = replace(conditions_of(world), by_links=False, faults=(), storage=None)
+    conditions = conditions_of(world).undisturbed()
     plan = plan_of(world.scenario, world.plan.endpoints, world.topology, ())
     stack = channels(conditions, Timetable.of(plan, EVERYBODY, 0), partial(numpy_random, world.scenario.seed))
     return Direct(clock, InOrder(stack.channel))
@@ -47,20 +45,10 @@ class PacketNetwork:
 
 def packet_network_of(world: World, clock: VirtualClock) -> PacketNetwork:
     """Build the network that a run in virtual time would have, for packets instead of messages."""
-    scenario, conditions = world.scenario, conditions_of(world)
-    chance = partial(numpy_random, scenario.seed)
-    fabric: Fabric | None = None
-    transport: Forwarding
-    if conditions.by_links:
-        stack = channels(conditions, world.plan, chance)
-        fabric = fabric_of(fabric_rules_of(scenario), world.whole_plan, scenario.seed, clock)
-        transport = HopByHop(fabric, stack.channel)
-    else:
-        # Finding routes takes long enough to make packets late, so all are found before the start.
-        timetable = Timetable.of(world.plan, EVERYBODY, seconds(scenario.duration_s))
-        stack = channels(conditions, timetable, chance)
-        transport = Direct(clock, InOrder(stack.channel))
-    struck = any(isinstance(fault, Chancy) for fault in stack.faults.values())
-    duplicates = [fault for fault in stack.faults.values() if isinstance(fault, Duplicate)]
-    between = Doubling(transport, duplicates) if duplicates else transport
-    return PacketNetwork(between, stack.faults, fabric, not conditions.loss and not struck)
+    network, conditions, seed = world.network, conditions_of(world), world.scenario.seed
+    # Finding routes takes long enough to make packets late, so all are found before the start.
+    channel, faults = channels(conditions, network.timetable(EVERYBODY), partial(numpy_random, seed))
+    parts = DeliveryParts(clock, channel, lambda count: Direct(clock, InOrder(channel)), python_random(seed, "jitter"))
+    forwarding, _, fabric = network.delivery(parts)
+    struck = any(isinstance(fault, Chancy) for fault in faults.values())
+    return PacketNetwork(doubled(forwarding, faults.values()), faults, fabric, not conditions.loss and not struck)

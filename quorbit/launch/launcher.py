@@ -27,7 +27,6 @@ from quorbit.launch.supervisor import NodeFailedError, NodeSupervisor
 from quorbit.launch.supported_on_nodes import check_for_nodes
 from quorbit.network.mqtt.broker_address import CA_FILE, PASSWORD, USER, BrokerAddress
 from quorbit.network.mqtt.connection import BrokerError
-from quorbit.network.routes.timetable import Timetable
 from quorbit.node.contract import BreachError, ProtocolError
 from quorbit.node.process.framing import run_name
 from quorbit.node.process.lifecycle import report_from
@@ -147,7 +146,7 @@ class _Run:
     ) -> None:
         """Start the broker if it is one of ours; nodes start in `gather`."""
         self._began_s = time.perf_counter()
-        self._plan, self._config = setup.world.plan, setup.config
+        self._network, self._config = setup.world.network, setup.config
         self._options = options
         self._cleanup = cleanup
         self._interruption = interruption
@@ -171,20 +170,15 @@ class _Run:
 
     def _node_configs(self) -> Iterator[NodeConfig]:
         for i in range(self._n):
-            waits = self._config.conditions.storage is not None
-            timetable = Timetable.without_routes(self._plan) if waits else self._timetable(i)
             yield node_config_for(
                 ReplicaId(i),
                 self._config,
-                timetable,
+                self._network.timetable(i),
                 self._members,
                 self._down[i],
                 self._time_scale,
                 watched=self._options.watched,
             )
-
-    def _timetable(self, replica: int) -> Timetable:
-        return Timetable.of(self._plan, replica, self._config.duration_ns)
 
     def _supervisor(self, replica: int, environment: dict[str, str]) -> NodeSupervisor:
         arguments = [*self._arguments[replica], "--store", str(self._store(replica))]

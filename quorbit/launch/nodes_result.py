@@ -10,12 +10,14 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from quorbit.checks.observers import StorageWatch, TrafficWatch, watch_run
+from quorbit.checks.observers import watch_run
 from quorbit.consensus.types import ReplicaId
 from quorbit.launch import LaunchError
 from quorbit.launch.collect import Collection, replay, undelivered, with_stops
-from quorbit.measure.network_load import carried_by_contacts, carried_by_routes
+from quorbit.network.arrays import IntArray
+from quorbit.network.bus import Directions
 from quorbit.network.delivery.stack import channels
+from quorbit.network.usage import RouteCounter
 from quorbit.node.chance import seed_bytes
 from quorbit.node.keys import Ed25519, Modelled, Notary, SignatureScheme
 from quorbit.node.process.framing import UNDECODABLE
@@ -24,6 +26,7 @@ from quorbit.node.process.replica_runner import domain
 from quorbit.node.process.trace_log import DeliveredRecord, RestartedRecord, StoppedRecord, TraceRecord, record_decoder
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.node.trace import Observer, Trace
+from quorbit.node.wire import Envelope
 from quorbit.result.fold import EngineReport, fold
 from quorbit.world.episodes import united
 from quorbit.world.fault_effects import fault_effects
@@ -59,6 +62,18 @@ class Gathered:
     """Unix times between which the launcher had no broker."""
 
 
+class _CountTraffic(Observer):
+    """Passes each message that a node sent to the counter of the links."""
+
+    def __init__(self, counter: RouteCounter, n: int) -> None:
+        self._counter = counter
+        self._directions = Directions(n)
+
+    def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
+        targets = self._directions.targets(envelope.sender, envelope.to)
+        self._counter.replay(envelope.sender, targets, due_ns, envelope.size_bytes, now_ns)
+
+
 def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
     """Observe the nodes' traces as one, and report."""
     config, n = setup.config, setup.committee.n
@@ -81,9 +96,9 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
         except UNDECODABLE as error:
             raise LaunchError(f"what node {i} handed in cannot be read: {error}") from None
         traces[ReplicaId(i)] = with_stops(records, stops)
-    storing = channels(config.conditions, setup.world.plan, config.chance).storing
-    on_links = TrafficWatch(watch.traffic, n) if storing is None else StorageWatch(watch.traffic, storing, n)
-    replay(traces, Trace([*watch.observers(), on_links]))
+    network = setup.world.network
+    counter = network.counter(channels(config.conditions, network.delays, config.chance).channel)
+    replay(traces, Trace([*watch.observers(), _CountTraffic(counter, n)]))
     accounts = [total(collection.accounts()) for collection in gathered.collections]
     account = total(accounts)
     reached_ns = config.duration_ns
@@ -107,9 +122,7 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
             verifications=account.verifications,
             work=[each.work for each in accounts],
             receiver_down=missed.down,
-            carried=carried_by_routes(watch.traffic)
-            if storing is None
-            else carried_by_contacts(watch.traffic, storing),
+            carried=counter.usage(),
             effects=fault_effects(setup.world, account.affected, gathered.executed_ns),
             more={"name": "nodes", **_engine(mqtt, gathered, account, outages, lateness, missed.missing)},
             warnings=list(_late_starts(traces, gathered.windows_down)),

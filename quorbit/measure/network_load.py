@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from typing import Annotated
 
 import msgspec
@@ -13,31 +13,14 @@ import numpy as np
 from quorbit.measure.ledger import Ledger
 from quorbit.measure.report_part import GERVAIS16, NEITHER, AtMost, Beside, ReportPart, Source, Unit
 from quorbit.measure.statistics import MS, Summary, summary
-from quorbit.network.delivery.in_flight import Delays
 from quorbit.network.delivery.relay_buffers import Waiting
-from quorbit.network.delivery.store_and_forward import StoreAndForward
-from quorbit.network.delivery.traffic import NO_LOADS, Loads, Traffic
 from quorbit.network.routes.handover import Turn
 from quorbit.network.routes.mesh import LinkClass
 from quorbit.network.spreading.gossip import GossipAccount
+from quorbit.network.usage import LinkUse, NetworkUsage
 from quorbit.scenario.places import ORBIT, place_of
 
 _BUSIEST = 10
-
-
-@dataclass(frozen=True)
-class LinkUse:
-    """The use of a directed link; beyond messages and bytes only links with queues know."""
-
-    messages: int
-    bytes: int
-    kind: str | None = None
-    utilisation: float | None = None
-    """Share of the run in which the link was transmitting."""
-    waited_ns: int = 0
-    longest_wait_ns: int = 0
-    propagated_ns: int = 0
-    dropped: int = 0
 
 
 class Copies(ReportPart, frozen=True):
@@ -51,46 +34,6 @@ class Copies(ReportPart, frozen=True):
     """Number of copies that were lost."""
     under_way: Annotated[int, NEITHER]
     """Number of copies still under way when the run ends."""
-
-
-@dataclass(frozen=True)
-class NetworkUsage:
-    """Everything an engine says of its network when a run is over."""
-
-    links: Mapping[tuple[str, str], LinkUse]
-    drops: Mapping[str, int]
-    copies: Copies | None = None
-    """Copies by what became of them; None over real nodes, where nobody can count them."""
-    delays: Delays | None = None
-    """The parts of one-way delay; only in the `links` model."""
-    gossip: GossipAccount | None = None
-    sent_bytes: Sequence[int] = ()
-    received_bytes: Sequence[int] = ()
-    total_sent_bytes: int | None = None
-    """Bytes that all members sent, clients among them; None over real nodes, which do not count them."""
-    peak_bytes: Sequence[int] = ()
-    """Bytes that each member sent in its busiest second."""
-    egress_bytes: Sequence[int] = ()
-    """Bytes that the proposer itself sent at once, for each proposal."""
-    loads: Loads = NO_LOADS
-    """What the links carried, second by second."""
-    digest: bytes = b""
-    """State of the queues that enters the run's digest."""
-    waiting: Mapping[str, Waiting] | None = None
-    """The messages that waited for a contact, by place; None where none does."""
-
-
-def carried_by_routes(traffic: Traffic) -> NetworkUsage:
-    """The load of the links where only routes are known."""
-    loads = traffic.loads()
-    return NetworkUsage({link: LinkUse(*use) for link, use in loads.per_link().items()}, traffic.drops, loads=loads)
-
-
-def carried_by_contacts(traffic: Traffic, storing: StoreAndForward) -> NetworkUsage:
-    """The load of the links where messages wait for contacts, and how long they did."""
-    loads, waiting = storing.loads(), storing.waiting()
-    links = {link: LinkUse(*use) for link, use in loads.per_link().items()}
-    return NetworkUsage(links, traffic.drops, loads=loads, waiting=waiting)
 
 
 class KindTraffic(ReportPart, frozen=True, kw_only=True):
@@ -305,7 +248,7 @@ def network_metrics(
         busiest_links=[_busy_link(link, use) for link, use in busiest],
         busiest_lasers_share=_busiest_lasers_share(links, lasers),
         drops=drops,
-        copies=carried.copies,
+        copies=None if carried.copies is None else Copies(*carried.copies),
         egress_mbps=summary(np.array(carried.sent_bytes) * 8e-6 / seconds) if metered else None,
         egress_peak_mbps=summary(np.array(carried.peak_bytes) * 8e-6) if counted else None,
         ingress_mbps=summary(np.array(carried.received_bytes) * 8e-6 / seconds) if metered else None,

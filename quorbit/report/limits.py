@@ -83,7 +83,7 @@ def _under_faults(result: Result, blocks: pa.Table) -> BoolArray:
     final_s = proposed_s + blocks["finality_ns"].to_numpy() / 1e9
     hit = np.zeros(len(proposed_s), dtype=np.bool_)
     for fault in result.faults:
-        if bound_ignores(result.scenario, fault.kind, fault.behaviour):
+        if bound_ignores(fault.kind, fault.behaviour, waits=result.network.storage is not None):
             for begin_s, end_s in fault.times_s(np.inf):
                 hit |= (begin_s <= final_s) & (proposed_s < end_s)
     return hit

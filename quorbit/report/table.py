@@ -281,7 +281,7 @@ def _add_network(table: Table, result: Result) -> None:
         where, longest = max(network.storage.items(), key=lambda item: item[1].longest_ms)
         most = f"at most {time_text(longest.longest_ms)}, at {where}"
         table.add_row("waits for a contact", f"{number(stays)}, {time_text(mean_ms)} on average, {most}")
-    if result.scenario.network.store_and_forward:
+    if result.network.storage is not None:
         table.add_row("settings", _settings(result.scenario.consensus))
     _add_load(table, network)
     for what, counts in (("drops", network.drops), ("rejected", network.rejected)):

@@ -14,10 +14,10 @@ from quorbit.bounds.compare import BlockBounds
 from quorbit.bounds.zero_load import FAR
 from quorbit.measure.ledger import NOT_YET, Ledger
 from quorbit.measure.metrics import BlockMetrics
-from quorbit.measure.network_load import NetworkUsage
 from quorbit.measure.recorder import Disturbance
 from quorbit.network.arrays import IntArray
 from quorbit.network.routes.handover import Turn
+from quorbit.network.usage import NetworkUsage
 from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:

@@ -33,11 +33,12 @@ from quorbit.measure.computing import compute_metrics
 from quorbit.measure.downtime import downtime
 from quorbit.measure.ledger import NOT_YET, Ledger
 from quorbit.measure.metrics import BlockMetrics, ConsensusMetrics, PropagationMetrics
-from quorbit.measure.network_load import NetworkUsage, network_metrics
+from quorbit.measure.network_load import network_metrics
 from quorbit.measure.pauses import standstill_warning
 from quorbit.measure.recovery import FaultRecovery, recovery
 from quorbit.measure.throughput import WorkloadMetrics, workload_metrics
 from quorbit.network.arrays import BoolArray
+from quorbit.network.usage import NetworkUsage
 from quorbit.node.cpu import Work
 from quorbit.node.mempool import Pool
 from quorbit.result.columns import (
@@ -97,14 +98,14 @@ def fold(setup: Setup, watch: Watch, mempool: Pool, account: EngineReport) -> Re
     metrics = BlockMetrics(ledger, honest, np.array(setup.committee.weights), account.reached_ns)
     watch.digest.add(account.carried.digest)
     bound, block_bounds = compare(setup, metrics)
-    turns = turns_until(setup.world.whole_plan, account.reached_ns)
+    turns = turns_until(setup.world.network, account.reached_ns)
     network = network_metrics(
         account.carried,
         ledger,
         account.reached_ns / 1e9,
         turns,
         account.receiver_down,
-        lasers_at_start(setup.world.whole_plan),
+        lasers_at_start(setup.world.network),
     )
     messages, recorded = watch.recorder.messages()
     sent_bytes = account.carried.total_sent_bytes
@@ -126,7 +127,9 @@ def fold(setup: Setup, watch: Watch, mempool: Pool, account: EngineReport) -> Re
         propagation=_propagation(setup, metrics),
         network=network,
         workload=workload,
-        bound=replace(bound, ignored_faults=ignored_faults(scenario, account.begun) if bound.blocks else None),
+        bound=replace(
+            bound, ignored_faults=ignored_faults(setup.world.network, account.begun) if bound.blocks else None
+        ),
         faults=[fault_report(effect, _recovered(effect, metrics, honest)) for effect in account.effects],
         warnings=[
             *setup_warnings(setup),

@@ -14,7 +14,6 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.faults import NetworkFault
 from quorbit.network.delivery.stack import channels
-from quorbit.network.delivery.store_and_forward import StoreAndForward
 from quorbit.node.chance import seed_bytes
 from quorbit.node.contract import Contract
 from quorbit.node.host import Host
@@ -51,8 +50,6 @@ class Machine:
     """The network's faults, by their number."""
     misbehaviours: Counter[int]
     """Number of an adversary's misbehaviours, by the number of its fault."""
-    storing: StoreAndForward | None
-    """The channel in which messages wait for contacts, if they do."""
     messaging: Messaging
     ballots: Ballots | None
     """The votes that are counted instead of being brought one by one; None if all are brought."""
@@ -106,18 +103,14 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
     intake = None
     if lanes is not None and submissions is not None:
         intake = intake_of(submissions, lanes, hosts, clock, trace)
-    messaging = messaging_of(
-        setup.messaging, world.whole_plan, config.seed, clock, stack, hosts, watch.traffic, intake, ballots
-    )
+    messaging = messaging_of(setup.messaging, world.network, config.seed, clock, stack, hosts, intake, ballots)
     for host in hosts:
         host.attach(messaging.bus)
     if intake is not None and submissions is not None:
         intake.open(messaging.bus, clients_of(submissions, config.seed, world.whole_plan, n))
     for host in hosts:
         host.power_on()
-    return Machine(
-        setup, watch, mempool, clock, hosts, notary, stack.faults, misbehaviours, stack.storing, messaging, ballots
-    )
+    return Machine(setup, watch, mempool, clock, hosts, notary, stack.faults, misbehaviours, messaging, ballots)
 
 
 def why_votes_need_events(setup: Setup, observers: Sequence[Observer]) -> str | None:

@@ -1,5 +1,5 @@
-"""What carries messages in virtual time, wired by the rules of a world: a transport, perhaps a fabric, and how
-broadcasts spread."""
+"""What carries messages in virtual time, wired by the rules of a world: the network's delivery, and how broadcasts
+spread."""
 
 from __future__ import annotations
 
@@ -11,16 +11,13 @@ from functools import lru_cache
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import VirtualBus
 from quorbit.network.clock import VirtualClock
-from quorbit.network.delay_map import DelayMap, MatrixDelays
 from quorbit.network.delivery.channel import Channel
-from quorbit.network.delivery.fabric import Fabric
-from quorbit.network.delivery.faults import Doubling, Duplicate
-from quorbit.network.delivery.forwarding import Count, Direct, Forwarding, HopByHop
+from quorbit.network.delivery.faults import doubled
+from quorbit.network.delivery.forwarding import Count, Direct, Forwarding
+from quorbit.network.delivery.in_flight import unheard
 from quorbit.network.delivery.meter import Meter
 from quorbit.network.delivery.stack import ChannelStack
-from quorbit.network.delivery.traffic import Traffic
-from quorbit.network.routes.mesh import MeshSource, PrivateLinks
-from quorbit.network.routes.orbit_delays import OrbitDelays
+from quorbit.network.model import Delivery, DeliveryParts, NetworkModel
 from quorbit.network.spreading.compact import Compact
 from quorbit.network.spreading.dissemination import Dissemination, Medium
 from quorbit.node.chance import python_random
@@ -28,7 +25,7 @@ from quorbit.node.client_intake import Intake
 from quorbit.node.host import Host
 from quorbit.node.wire import Envelope
 from quorbit.virtual.batched_votes.ballots import Ballots, CountingDirect
-from quorbit.world.messaging_rules import CompactBlocks, FabricRules, MessagingRules
+from quorbit.world.messaging_rules import CompactBlocks, MessagingRules
 
 
 @dataclass(frozen=True, eq=False)
@@ -36,18 +33,12 @@ class Messaging:
     """The parts that carry messages in one run."""
 
     bus: ProposalMeter
-    transport: Direct | HopByHop
-    fabric: Fabric | None
+    delivery: Delivery
     dissemination: Dissemination
     meter: Meter
     channel: Channel
     """The outermost channel, which every passage enters."""
     compact: Compact | None
-
-    @property
-    def copies(self) -> int:
-        """Copies sent from member to member, where no fabric counts them."""
-        return self.transport.copies if isinstance(self.transport, Direct) else 0
 
 
 class ProposalMeter:
@@ -79,33 +70,30 @@ class ProposalMeter:
 
 def messaging_of(
     rules: MessagingRules,
-    plan: DelayMap,
+    network: NetworkModel,
     seed: int,
     clock: VirtualClock,
     stack: ChannelStack,
     hosts: Sequence[Host],
-    traffic: Traffic,
     intake: Intake | None = None,
     ballots: Ballots | None = None,
 ) -> Messaging:
     """Build what carries messages between hosts, and clients if there are some, who stand after them in the plan.
 
     `intake` stands before the hosts where there are clients, and `ballots` takes the votes where they are counted.
-    `traffic` counts what goes over the links where there are delays alone.
     """
-    meter = Meter(len(plan.endpoints))
-    transport: Direct | HopByHop
-    if rules.fabric is None:
-        fabric = None
-        # What waits for contacts crosses other links than there are when it is sent.
-        count = traffic.count if stack.storing is None else traffic.count_drops
-        transport = _direct(rules, clock, stack.channel, count, meter, ballots)
-    else:
-        fabric = fabric_of(rules.fabric, plan, seed, clock, meter, intake)
-        transport = HopByHop(fabric, stack.channel, meter)
-    between: Forwarding = transport
-    if duplicates := [fault for fault in stack.faults.values() if isinstance(fault, Duplicate)]:
-        between = Doubling(transport, duplicates)
+    meter = Meter(len(network.delays.endpoints))
+
+    def direct(count: Count) -> Direct:
+        if ballots is not None:
+            return CountingDirect(ballots, clock, stack.channel, count if rules.counts_traffic else None, meter)
+        if rules.counts_traffic:
+            return Direct(clock, stack.channel, count, meter)
+        return Direct(clock, stack.channel, meter=meter, idle_below_bytes=network.idle_below_bytes)
+
+    lost = unheard if intake is None else intake.lost
+    delivery = network.delivery(DeliveryParts(clock, stack.channel, direct, python_random(seed, "jitter"), meter, lost))
+    between = doubled(delivery.forwarding, stack.faults.values())
     compact = None if rules.compact is None else _compact(rules.compact, seed, between, hosts)
     receivers = [host.deliver for host in hosts] if intake is None else intake.receivers
     medium = Medium(
@@ -113,7 +101,7 @@ def messaging_of(
         between,
         receivers,
         compact=compact,
-        links=None if fabric is None else (fabric, stack.channel),
+        links=None if delivery.fabric is None else (delivery.fabric, stack.channel),
         meter=meter,
         validation_ns=rules.validation_ns,
         up=lambda member: hosts[member].up,
@@ -123,53 +111,7 @@ def messaging_of(
     chosen = () if rules.spreading is None else (rules.spreading, python_random(seed, way.name))
     dissemination = way(medium, *chosen)
     bus = ProposalMeter(VirtualBus(between, receivers, dissemination), dissemination, compact)
-    return Messaging(bus, transport, fabric, dissemination, meter, stack.channel, compact)
-
-
-def _direct(
-    rules: MessagingRules,
-    clock: VirtualClock,
-    channel: Channel,
-    count: Count,
-    meter: Meter,
-    ballots: Ballots | None,
-) -> Direct:
-    if ballots is not None:
-        return CountingDirect(ballots, clock, channel, count if rules.counts_traffic else None, meter)
-    if rules.counts_traffic:
-        return Direct(clock, channel, count, meter)
-    return Direct(clock, channel, meter=meter, idle_below_bytes=rules.idle_below_bytes)
-
-
-def fabric_of(
-    rules: FabricRules,
-    plan: DelayMap,
-    seed: int,
-    clock: VirtualClock,
-    meter: Meter | None = None,
-    intake: Intake | None = None,
-) -> Fabric:
-    """The links behind a plan, as a scenario's rules have them."""
-    return Fabric(
-        clock,
-        links_behind(plan),
-        rules.duration_ns,
-        mtu_bytes=rules.mtu_bytes,
-        buffer_bytes=rules.buffer_bytes,
-        processing_ns_per_hop=rules.processing_ns_per_hop,
-        vanished=rules.vanished,
-        dice=python_random(seed, "jitter"),
-        meter=meter,
-        **({} if intake is None else {"lost": intake.lost}),
-    )
-
-
-def links_behind(plan: DelayMap) -> MeshSource:
-    """The links that messages cross in a network with such a plan."""
-    if isinstance(plan, OrbitDelays):
-        return plan
-    assert isinstance(plan, MatrixDelays), "there is no other plan"
-    return PrivateLinks(plan)
+    return Messaging(bus, delivery, dissemination, meter, stack.channel, compact)
 
 
 def _compact(blocks: CompactBlocks, seed: int, transport: Forwarding, hosts: Sequence[Host]) -> Compact:

@@ -10,17 +10,16 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from itertools import zip_longest
 from multiprocessing import parent_process
 from typing import TYPE_CHECKING
 
 import numpy as np
 
 from quorbit.consensus.protocols.longest_chain import LongestChain
-from quorbit.measure.network_load import Copies, LinkUse, NetworkUsage, carried_by_contacts, carried_by_routes
 from quorbit.network.clock import TimeStandsStillError
-from quorbit.network.delay_map import MatrixDelays
-from quorbit.network.delivery.in_flight import Link
 from quorbit.network.spreading.gossip import Gossip
+from quorbit.network.usage import NetworkUsage
 from quorbit.node.watchdog import PATIENCE_S, watched
 from quorbit.result.fold import EngineReport, fold
 from quorbit.result.model import Result
@@ -109,8 +108,7 @@ def simulate(
 def _mine_lazily(machine: Machine, progress: Callable[[Progress], None] | None, wall_s: float, cpu_s: float) -> Result:
     """Run a longest chain without an event for each arrival. Raises `NeedsEventsError` if it turns out to need them."""
     end_ns = machine.setup.config.duration_ns
-    if isinstance(plan := machine.setup.world.whole_plan, MatrixDelays):
-        plan.forget()  # from here on regions say how long messages take
+    machine.setup.world.whole_plan.forget()  # from here on regions say how long messages take
 
     def tell(now_ns: int, blocks: int) -> None:
         if progress is not None:
@@ -247,62 +245,15 @@ def no_collection() -> Iterator[None]:
 
 def carried_by(machine: Machine, reached_ns: int) -> NetworkUsage:
     """The account of everything that a run in virtual time carried until `reached_ns`."""
-    messaging, traffic, clock = machine.messaging, machine.watch.traffic, machine.clock
-    gossip = messaging.dissemination.account if isinstance(messaging.dissemination, Gossip) else None
-    meter, fabric, n = messaging.meter, messaging.fabric, len(machine.hosts)
-    received_bytes, storing = meter.received[:n], machine.storing
-    if fabric is None:
-        found = carried_by_routes(traffic) if storing is None else carried_by_contacts(traffic, storing)
-        links, loads, drops, delays, digest = found.links, found.loads, found.drops, None, b""
-        waiting = found.waiting
-        copies = Copies(messaging.copies, clock.delivered, traffic.drops.total(), clock.flying)
-    else:
-        account, waiting = fabric.account, None
-        links, loads = link_uses(fabric.wiring.links, fabric.wiring.node_names, reached_ns), fabric.loads()
-        drops, delays, digest = account.drops, account.delays, _digest(fabric.wiring.links)
-        copies = Copies(account.entered, account.delivered, account.drops.total(), fabric.under_way())
-    if storing is not None:
-        received_bytes = [came - late for came, late in zip(received_bytes, storing.late_bytes, strict=False)]
-    return NetworkUsage(
-        links=links,
-        drops=drops,
-        copies=copies,
-        delays=delays,
-        gossip=gossip,
+    messaging = machine.messaging
+    usage, meter, n = messaging.delivery.usage(reached_ns), messaging.meter, len(machine.hosts)
+    return replace(
+        usage,
+        gossip=messaging.dissemination.account if isinstance(messaging.dissemination, Gossip) else None,
         # After the replicas come the clients.
         sent_bytes=meter.sent[:n],
-        received_bytes=received_bytes,
+        received_bytes=[came - late for came, late in zip_longest(meter.received, usage.late_bytes, fillvalue=0)][:n],
         total_sent_bytes=sum(meter.sent),
         peak_bytes=meter.peaks()[:n].tolist(),
         egress_bytes=messaging.bus.per_proposal,
-        digest=digest,
-        loads=loads,
-        waiting=waiting,
     )
-
-
-def link_uses(links: Sequence[Link], names: Sequence[str], reached_ns: int) -> dict[tuple[str, str], LinkUse]:
-    """The use of each link that has carried or dropped anything, by the names of its ends."""
-    return {
-        (names[link.tail], names[link.head]): LinkUse(
-            messages=link.messages,
-            bytes=link.bytes,
-            kind=link.kind.name.lower(),
-            utilisation=link.busy_ns(reached_ns) / reached_ns if reached_ns else 0.0,
-            waited_ns=link.waited_ns,
-            longest_wait_ns=link.longest_wait_ns,
-            propagated_ns=link.propagated_ns,
-            dropped=link.dropped,
-        )
-        for link in links
-        if link.messages or link.dropped
-    }
-
-
-def _digest(links: Sequence[Link]) -> bytes:
-    numbers = [
-        (link.tail, link.head, link.messages, link.bytes, link.waited_ns, link.dropped)
-        for link in links
-        if link.messages or link.dropped
-    ]
-    return np.array(sorted(numbers), dtype="<i8").tobytes()

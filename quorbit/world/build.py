@@ -13,9 +13,9 @@ import numpy as np
 
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.network.delay_map import Among, DelayMap
+from quorbit.network.model import NetworkModel
 from quorbit.network.routes.contacts import contacts_cut
 from quorbit.network.routes.handover import Handover
-from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.isl import among, read_pairs
@@ -35,7 +35,7 @@ from quorbit.world.file_warnings import file_warnings
 from quorbit.world.members import choose_members, weights_of
 from quorbit.world.missing_routes import forbidden_lasers, missing_routes
 from quorbit.world.peers import peer_mistakes
-from quorbit.world.plans import plan_of, rules_of, shell_of, stations_of
+from quorbit.world.plans import network_model_of, plan_of, rules_of, shell_of, stations_of
 from quorbit.world.resource_estimate import check_needs
 from quorbit.world.targets import Directory, Target, victims_of
 
@@ -68,6 +68,15 @@ class World:
     directory: Directory
     episodes: tuple[Episodes, ...]
 
+    @cached_property
+    def network(self) -> NetworkModel:
+        """The model that carries messages over `whole_plan`."""
+        return network_model_of(self.scenario, self.whole_plan)
+
+    def over(self, plan: DelayMap) -> "World":
+        """Return the same world with the members of another delay map, and no clients."""
+        return replace(self, plan=plan, whole_plan=plan)
+
     @property
     def stations(self) -> tuple[str, ...]:
         """Endpoints of all ground stations: through satellites or, where there are none, over fibre."""
@@ -92,8 +101,7 @@ class World:
         """The plan between any endpoints of the network. Raises ValueError as `endpoint` does."""
         endpoints = [self.endpoint(name) for name in names]
         plan = plan_of(self.scenario, endpoints, self.topology, outages_of(self.scenario, self.episodes))
-        if isinstance(plan, OrbitDelays) and isinstance(self.whole_plan, OrbitDelays):
-            plan.handover.share(self.whole_plan.handover)
+        plan.reuse_links(self.whole_plan)
         return plan
 
     def links_at(self, at_s: float) -> Links:
@@ -107,9 +115,8 @@ class World:
     @cached_property
     def _handover(self) -> Handover | None:
         """The choice of links for all stations; None where members do not speak through satellites."""
-        if self.topology is None or not isinstance(self.whole_plan, OrbitDelays):
-            return None
-        return self.whole_plan.handover.over(self.topology)
+        orbits = self.network.orbits
+        return None if self.topology is None or orbits is None else orbits.handover.over(self.topology)
 
     def endpoint(self, name: str) -> str:
         """The endpoint of this name, or the only one whose name ends in it: `tokyo` for gs/Tokyo, `07/12` for
@@ -161,21 +168,16 @@ class World:
         """
         if not self.episodes[number]:  # the orbit brought nobody where it would have struck
             return 0
-        if self.scenario.network.store_and_forward and isinstance(self.whole_plan, OrbitDelays):
-            contacts = self.whole_plan.contacts(round(self.scenario.duration_s * SECOND_NS))
-            return contacts_cut(contacts, [outage_in(each) for each in self.episodes[number]])
-        replicas, struck = len(self.plan.endpoints), None
-        if isinstance(self.whole_plan, OrbitDelays):
-            struck = self.whole_plan.struck(min(max(0, each.window.begin_ns) for each in self.episodes[number]))
+        if (contacts := self.network.contacts) is not None:
+            return contacts_cut(contacts(self.network.duration_ns), [outage_in(each) for each in self.episodes[number]])
+        replicas = len(self.plan.endpoints)
+        struck = self.whole_plan.struck(min(max(0, each.window.begin_ns) for each in self.episodes[number]))
         if struck is not None and (pairs := int(struck[:replicas].sum())):
             return pairs
         times_ns = self._changes_ns(self.episodes[number])[struck is not None :]
         plan = self._plan_without(number)
         for at_ns in times_ns:
-            before, now = (
-                each.measured(at_ns) if isinstance(each, OrbitDelays) else each.at(at_ns)
-                for each in (plan, self.whole_plan)
-            )
+            before, now = plan.measured(at_ns), self.whole_plan.measured(at_ns)
             changed = (before.delay_ns != now.delay_ns[:, :replicas]) | (before.hops != now.hops[:, :replicas])
             if changed.any():
                 return int(changed.sum())
@@ -185,8 +187,7 @@ class World:
         """The plan between the same members if one of the faults did not occur."""
         outages, replicas = outages_of(self.scenario, self.episodes, without=number), len(self.plan.endpoints)
         plan = plan_of(self.scenario, self.whole_plan.endpoints, self.topology, outages, replicas)
-        if isinstance(plan, OrbitDelays) and isinstance(self.whole_plan, OrbitDelays):
-            plan.handover.follow(self.whole_plan.handover, self.episodes[number][0].window.begin_ns)
+        plan.reuse_links(self.whole_plan, self.episodes[number][0].window.begin_ns)
         return plan
 
     def _changes_ns(self, episodes: Episodes) -> list[int]:
@@ -253,11 +254,11 @@ def build_world(
     begin("finding routes")
     warnings = [*file_warnings(scenario), *(constellation.warnings if constellation else ())]
     warnings += (*topology.warnings, *_unused_masks(scenario)) if topology else ()
-    if not warn or (members and scenario.network.store_and_forward):
-        pass  # in the latter no route is needed at any time
+    if not warn or (members and network_model_of(scenario, whole_plan).contacts is not None):
+        pass  # messages that wait for contacts need no route at any time
     elif members:
         # Who floods the links needs no routes, and finding them all takes longer than many a run.
-        detour_ns = plan.detour_ns() if isinstance(plan, OrbitDelays) else None
+        detour_ns = plan.detour_ns()
         if detour_ns is None:
             missing = list(missing_routes(plan, topology))
             if missing and topology is not None:

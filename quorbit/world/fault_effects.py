@@ -101,7 +101,7 @@ def fault_effects(world: World, affected: Mapping[int, int], crashes_ns: Sequenc
 
 def _unit(world: World, fault: Fault) -> str:
     kind = FAULTS[fault.kind]
-    waiting = kind is OutageFault and world.scenario.network.store_and_forward
+    waiting = kind is OutageFault and world.network.contacts is not None
     return OutageFault.counted_waiting if waiting else kind.counted
 
 

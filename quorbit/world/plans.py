@@ -1,13 +1,16 @@
-"""From a scenario's tables to the network's objects: shells, link rules, rates, outages, plans."""
+"""From a scenario's tables to the network's objects: shells, link rules, rates, delay maps and the model."""
 
 from collections.abc import Sequence
+from math import inf
 from pathlib import Path
 
 import numpy as np
 
 from quorbit.network.arrays import UNREACHABLE, IntArray
 from quorbit.network.delay_map import DelayMap, MatrixDelays, Outage
-from quorbit.network.delivery.delay_models import MODELS
+from quorbit.network.delivery.delay_models import MODELS, Draws
+from quorbit.network.delivery.internet import InternetRules
+from quorbit.network.model import DelaysOnly, DrawnDelays, InternetRegions, NetworkModel, QueuedLinks, WaitForContacts
 from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.routes.routing_nodes import NS_PER_BYTE_AT_1_GBPS, Fibre
 from quorbit.network.space.constants import SECOND_NS
@@ -22,7 +25,7 @@ from quorbit.node.chance import numpy_random
 from quorbit.scenario import Elements, Scenario, WalkerDelta, WalkerStar
 from quorbit.scenario import Shell as ShellTable
 from quorbit.scenario.places import Places
-from quorbit.scenario.quantities import ETERNITY_S
+from quorbit.scenario.quantities import ETERNITY_S, milliseconds, seconds
 from quorbit.scenario.tables import read_regions, read_rtts
 from quorbit.world.members import places_of
 
@@ -121,6 +124,39 @@ def rates_of(scenario: Scenario, constellation: Constellation, stations: Sequenc
         gsl_down_mbps=down_mbps,
         terrestrial_gbps=network.terrestrial_rate_gbps,
     )
+
+
+def network_model_of(scenario: Scenario, delays: DelayMap) -> NetworkModel:
+    """Choose the model that carries a scenario's messages over a delay map. No other code tests for its kind."""
+    network, duration_ns = scenario.network, seconds(scenario.duration_s)
+    if network.store_and_forward and isinstance(delays, OrbitDelays):
+        lifetime_ns = inf if network.message_lifetime_s >= ETERNITY_S else seconds(network.message_lifetime_s)
+        room_bytes = network.storage_mb * 1e6
+        return WaitForContacts(delays, duration_ns, delays.contacts, delays.outages, room_bytes, lifetime_ns)
+    if network.model == "links":
+        return QueuedLinks(
+            delays,
+            duration_ns,
+            mtu_bytes=network.mtu_bytes,
+            isl_buffer_bytes=network.isl_buffer_mb * 1e6,
+            gsl_buffer_bytes=network.gsl_buffer_mb * 1e6,
+            processing_ns_per_hop=_processing_ns(scenario),
+            vanished="lost" if network.vanished_links == "lose" else "rerouted",
+        )
+    if network.regions_file is not None:
+        regions = read_regions(network.regions_file)
+        rules = InternetRules(
+            regions=regions,
+            places=places_of(scenario, regions, delays.endpoints),
+            until_arrival=network.uplink == "until_arrival",
+            small_below_bytes=network.small_below_bytes,
+            small_message_ns=milliseconds(network.small_message_ms),
+            processing_ns=_processing_ns(scenario),
+        )
+        return InternetRegions(delays, duration_ns, rules)
+    if MODELS[network.model].draw is not None:
+        return DrawnDelays(delays, duration_ns, Draws(network.model, network.values_ms))
+    return DelaysOnly(delays, duration_ns, transmission=not network.laboratory)
 
 
 def plan_of(

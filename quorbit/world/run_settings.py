@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
@@ -14,9 +14,7 @@ from quorbit.consensus.pacemaker import epoch_ns
 from quorbit.consensus.replica import Lockstep, ProtocolFacts, Replica
 from quorbit.consensus.types import Committee, Planes, ReplicaId
 from quorbit.network.arrays import NO_PLANE
-from quorbit.network.delivery.delay_models import MODELS, Draws
 from quorbit.network.delivery.faults import NETWORK_FAULTS, FaultSpec, Strike
-from quorbit.network.delivery.internet import InternetRules
 from quorbit.network.delivery.stack import ChannelConfig
 from quorbit.node.cpu import Cpu
 from quorbit.node.protocol_menu import load_protocol
@@ -24,13 +22,10 @@ from quorbit.node.run_config import RunConfig
 from quorbit.scenario.mistakes import ScenarioError
 from quorbit.scenario.places import ORBIT, place_of
 from quorbit.scenario.quantities import milliseconds, seconds
-from quorbit.scenario.tables import read_regions
 from quorbit.world.fault_effects import crashes_of, windows_down
 from quorbit.world.features import Features, features_of
-from quorbit.world.members import places_of
 from quorbit.world.messaging_rules import MessagingRules, messaging_rules_of
 from quorbit.world.stakes import committee_with, in_stakes
-from quorbit.world.storing import store_rules_of
 from quorbit.world.submissions import SubmissionRules, submission_rules_of
 from quorbit.world.targets import victims_of
 
@@ -85,7 +80,7 @@ class Setup:
     @cached_property
     def down(self) -> list[tuple[tuple[int, int | None], ...]]:
         """The windows in ns in which each replica's node is down."""
-        return [tuple(windows_down(crashes)) for crashes in crashes_of(self.world)]
+        return list(_downtimes(self.world))
 
     @property
     def committee(self) -> Committee:
@@ -213,44 +208,19 @@ def epoch_length_ns(scenario: Scenario, facts: ProtocolFacts) -> int | None:
     return epoch_ns(timeout_ns, milliseconds(scenario.consensus.delta_ms), facts.timeout_deltas, parameters)
 
 
-def draws_of(scenario: Scenario) -> Draws | None:
-    """The distribution of one-way delays of a network in which each message draws its own; None for all others."""
-    network = scenario.network
-    return None if MODELS[network.model].draw is None else Draws(network.model, network.values_ms)
-
-
-def internet_of(scenario: Scenario, endpoints: Sequence[str]) -> InternetRules | None:
-    """The regions and uplinks of an `internet` network with members at these endpoints; None for all others."""
-    network = scenario.network
-    if network.regions_file is None:
-        return None
-    regions = read_regions(network.regions_file)
-    return InternetRules(
-        regions=regions,
-        places=places_of(scenario, regions, endpoints),
-        until_arrival=network.uplink == "until_arrival",
-        small_below_bytes=network.small_below_bytes,
-        small_message_ns=milliseconds(network.small_message_ms),
-        processing_ns=round(network.processing_us_per_hop * 1e3),
-    )
-
-
 def conditions_of(world: World) -> ChannelConfig:
     """Describe what the scenario's network and its faults do to a passage."""
-    scenario, network = world.scenario, world.scenario.network
-    return ChannelConfig(
-        draws=draws_of(scenario),
-        internet=internet_of(scenario, world.whole_plan.endpoints),
-        transmission=not network.laboratory,
-        by_links=network.model == "links",
-        loss=network.loss,
-        faults=tuple(
-            _fault_spec(world, number, fault)
-            for number, fault in enumerate(scenario.fault)
-            if fault.kind in NETWORK_FAULTS
-        ),
-        storage=store_rules_of(world),
-    )
+    scenario = world.scenario
+    faults = [
+        _fault_spec(world, number, fault) for number, fault in enumerate(scenario.fault) if fault.kind in NETWORK_FAULTS
+    ]
+    common = ChannelConfig(loss=scenario.network.loss, faults=tuple(faults))
+    return world.network.channel_config(common, _downtimes(world))
+
+
+def _downtimes(world: World) -> Iterator[tuple[tuple[int, int | None], ...]]:
+    for crashes in crashes_of(world):
+        yield tuple(windows_down(crashes))
 
 
 def adversaries_of(world: World, protocol: type[Replica]) -> tuple[Adversary, ...]:

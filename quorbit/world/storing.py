@@ -1,4 +1,4 @@
-"""The rules by which a scenario's messages wait for a contact, and the longest time for which one does."""
+"""How long the messages of a scenario wait for contacts."""
 
 from __future__ import annotations
 
@@ -8,20 +8,15 @@ from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
-from quorbit.network.delivery.store_and_forward import StoreAndForwardRules
-from quorbit.network.delivery.traffic import window_ns
+from quorbit.network.model import DAY_NS
 from quorbit.network.routes.contact_graph import ContactGraph
 from quorbit.network.routes.contacts import ContactPlan, longest_wait_ns
-from quorbit.network.routes.orbit_delays import OrbitDelays
-from quorbit.network.space.constants import DAY_S, SECOND_NS
-from quorbit.scenario.quantities import ETERNITY_S, seconds
-from quorbit.world.episodes import outages_of
-from quorbit.world.fault_effects import crashes_of, windows_down
+from quorbit.network.space.constants import SECOND_NS
+from quorbit.scenario.quantities import seconds
 
 if TYPE_CHECKING:
     from quorbit.world.build import World
 
-DAY_NS: Final = round(DAY_S) * SECOND_NS
 LONGEST_DAYS: Final = 32
 """Number of days for which contacts are looked at until everybody has reached everybody."""
 MOST_NAMED: Final = 3
@@ -30,26 +25,8 @@ MOST_NAMED: Final = 3
 
 def contacts_until(world: World, until_ns: int) -> ContactPlan:
     """The contacts of a world whose messages wait."""
-    assert isinstance(world.whole_plan, OrbitDelays), "messages wait for satellites"
-    return world.whole_plan.contacts(until_ns)
-
-
-def store_rules_of(world: World) -> StoreAndForwardRules | None:
-    """The rules by which messages wait; None where they need a route at once."""
-    scenario, network = world.scenario, world.scenario.network
-    if not network.store_and_forward:
-        return None
-    duration_ns = seconds(scenario.duration_s)
-    lifetime_s = network.message_lifetime_s
-    return StoreAndForwardRules(
-        plan=contacts_until(world, duration_ns),
-        duration_ns=duration_ns,
-        outages=tuple(outages_of(scenario, world.episodes)),
-        down=tuple(tuple(windows_down(crashes)) for crashes in crashes_of(world)),
-        storage_bytes=network.storage_mb * 1e6,
-        lifetime_ns=float("inf") if lifetime_s >= ETERNITY_S else seconds(lifetime_s),
-        window_ns=window_ns(duration_ns),
-    )
+    assert world.network.contacts is not None, "only messages that wait have contacts"
+    return world.network.contacts(until_ns)
 
 
 def waits_over_ns(world: World) -> int:

@@ -831,11 +831,12 @@ def test_as_many_blocks_are_drawn_as_tell_enough() -> None:
         }
     )
     facts = load_protocol("pbft").facts
-    few, more, most = (monte_carlo_bound(scenario, facts, Committee.of(100), at_least) for at_least in (0, 240, 4_000))
+    world = build_world(scenario)
+    few, more, most = (monte_carlo_bound(world, facts, Committee.of(100), at_least) for at_least in (0, 240, 4_000))
     assert (few.draws, more.draws, most.draws) == (50, 250, 400)
     assert few.se_ns < few.mean_ns / 1_000
     assert abs(few.mean_ns - most.mean_ns) < 4 * few.se_ns
-    assert monte_carlo_bound(scenario, facts, FOUR).draws == 400
+    assert monte_carlo_bound(world, facts, FOUR).draws == 400
 
 
 @pytest.mark.validate

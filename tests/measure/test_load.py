@@ -7,14 +7,15 @@ from typing import Any
 import pytest
 
 from quorbit.measure.ledger import Ledger
-from quorbit.measure.network_load import Copies, LinkUse, NetworkUsage, network_metrics
+from quorbit.measure.network_load import network_metrics
 from quorbit.network.delivery.in_flight import Delays
 from quorbit.network.spreading.gossip import GossipAccount
+from quorbit.network.usage import CopyCounts, LinkUse, NetworkUsage
 
 
 def report_of(lasers: int | None = None, **carried: Any) -> dict[str, Any]:
     """Ten seconds in which four replicas sent 60 copies."""
-    told = {"links": {}, "drops": {}, "copies": Copies(60, 60, 0, 0), "sent_bytes": [0] * 4, **carried}
+    told = {"links": {}, "drops": {}, "copies": CopyCounts(60, 60, 0, 0), "sent_bytes": [0] * 4, **carried}
     return network_metrics(NetworkUsage(**told), Ledger(4), 10.0, None, lasers=lasers).to_dict()
 
 

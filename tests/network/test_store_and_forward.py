@@ -56,9 +56,8 @@ def test_a_message_travels_on_at_the_next_contact() -> None:
 def test_what_arrives_after_the_end_is_still_under_way() -> None:
     made = stack(*RELAYED, duration_ns=30 * SECOND_NS)
     assert due_s(made) == FAR_NS
-    assert made.storing is not None
-    assert made.storing.late_bytes == [0, 0, 100]
-    assert made.storing.waiting()["sat/s/1"].longest_ns == 20 * SECOND_NS - 5
+    assert made.channel.late_bytes == [0, 0, 100]
+    assert made.channel.waiting()["sat/s/1"].longest_ns == 20 * SECOND_NS - 5
 
 
 def test_a_link_sends_one_message_after_the_other() -> None:
@@ -124,8 +123,7 @@ def test_places_keep_what_they_have_room_for() -> None:
     made = stack(*RELAYED, storage_bytes=250)
     assert [due_s(made) for _ in range(3)] == [30, 30, Drop.STORAGE_FULL]
     assert due_s(made, 45) == 70  # the others have left
-    assert made.storing is not None
-    assert made.storing.waiting()["sat/s/1"].most_bytes == 200
+    assert made.channel.waiting()["sat/s/1"].most_bytes == 200
 
 
 def test_what_is_too_old_is_given_up() -> None:
@@ -137,8 +135,7 @@ def test_what_is_too_old_is_given_up() -> None:
 def test_loads_stand_where_and_when_messages_crossed() -> None:
     made = stack(*RELAYED, window_ns=SECOND_NS)
     due_s(made)
-    assert made.storing is not None
-    loads = made.storing.loads()
+    loads = made.channel.loads()
     assert loads.links == [("sat/s/0", "sat/s/1"), ("sat/s/1", "sat/s/2")]
     assert loads.window.tolist() == [10, 30]
     assert loads.bytes.tolist() == [100, 100]

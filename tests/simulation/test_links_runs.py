@@ -255,8 +255,8 @@ def test_memory_holds_what_is_under_way_and_no_more(dissemination: str) -> None:
         machine.clock.run(round(duration_s * 1e9), 10**9)
         gc.collect()
         left.append(sum(isinstance(each, MessageInFlight | Rumour | Shredded | Wave) for each in gc.get_objects()))
-        assert machine.messaging.fabric is not None
-        sent.append(machine.messaging.fabric.account.entered)
+        assert machine.messaging.delivery.fabric is not None
+        sent.append(machine.messaging.delivery.fabric.account.entered)
         del machine
         gc.collect()
     assert sent[1] > 1.7 * sent[0]

@@ -535,12 +535,14 @@ def test_handovers_in_a_result(monkeypatch):
     assert len(turns) == 6
     assert counts["handovers"] == sum(turn.handovers for turn in turns) > 0
     assert counts["acquisitions"] == sum(turn.acquisitions for turn in turns) > 0
-    assert turns_until(build_world(laboratory(2, model="fixed", delay_ms=5.0)).plan, 10**12) is None
+    assert turns_until(build_world(laboratory(2, model="fixed", delay_ms=5.0)).network, 10**12) is None
     still = scenario({"on": "s1", "count": 4}, network={"reconfiguration_interval_s": inf})
-    assert turns_until(build_world(still).plan, 10**12) == {}
+    assert turns_until(build_world(still).network, 10**12) == {}
     monkeypatch.setattr("quorbit.analysis.handover_counts.MOST_UNSEEN", 3)
-    assert turns_until(build_world(found).plan, 95 * SECOND_NS) is None
-    assert turns_until(world.plan, 95 * SECOND_NS) == {(15 + 15 * i) * SECOND_NS: turn for i, turn in enumerate(turns)}
+    assert turns_until(build_world(found).network, 95 * SECOND_NS) is None
+    assert turns_until(world.network, 95 * SECOND_NS) == {
+        (15 + 15 * i) * SECOND_NS: turn for i, turn in enumerate(turns)
+    }
 
 
 def test_places_can_be_moved_on_and_drawn_again():

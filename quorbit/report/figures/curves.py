@@ -8,10 +8,8 @@ from typing import TYPE_CHECKING, Any, Final
 import numpy as np
 from matplotlib.ticker import PercentFormatter
 
-from quorbit.bounds.contact_arrivals import ContactArrivals
 from quorbit.measure.statistics import MS
-from quorbit.network.arrays import UNREACHABLE, BoolArray, FloatArray
-from quorbit.network.routes.orbit_delays import OrbitDelays
+from quorbit.network.arrays import BoolArray, FloatArray
 from quorbit.report.digits import time_text
 from quorbit.report.figures.block_times import at_shares, block_times
 from quorbit.report.figures.canvas import (
@@ -31,7 +29,6 @@ from quorbit.report.figures.canvas import (
 from quorbit.report.figures.scales import number_axis, span_times, with_unit
 from quorbit.report.repeating import finds_routes
 from quorbit.scenario.places import place_of
-from quorbit.scenario.quantities import seconds
 from quorbit.time_units import unit_of
 
 if TYPE_CHECKING:
@@ -137,7 +134,7 @@ def propagation(result: Result, width_in: float = HALF_IN) -> Figure:
         if place in light:
             share, way = np.vstack(([0, 0], light[place][:, [0, 2]])).T
             dashed = axes.plot(way / scale, share, drawstyle="steps-post", color=DIM, lw=1.1, ls=DASHES)
-            dashed[0].set_label("contacts alone" if result.scenario.network.store_and_forward else "light alone")
+            dashed[0].set_label("light alone" if result.network.storage is None else "contacts alone")
             lines += dashed if len(lines) == 1 else []  # one label is enough
     number_axis(axes.xaxis, unit)
     axes.set_xlim(0, None)
@@ -159,17 +156,10 @@ def light_curves(result: Result) -> dict[str, FloatArray]:
     contacts, over some blocks. Empty where there are no orbits, or too many replicas or satellites."""
     if not result.scenario.shell or len(result.replicas) > MOST_LIGHT or not finds_routes(result):
         return {}
-    plan = result.sky.plan
     some = thinned(len(result.blocks), LIGHT_BLOCKS)
     chosen = result.blocks.take(some)
     proposed_ns, proposer = (chosen[name].to_numpy() for name in ("proposed_ns", "proposer"))
-    if result.scenario.network.store_and_forward and isinstance(result.sky.whole_plan, OrbitDelays):
-        arrive = ContactArrivals(result.sky.whole_plan.contacts(seconds(result.scenario.duration_s)))
-        ways_ms = arrive.ways_ms(proposed_ns, proposer)[:, : len(result.replicas)]
-    else:
-        began = zip(proposed_ns.tolist(), proposer.tolist(), strict=True)
-        ways_ns = np.stack([plan.at(at_ns).delay_ns[number] for at_ns, number in began])
-        ways_ms = np.where(ways_ns == UNREACHABLE, np.inf, ways_ns / MS)
+    ways_ms = result.sky.network.travel_ms(proposed_ns, proposer)[:, : len(result.replicas)]
     base = block_times(result).base[some]
     return {place: _over_blocks(ways_ms, base & there) for place, there in _places(result).items()}
 

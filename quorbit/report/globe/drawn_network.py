@@ -11,9 +11,8 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
-from quorbit.network.delay_map import DelayMap, MatrixDelays
-from quorbit.network.routes.mesh import LinkClass, Mesh, MeshSource, PrivateLinks
-from quorbit.network.routes.orbit_delays import OrbitDelays
+from quorbit.network.delay_map import DelayMap
+from quorbit.network.routes.mesh import LinkClass, Mesh, MeshSource
 from quorbit.network.space.constants import SECOND_NS, propagation_ns
 from quorbit.network.space.endpoints import Endpoints
 from quorbit.network.space.ground import positions_itrs_km
@@ -73,8 +72,8 @@ class DrawnNetwork:
     """
 
     def __init__(self, world: World, until_ns: int) -> None:
-        plan = _mesh_plan(world.whole_plan)
-        self._constellation = world.constellation if isinstance(plan, OrbitDelays) else None
+        plan = world.network.mesh()
+        self._constellation = None if world.network.orbits is None else world.constellation
         flying = () if self._constellation is None else self._constellation.endpoints
         self.satellites = len(flying)
         # A place that does not relay has two nodes: one sends, one receives.
@@ -88,7 +87,7 @@ class DrawnNetwork:
         self._ground_km = positions_itrs_km(places)
         self.every_s = 0.0
         self.relays: BoolArray = np.arange(len(self.names)) < self.satellites
-        self.links = self._standing(plan, until_ns) if self.satellites <= MOST_LINKED else None
+        self.links = self._standing(plan, world.whole_plan, until_ns) if self.satellites <= MOST_LINKED else None
 
     def course(self, places: IntArray) -> Callable[[float], FloatArray]:
         """The Earth-fixed positions of some places, which ascend, at any time, float64[places, 3]; NaN for a satellite
@@ -101,11 +100,11 @@ class DrawnNetwork:
         flying = self._constellation if all_of_them else self._constellation.few(satellites)
         return lambda at_s: np.concatenate((flying.positions_itrs_km(at_s), ground_km))
 
-    def _standing(self, plan: MeshSource, until_ns: int) -> StandingLinks:
+    def _standing(self, plan: MeshSource, delays: DelayMap, until_ns: int) -> StandingLinks:
         """Find from when to when each link stood, from the links at each time at which they can change."""
         moments: list[tuple[int, _Moment]] = []
         positions_km = self.course(np.arange(len(self.names)))
-        choices_ns = [0, *_changes_ns(plan, until_ns)]
+        choices_ns = [0, *sorted(at_ns for at_ns in delays.link_changes_ns(until_ns) if at_ns < until_ns)]
         if len(choices_ns) > MOST_CHOICES:
             every_ns = -(-until_ns // MOST_CHOICES)
             self.every_s = every_ns / SECOND_NS
@@ -145,19 +144,6 @@ class _Moment(NamedTuple):
     code: IntArray
     kind: IntArray
     extra_ns: IntArray
-
-
-def _mesh_plan(plan: DelayMap) -> MeshSource:
-    if isinstance(plan, MatrixDelays):
-        return PrivateLinks(plan)
-    assert isinstance(plan, OrbitDelays)
-    return plan
-
-
-def _changes_ns(plan: MeshSource, until_ns: int) -> list[int]:
-    """The times in (0, `until_ns`) at which links can change; their delays change more often."""
-    changes_ns = plan.handover.changes_ns(until_ns) if isinstance(plan, OrbitDelays) else plan.changes_ns(until_ns)
-    return sorted(at_ns for at_ns in changes_ns if at_ns < until_ns)
 
 
 def _passed(mesh: Mesh, place_of: IntArray) -> IntArray:

@@ -15,10 +15,9 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import numpy as np
 import numpy.typing as npt
 
-from quorbit.bounds.contact_arrivals import ContactArrivals
 from quorbit.consensus.replica import NUMBERED, ViewNames
 from quorbit.network.arrays import NO_PLANE, BoolArray, FloatArray, IntArray
-from quorbit.network.routes.orbit_delays import OrbitDelays
+from quorbit.network.model import NetworkModel
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.frames import Epoch
 from quorbit.network.space.sunlight import sun_itrs_km
@@ -147,7 +146,7 @@ class Stage:
             _add_links(columns, network.links)
         _add_land(columns)
         quorum, self._view_name = (None, NUMBERED) if alone else voting_of(world, notes)
-        self._contacts = _contacts(world)
+        self._model = world.network
         self._about = _about(world, quorum) | {
             "start": start.isoformat(),
             "satellites": network.satellites,
@@ -164,7 +163,7 @@ class Stage:
         columns.add("honest", run.honest.astype("u1"))
         if network.links is not None:
             _add_loads(columns, run, network.links, network.names)
-        _add_blocks(columns, run, self._until_s, self._view_name, self._contacts)
+        _add_blocks(columns, run, self._until_s, self._view_name, self._model)
         _add_disturbances(columns, run, self._world, network, self._drawn)
         about = {"duration_s": run.until_s, "violations": list(run.violations), "columns": columns.manifest}
         return Scene(self._about | about, columns.blob())
@@ -294,17 +293,7 @@ def _places_of_links(links: Table, names: Sequence[str]) -> IntArray:
 # -- blocks and disturbances ------------------------------------------------------------------------------------------
 
 
-def _contacts(world: World) -> ContactArrivals | None:
-    """When messages arrive at the earliest where they wait for contacts; None where they do not."""
-    plan, network = world.whole_plan, world.scenario.network
-    if not network.store_and_forward or not isinstance(plan, OrbitDelays):
-        return None
-    return ContactArrivals(plan.contacts(seconds(world.scenario.duration_s)))
-
-
-def _add_blocks(
-    columns: PackedColumns, run: SeenRun, until_s: float, name_of: ViewNames, contacts: ContactArrivals | None
-) -> None:
+def _add_blocks(columns: PackedColumns, run: SeenRun, until_s: float, name_of: ViewNames, model: NetworkModel) -> None:
     """All blocks proposed by then, and when replicas held and committed them."""
     proposed_ns = run.blocks["proposed_ns"].to_numpy()
     rows = np.flatnonzero(proposed_ns <= until_s * SECOND_NS)
@@ -323,8 +312,8 @@ def _add_blocks(
     for name in ("held", "committed"):
         at_ms = _milliseconds(run.arrivals[f"{name}_ns"]).reshape(len(run.blocks), replicas)[rows]
         columns.add_coded_rows(f"{name}_ms", at_ms - proposed_ns[rows, None] / MILLISECOND_NS)
-    if contacts is not None:
-        ways_ms = contacts.ways_ms(proposed_ns[rows], blocks["proposer"].to_numpy())[:, :replicas]
+    if model.contacts is not None:
+        ways_ms = model.travel_ms(proposed_ns[rows], blocks["proposer"].to_numpy())[:, :replicas]
         columns.add_coded_rows("contacts_ms", np.where(np.isfinite(ways_ms), ways_ms, np.nan))
 
 

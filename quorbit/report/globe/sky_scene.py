@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import numpy as np
 
 from quorbit.report.globe.scene import Scene, SeenRun, Stage, empty_table, shown_s
@@ -17,8 +15,7 @@ def sky_scene(world: World, until_s: float) -> Scene:
     """
     if world.constellation is None:
         raise ValueError("this scenario has no satellites, so there is no constellation to draw")
-    between = world.plan_between(world.stations)
-    world = replace(world, plan=between, whole_plan=between)
+    world = world.over(world.plan_between(world.stations))
     none = np.zeros(0, dtype=np.int64)
     tables = {name: empty_table(name) for name in ("blocks", "arrivals", "links", "loads", "events")}
     run = SeenRun(until_s, np.zeros(0, dtype=np.bool_), **tables)

@@ -142,7 +142,7 @@ def _verdict(result: Result) -> str:
 def _limits(result: Result) -> list[dict[str, Any]]:
     """The parts of finality that can be seen beside the others."""
     parts, words = finality_parts_ms(result), _PARTS
-    if result.scenario.network.store_and_forward:
+    if result.network.storage is not None:
         words = words | _WHERE_MESSAGES_WAIT
     return [
         {"name": name, "called": words[name][0], "meaning": words[name][1], "ms": ms}

@@ -72,15 +72,15 @@ def why_mining_needs_events(setup: Setup) -> str | None:
 
 def _announces(setup: Setup) -> bool:
     """Return True if gossip announces blocks to all peers, in small messages, on an Internet that connects all."""
-    rules, internet = setup.messaging, setup.config.conditions.internet
+    rules, small_bytes = setup.messaging, setup.world.network.idle_below_bytes
     gossip = rules.spreading
-    if not isinstance(gossip, GossipRules) or internet is None:
+    if not isinstance(gossip, GossipRules) or Feature.INTERNET not in setup.features:
         return False
     peers = setup.committee.n - 1 if gossip.peers_file else min(setup.committee.n - 1, gossip.peers + 1)
     requests = [gossip.request_bytes, gossip.announcement_bytes]
     if rules.compact is not None:
         requests += [each.request_bytes for each in rules.compact.receivers if each is not None]
-    return gossip.lazy >= peers and max(requests) < internet.small_below_bytes and not rules.counts_traffic
+    return gossip.lazy >= peers and max(requests) < small_bytes and not rules.counts_traffic
 
 
 def mine(machine: Machine, tell: Tell) -> None:
@@ -90,7 +90,7 @@ def mine(machine: Machine, tell: Tell) -> None:
     timers = Timers(machine)
     if not machine.setup.messaging.arrivals_known:
         due = timers.until(end_ns)
-        flooded = machine.messaging.fabric is not None
+        flooded = Feature.FLOODING in machine.setup.features
         spreading = BatchedFlood(machine) if flooded else BatchedGossip(machine, len(due))
         guessed = FixedPoint(machine, spreading, due, end_ns)
         guessed.settle(tell)

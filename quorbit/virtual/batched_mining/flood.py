@@ -21,7 +21,7 @@ class BatchedFlood:
     """Spreads a run's blocks over all links; see `Spreading`."""
 
     def __init__(self, machine: Machine) -> None:
-        fabric = machine.messaging.fabric
+        fabric = machine.messaging.delivery.fabric
         assert fabric is not None, "a flood goes over links"
         self._machine = machine
         self._validation_ns = machine.setup.messaging.validation_ns

@@ -30,7 +30,7 @@ class FloodCounters:
         end_ns: int,
     ) -> None:
         """`crossed` are the copies that came to a link by `end_ns`."""
-        fabric = machine.messaging.fabric
+        fabric = machine.messaging.delivery.fabric
         assert fabric is not None, "a flood goes over links"
         self._machine = machine
         self._fabric: Fabric = fabric

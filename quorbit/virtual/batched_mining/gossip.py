@@ -65,7 +65,7 @@ class BatchedGossip:
     def account(self, known: ArrivalTable, mined_blocks: Sequence[MinedBlock], end_ns: int) -> None:
         """See `Spreading.account`: these are the books of gossip, transport, meter and clock."""
         messaging, clock, account = self._machine.messaging, self._machine.clock, self._gossip.account
-        transport, n = messaging.transport, len(self._waves.degree)
+        transport, n = messaging.delivery.forwarding, len(self._waves.degree)
         assert isinstance(transport, Direct), "gossip between members needs no links"
         directions = Directions(n)
         if not self._machine.setup.config.cpu.sign_ns:

@@ -1,0 +1,296 @@
+"""Network models: how messages get from member to member, behind one interface.
+
+`quorbit.world.plans.network_model_of` chooses the model of a scenario. Engines, bounds and reports ask the model for
+what they need, and never for its kind. A model holds no state of a run, so several runs can share it.
+"""
+
+from __future__ import annotations
+
+import random
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, replace
+from functools import cached_property, partial
+from math import inf
+from typing import ClassVar, Final, Literal, NamedTuple
+
+import numpy as np
+
+from quorbit.network.arrays import UNREACHABLE, FloatArray, IntArray
+from quorbit.network.clock import VirtualClock
+from quorbit.network.delay_map import DelayMap, MatrixDelays, Outage
+from quorbit.network.delivery.channel import Channel
+from quorbit.network.delivery.delay_models import MODELS, Draws
+from quorbit.network.delivery.fabric import Fabric
+from quorbit.network.delivery.forwarding import Count, Direct, Forwarding, HopByHop
+from quorbit.network.delivery.in_flight import unheard
+from quorbit.network.delivery.internet import InternetRules
+from quorbit.network.delivery.meter import Meter
+from quorbit.network.delivery.stack import ChannelConfig
+from quorbit.network.delivery.store_and_forward import StoreAndForward, StoreAndForwardRules
+from quorbit.network.delivery.traffic import window_ns
+from quorbit.network.routes.contact_graph import ContactDelays
+from quorbit.network.routes.contacts import ContactPlan
+from quorbit.network.routes.mesh import LinkClass, MeshSource, PrivateLinks
+from quorbit.network.routes.orbit_delays import OrbitDelays
+from quorbit.network.routes.timetable import Timetable
+from quorbit.network.space.constants import DAY_S, SECOND_NS
+from quorbit.network.space.terrestrial import MILLISECOND_NS
+from quorbit.network.usage import ContactCounter, CopyCounts, NetworkUsage, RouteCounter, fabric_usage
+
+DAY_NS: Final = round(DAY_S) * SECOND_NS
+AHEAD_NS: Final = 10 * DAY_NS
+"""Time after the end of a run until which predictions look for contacts."""
+SAMPLES, WAIT_SAMPLES = 16, 100
+"""Number of instants over which the mean delay is taken: of moving routes, and of messages that wait."""
+ROUTED_AT_MOST: Final = 8_000
+"""Number of replicas to route to, at all these instants together; larger committees get fewer instants."""
+
+ContactSource = Callable[[int], ContactPlan]
+"""Returns the contacts from the start until a time in ns."""
+Windows = tuple[tuple[int, int | None], ...]
+
+
+@dataclass(frozen=True)
+class DeliveryParts:
+    """What an engine provides for carrying the copies of one run."""
+
+    clock: VirtualClock
+    channel: Channel
+    """The outermost of the channels that were built from `NetworkModel.channel_config`."""
+    direct: Callable[[Count], Direct]
+    """Makes the engine's forwarding for copies whose arrival time is known when they are sent."""
+    rng: random.Random
+    """Draws the jitter of single links."""
+    meter: Meter | None = None
+    lost: Callable[[object, str, int], None] = unheard
+    """Called for each copy that is dropped after it has left; see `Fabric`."""
+
+
+class Delivery(NamedTuple):
+    """What carries the copies of one run."""
+
+    forwarding: Forwarding
+    usage: Callable[[int], NetworkUsage]
+    """Returns what was carried until a time in ns."""
+    fabric: Fabric | None = None
+    """The single links, if copies cross them one by one."""
+
+
+@dataclass(frozen=True, eq=False)
+class NetworkModel(ABC):
+    """The interface of all models. Its defaults describe a message that follows the route it has when it is sent."""
+
+    delays: DelayMap
+    """The delays between all members: the replicas, and then the clients."""
+    duration_ns: int
+
+    hop_by_hop: ClassVar[bool] = False
+    """True if a copy meets the delay of each link only when it gets there."""
+    queues: ClassVar[bool] = False
+    """True if delays depend so much on the load that only a run can measure their mean."""
+    why_no_bound: ClassVar[str] = ""
+    """The reason why finality has no lower bound on this network, if it has none."""
+
+    @abstractmethod
+    def channel_config(self, common: ChannelConfig, down: Iterable[Windows]) -> ChannelConfig:
+        """Add the model's channels to the loss and faults in `common`. `down` has each replica's downtimes."""
+
+    def timetable(self, source: int | slice) -> Timetable:
+        """Write down the delays that the channels of one member need during a run, or those of `EVERYBODY`."""
+        return Timetable.of(self.delays, source, self.duration_ns)
+
+    def counter(self, channel: Channel) -> RouteCounter:
+        """Make the counter for the copies that go through a channel."""
+        return RouteCounter(self.delays, self.duration_ns)
+
+    def delivery(self, parts: DeliveryParts) -> Delivery:
+        """Build what carries and counts the copies of one run."""
+        counter, clock = self.counter(parts.channel), parts.clock
+        direct = parts.direct(counter.count)
+
+        def usage(until_ns: int) -> NetworkUsage:
+            copies = CopyCounts(direct.copies, clock.delivered, counter.drops.total(), clock.flying)
+            return replace(counter.usage(), copies=copies)
+
+        return Delivery(direct, usage)
+
+    @property
+    def idle_below_bytes(self) -> float:
+        """Size in bytes below which a message keeps no other message waiting."""
+        return inf
+
+    @property
+    def contacts(self) -> ContactSource | None:
+        """The contacts for which messages wait; None if a message needs a route when it is sent."""
+        return None
+
+    @property
+    def draws(self) -> Draws | None:
+        """The distribution from which each message draws its whole delay; None if delays belong to pairs."""
+        return None
+
+    @property
+    def orbits(self) -> OrbitDelays | None:
+        """The geometry behind the delays; None if members do not communicate through satellites."""
+        return self.delays if isinstance(self.delays, OrbitDelays) else None
+
+    def mesh(self) -> MeshSource:
+        """Return the single links behind the delays."""
+        if isinstance(self.delays, MatrixDelays):
+            return PrivateLinks(self.delays)
+        assert self.orbits is not None, "a delay map has links if it comes from a matrix or from orbits"
+        return self.orbits
+
+    def travel_ms(self, sent_ns: IntArray, sources: IntArray) -> FloatArray:
+        """Return the zero-load time from the source of each message to each receiver, float64[messages, receivers];
+        infinite where it never arrives."""
+        rows = [self._delays_from(*each) for each in zip(sources.tolist(), sent_ns.tolist(), strict=True)]
+        delay_ns = np.array(rows) if rows else np.zeros((0, len(self.delays.endpoints)))
+        return np.where(delay_ns == UNREACHABLE, np.inf, delay_ns / MILLISECOND_NS)
+
+    def _delays_from(self, source: int, sent_ns: int) -> IntArray:
+        row: IntArray = self.delays.at(sent_ns).delay_ns[source]
+        return row
+
+    def mean_delay_s(self, pairs: FloatArray, until_ns: int) -> float | None:
+        """Return the mean zero-load delay from the start until `until_ns`, weighted by `pairs`, float64[n, n] for the
+        first n members. None if a pair has no route, or if pairs have no delay of their own."""
+        samples = 1 if self.delays.constant else min(SAMPLES, max(2, ROUTED_AT_MOST // len(pairs)))
+        means = []
+        for sample in range(samples):
+            delay_ns = self.delays.at(until_ns * sample // samples).mean_delay_ns[: len(pairs), : len(pairs)]
+            if (delay_ns == UNREACHABLE).any():
+                return None
+            means.append(float((pairs * delay_ns).sum()) / 1e9)
+        return sum(means) / len(means)
+
+
+@dataclass(frozen=True, eq=False)
+class DelaysOnly(NetworkModel):
+    """A message takes the delay of its route, and with `transmission` the time to cross the route's slowest link."""
+
+    transmission: bool
+
+    def channel_config(self, common: ChannelConfig, down: Iterable[Windows]) -> ChannelConfig:
+        return replace(common, transmission=self.transmission)
+
+
+@dataclass(frozen=True, eq=False)
+class DrawnDelays(NetworkModel):
+    """Each message draws its delay from one distribution."""
+
+    distribution: Draws
+
+    def channel_config(self, common: ChannelConfig, down: Iterable[Windows]) -> ChannelConfig:
+        return replace(common, draws=self.distribution, transmission=False)
+
+    @property
+    def draws(self) -> Draws:
+        return self.distribution
+
+    def mean_delay_s(self, pairs: FloatArray, until_ns: int) -> float:
+        mean_ms = MODELS[self.draws.model].mean_ms
+        assert mean_ms is not None, "a distribution has a mean"
+        return mean_ms(*self.draws.values_ms) / 1e3 * float(pairs.sum() - np.trace(pairs))
+
+
+@dataclass(frozen=True, eq=False)
+class InternetRegions(NetworkModel):
+    """Members in regions, with uplinks that queue and latencies that are drawn; see `delivery.internet`."""
+
+    rules: InternetRules
+
+    queues = True
+    why_no_bound = "uplinks queue, and every message draws its own latency"
+
+    def channel_config(self, common: ChannelConfig, down: Iterable[Windows]) -> ChannelConfig:
+        return replace(common, internet=self.rules, transmission=False)
+
+    @property
+    def idle_below_bytes(self) -> float:
+        return self.rules.small_below_bytes
+
+    def mean_delay_s(self, pairs: FloatArray, until_ns: int) -> None:
+        return None
+
+
+@dataclass(frozen=True, eq=False)
+class QueuedLinks(NetworkModel):
+    """Messages cross links one by one, and queue at each; see `Fabric` for the fields."""
+
+    mtu_bytes: int
+    isl_buffer_bytes: float
+    gsl_buffer_bytes: float
+    processing_ns_per_hop: int
+    vanished: Literal["lost", "rerouted"]
+
+    hop_by_hop = queues = True
+
+    def channel_config(self, common: ChannelConfig, down: Iterable[Windows]) -> ChannelConfig:
+        return replace(common, by_links=True)
+
+    def timetable(self, source: int | slice) -> Timetable:
+        return Timetable.without_routes(self.delays)
+
+    def delivery(self, parts: DeliveryParts) -> Delivery:
+        to_ground = LinkClass.GSL_UP, LinkClass.GSL_DOWN
+        fabric = Fabric(
+            parts.clock,
+            self.mesh(),
+            self.duration_ns,
+            mtu_bytes=self.mtu_bytes,
+            buffer_bytes=lambda kind: self.gsl_buffer_bytes if kind in to_ground else self.isl_buffer_bytes,
+            processing_ns_per_hop=self.processing_ns_per_hop,
+            vanished=self.vanished,
+            dice=parts.rng,
+            meter=parts.meter,
+            lost=parts.lost,
+        )
+        return Delivery(HopByHop(fabric, parts.channel, parts.meter), partial(fabric_usage, fabric), fabric)
+
+
+@dataclass(frozen=True, eq=False)
+class WaitForContacts(NetworkModel):
+    """Store and forward: a message without a route waits for the next contact; see `delivery.store_and_forward`."""
+
+    source: ContactSource
+    outages: tuple[Outage, ...]
+    storage_bytes: float
+    lifetime_ns: float
+
+    def channel_config(self, common: ChannelConfig, down: Iterable[Windows]) -> ChannelConfig:
+        rules = StoreAndForwardRules(
+            plan=self.source(self.duration_ns),
+            duration_ns=self.duration_ns,
+            outages=self.outages,
+            down=tuple(down),
+            storage_bytes=self.storage_bytes,
+            lifetime_ns=self.lifetime_ns,
+            window_ns=window_ns(self.duration_ns),
+        )
+        return replace(common, storage=rules)
+
+    def timetable(self, source: int | slice) -> Timetable:
+        return Timetable.without_routes(self.delays)
+
+    def counter(self, channel: Channel) -> ContactCounter:
+        assert isinstance(channel, StoreAndForward), "the channel was built from channel_config()"
+        return ContactCounter(self.delays, channel)
+
+    @property
+    def contacts(self) -> ContactSource:
+        return self.source
+
+    @cached_property
+    def _contact_delays(self) -> ContactDelays:
+        return ContactDelays(self.source(self.duration_ns))
+
+    def _delays_from(self, source: int, sent_ns: int) -> IntArray:
+        return self._contact_delays.from_member(source, sent_ns)
+
+    def mean_delay_s(self, pairs: FloatArray, until_ns: int) -> float | None:
+        delays, n = ContactDelays(self.source(until_ns + AHEAD_NS)), len(pairs)
+        times_ns = np.linspace(0, until_ns, WAIT_SAMPLES, endpoint=False).astype(np.int64).tolist()
+        taken_ns = np.array([[delays.from_member(source, at_ns)[:n] for source in range(n)] for at_ns in times_ns])
+        return None if (taken_ns == UNREACHABLE).any() else float((pairs * taken_ns).sum()) / WAIT_SAMPLES / 1e9

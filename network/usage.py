@@ -1,0 +1,130 @@
+"""What a network carried in one run: the use of its links, and what became of the copies of messages."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+import numpy as np
+
+from quorbit.network.arrays import IntArray
+from quorbit.network.delay_map import DelayMap
+from quorbit.network.delivery.fabric import Fabric
+from quorbit.network.delivery.in_flight import Delays
+from quorbit.network.delivery.relay_buffers import Waiting
+from quorbit.network.delivery.store_and_forward import StoreAndForward
+from quorbit.network.delivery.traffic import NO_LOADS, Loads, Traffic
+from quorbit.network.spreading.gossip import GossipAccount
+
+
+@dataclass(frozen=True)
+class LinkUse:
+    """The use of a directed link. Only links with queues know more than `messages` and `bytes`."""
+
+    messages: int
+    bytes: int
+    kind: str | None = None
+    utilisation: float | None = None
+    """Share of the run in which the link was transmitting."""
+    waited_ns: int = 0
+    longest_wait_ns: int = 0
+    propagated_ns: int = 0
+    dropped: int = 0
+
+
+class CopyCounts(NamedTuple):
+    """The copies of messages that were sent, by what became of them. Each number is counted on its own."""
+
+    sent: int
+    delivered: int
+    dropped: int
+    under_way: int
+
+
+@dataclass(frozen=True)
+class NetworkUsage:
+    """Everything an engine says of its network when a run is over."""
+
+    links: Mapping[tuple[str, str], LinkUse]
+    drops: Mapping[str, int]
+    copies: CopyCounts | None = None
+    """None over real nodes, which cannot count them."""
+    delays: Delays | None = None
+    """The parts of one-way delay; only in the `links` model."""
+    gossip: GossipAccount | None = None
+    sent_bytes: Sequence[int] = ()
+    received_bytes: Sequence[int] = ()
+    late_bytes: Sequence[int] = ()
+    """Bytes for each member that were still waiting for a contact at the end."""
+    total_sent_bytes: int | None = None
+    """Bytes that all members sent, clients among them; None over real nodes, which do not count them."""
+    peak_bytes: Sequence[int] = ()
+    """Bytes that each member sent in its busiest second."""
+    egress_bytes: Sequence[int] = ()
+    """Bytes that the proposer itself sent at once, for each proposal."""
+    loads: Loads = NO_LOADS
+    """What the links carried, second by second."""
+    digest: bytes = b""
+    """State of the queues that enters the run's digest."""
+    waiting: Mapping[str, Waiting] | None = None
+    """The messages that waited for a contact, by place; None unless messages can wait."""
+
+
+class RouteCounter(Traffic):
+    """Counts each message on the links of the routes that it has when it is sent."""
+
+    def replay(self, source: int, targets: IntArray, due_ns: IntArray, size_bytes: int, now_ns: int) -> None:
+        """Count a message that went through the channels of a real node."""
+        self.count(source, targets, due_ns, size_bytes, now_ns)
+
+    def usage(self) -> NetworkUsage:
+        """Return the load of the links so far."""
+        loads = self.loads()
+        return NetworkUsage({link: LinkUse(*use) for link, use in loads.per_link().items()}, self.drops, loads=loads)
+
+
+class ContactCounter(RouteCounter):
+    """Counts drops alone, and takes loads and waits from the channel, which knows the contacts that messages used."""
+
+    count = Traffic.count_drops
+
+    def __init__(self, delays: DelayMap, channel: StoreAndForward) -> None:
+        super().__init__(delays)
+        self._channel = channel
+
+    def replay(self, source: int, targets: IntArray, due_ns: IntArray, size_bytes: int, now_ns: int) -> None:
+        """Follow the message from contact to contact, as its sender did: a node reports only the arrival times."""
+        self.count(source, targets, due_ns, size_bytes, now_ns)
+        self._channel.carry(source, targets, size_bytes, now_ns)
+
+    def loads(self) -> Loads:
+        """See `Traffic.loads`."""
+        return self._channel.loads()
+
+    def usage(self) -> NetworkUsage:
+        """Return the load of the links so far, and how long messages waited."""
+        return replace(super().usage(), waiting=self._channel.waiting(), late_bytes=self._channel.late_bytes)
+
+
+def fabric_usage(fabric: Fabric, until_ns: int) -> NetworkUsage:
+    """Return the use of each link with a queue that has carried or dropped anything until `until_ns`."""
+    account, names = fabric.account, fabric.wiring.node_names
+    used = [link for link in fabric.wiring.links if link.messages or link.dropped]
+    links = {
+        (names[link.tail], names[link.head]): LinkUse(
+            messages=link.messages,
+            bytes=link.bytes,
+            kind=link.kind.name.lower(),
+            utilisation=link.busy_ns(until_ns) / until_ns if until_ns else 0.0,
+            waited_ns=link.waited_ns,
+            longest_wait_ns=link.longest_wait_ns,
+            propagated_ns=link.propagated_ns,
+            dropped=link.dropped,
+        )
+        for link in used
+    }
+    queues = sorted((link.tail, link.head, link.messages, link.bytes, link.waited_ns, link.dropped) for link in used)
+    copies = CopyCounts(account.entered, account.delivered, account.drops.total(), fabric.under_way())
+    digest = np.array(queues, dtype="<i8").tobytes()
+    return NetworkUsage(links, account.drops, copies, account.delays, loads=fabric.loads(), digest=digest)
