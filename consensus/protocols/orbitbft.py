@@ -126,7 +126,7 @@ class OrbitBft(Pbft):
 
     facts = ProtocolFacts(
         name="orbitbft",
-        paper="our reading of the abstract of Sun et al., ICDCS 2026 (arXiv 2605.08132), not the authors' protocol",
+        paper="our reading of the abstract of Sun et al., arXiv 2605.08132",
         fault_bound="m > 3F planes",
         responsive="yes",
         commit_delays="7δ (our reading)",
