@@ -25,6 +25,6 @@ def quickly(cases: Iterable[Any], quick: Callable[[Any], bool]) -> list[Any]:
 
 
 def drawn(few: int, many: int, **how: Any) -> Callable[[Any], Any]:
-    """Settings of a property that is dear to try: `make test` draws a few examples, and `make validate` many."""
+    """Configure an expensive property: `make test` draws a few examples, and `make validate` many."""
     count = many if os.environ.get(EXAMPLES) == "all" else few
     return lambda test: pytest.mark.drawn(settings(max_examples=count, **how)(test))

@@ -214,7 +214,8 @@ def test_stations_are_told_what_they_see_before_any_run() -> None:
     found = survey(scenario(), [0.0, 60.0])["stations"]
     assert [(row["station"], row["until_s"]) for row in found] == [("gs/quito", 86400), ("gs/tokyo", 86400)]
     assert all(0 < row["in_view"] <= 1 and row["passes_per_day"] > 64 for row in found)
-    assert survey(scenario(), [172800.0])["stations"][0]["until_s"] == 172800
+    rare_handovers = scenario(network={"reconfiguration_interval_s": 600})
+    assert survey(rare_handovers, [172800.0])["stations"][0]["until_s"] == 172800
     assert survey(scenario(ground_station=[]), [0.0])["stations"] == []
     world = build_world(scenario())
     assert why_uncounted(world, 86400.0) is None

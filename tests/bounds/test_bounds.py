@@ -200,6 +200,7 @@ def brute_dag(delay: list[list[int]], quorum: int, number: int, proposer: int) -
     return [max(here[j], luckiest(heard(made[led + DECIDED_AFTER - 1], j), quorum)) for j in replicas]
 
 
+@pytest.mark.validate
 @given(matrices(least=1, most=5), st.data())
 def test_all_to_all_is_the_luckiest_of_all_quorums(delay_ns: IntArray, data: st.DataObject) -> None:
     """Enumeration instead of order statistics, for every quorum size and up to three rounds of votes."""
@@ -218,6 +219,7 @@ def test_all_to_all_is_the_luckiest_of_all_quorums(delay_ns: IntArray, data: st.
     assert all_to_all(over(delay_ns), block(0, [leader], n), committee, 2, relayed=True).tolist() == [expected]
 
 
+@pytest.mark.validate
 @given(matrices(least=1, most=5), st.data())
 def test_chained_is_the_luckiest_of_all_quorums(delay_ns: IntArray, data: st.DataObject) -> None:
     """Any matrix, any leaders; a vote for a block waits for the block's parent."""
@@ -233,6 +235,7 @@ def test_chained_is_the_luckiest_of_all_quorums(delay_ns: IntArray, data: st.Dat
     ]
 
 
+@pytest.mark.validate
 @given(matrices(least=1, most=5), st.data())
 def test_a_star_is_the_luckiest_of_all_quorums(delay_ns: IntArray, data: st.DataObject) -> None:
     """Any matrix: the leader's block goes out, votes come back, and word of them goes out."""
@@ -244,6 +247,7 @@ def test_a_star_is_the_luckiest_of_all_quorums(delay_ns: IntArray, data: st.Data
     assert star(over(delay_ns), block(0, [leader], n), Committee.of(n, quorum=quorum)).tolist() == [expected]
 
 
+@pytest.mark.validate
 @given(matrices(least=1, most=5), st.data())
 def test_a_dag_is_the_luckiest_of_all_quorums(delay_ns: IntArray, data: st.DataObject) -> None:
     """Any matrix, any quorum, all blocks of the first rounds."""
@@ -259,6 +263,7 @@ def test_a_dag_is_the_luckiest_of_all_quorums(delay_ns: IntArray, data: st.DataO
 # The independent oracle
 
 
+@pytest.mark.validate
 @given(matrices(), st.data())
 def test_all_to_all_equals_the_oracle(delay_ns: IntArray, data: st.DataObject) -> None:
     """The reading list's oracle, written a second time, on any matrix."""
@@ -269,6 +274,7 @@ def test_all_to_all_equals_the_oracle(delay_ns: IntArray, data: st.DataObject) -
     assert all_to_all(over(delay_ns), block(7, [leader], n), committee, PBFT_ROUNDS).tolist() == [(theirs + 7).tolist()]
 
 
+@pytest.mark.validate
 @given(matrices().map(closed), st.data())
 def test_chained_equals_the_oracle(delay_ns: IntArray, data: st.DataObject) -> None:
     """On what routing gives, where no child overtakes its parent and the oracle need not wait for it."""
@@ -299,6 +305,7 @@ def test_with_stakes_a_phase_ends_with_the_luckiest_set_that_has_the_votes(
     assert all_to_all(over(delay_ns), block(0, [0], n), committee, phases=1).tolist() == [counted]
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("protocol", [*ROUNDS, *CHAINS, "streamlet", "mysticeti", "raft"])
 @given(matrices(least=6, most=9).map(closed), st.data())
 @drawn(2, 8)
@@ -349,6 +356,7 @@ def test_pbft_runs_at_its_bound_on_any_matrix(delay_ns: IntArray) -> None:
     assert_equal_to_bound("pbft", run_few_blocks("pbft", delay_ns), over(delay_ns), Committee.of(n).quorum, n)
 
 
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("protocol", [*CHAINS, "mysticeti"])
 @given(matrices().map(closed))
 @drawn(10, 40)
@@ -376,6 +384,7 @@ def test_tendermint_runs_at_its_bound_on_routed_matrices(delay_ns: IntArray) -> 
     assert_equal_to_bound("tendermint", result, over(delay_ns), Committee.of(n).quorum, n)
 
 
+@pytest.mark.validate
 @given(matrices())
 @settings(max_examples=12)
 def test_tendermint_decides_its_first_block_at_its_bound_on_any_matrix(delay_ns: IntArray) -> None:
@@ -391,6 +400,7 @@ def test_tendermint_decides_its_first_block_at_its_bound_on_any_matrix(delay_ns:
     assert result.ok
 
 
+@pytest.mark.validate
 @given(matrices().map(closed))
 @drawn(10, 20)
 def test_simplex_runs_at_its_bound_on_routed_matrices(delay_ns: IntArray) -> None:
@@ -402,6 +412,7 @@ def test_simplex_runs_at_its_bound_on_routed_matrices(delay_ns: IntArray) -> Non
     assert seen.committed_ns.tolist() == expected_commits("pbft", over(delay_ns), quorum, n, seen).tolist()
 
 
+@pytest.mark.validate
 @given(matrices())
 @example(LATE_BLOCK)
 @drawn(10, 20)
@@ -416,6 +427,7 @@ def test_simplex_is_at_its_bound_on_any_matrix_until_a_child_overtakes_its_paren
     assert result.ok
 
 
+@pytest.mark.validate
 @given(matrices(least=6).map(closed))
 @settings(max_examples=12)
 def test_minimmit_runs_at_its_bound_on_routed_matrices(delay_ns: IntArray) -> None:
@@ -437,6 +449,7 @@ def test_minimmit_is_at_its_bound_on_any_matrix_until_a_child_overtakes_its_pare
     assert result.ok
 
 
+@pytest.mark.validate
 @given(matrices(), st.integers(0, 2))
 @example(EARLY_CERTIFICATE, 0)
 @example(SLOW_TO_THE_LEADER, 2)
@@ -494,6 +507,7 @@ def brute_two_paths(delay_ns: IntArray, start_ns: int, leader: int, up: Any, com
     return [max(done[each, "held"], done[each, "final"]) for each in range(n) if up[each]]
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(
     "parameters", [{}, *validated([{"fast_path": False}, {"optimistic_tips": False}])], ids=lambda each: str(each)
 )
@@ -507,6 +521,7 @@ def test_autobahn_is_never_faster_than_its_bound_on_any_matrix(parameters: dict[
     assert result.ok
 
 
+@pytest.mark.validate
 @given(matrices())
 @drawn(10, 40)
 def test_mysticeti_is_never_faster_than_its_bound_on_any_matrix(delay_ns: IntArray) -> None:
@@ -622,6 +637,7 @@ def frozen(protocol: str, shell: dict[str, Any], members: int, duration_s: float
     )
 
 
+@pytest.mark.quick_cases(6)
 @pytest.mark.parametrize(
     ("protocol", "shell", "members"),
     [
@@ -715,6 +731,7 @@ REASONS: dict[str, tuple[Callable[[], str], str]] = {
 }
 
 
+@pytest.mark.quick_cases(5)
 @pytest.mark.parametrize("case", REASONS)
 def test_the_check_says_why_it_does_not_apply(case: str) -> None:
     check, why = REASONS[case]
@@ -819,6 +836,7 @@ def test_random_delays_at_zero_load_are_compared_two_sided(protocol: str) -> Non
     assert random_delays(protocol).startswith("ok: ")
 
 
+@pytest.mark.validate
 def test_as_many_blocks_are_drawn_as_tell_enough() -> None:
     """Until the mean is known to a thousandth, and four times as many as it is compared with."""
     scenario = make_scenario(
@@ -853,6 +871,7 @@ def test_hotstuff_is_not_thought_more_certain_than_it_is() -> None:
     assert 0.6 < np.sqrt((away**2).mean()) < 1.4
 
 
+@pytest.mark.validate
 def test_a_few_blocks_that_happen_to_be_alike_are_no_mistake() -> None:
     """By the scatter of its own three or four blocks, 3 of these 60 runs were thought too fast or too slow."""
     network = {"model": "uniform", "delay_low_ms": 13.0, "delay_high_ms": 46.0}

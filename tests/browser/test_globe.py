@@ -20,6 +20,8 @@ from quorbit.world.build import build_world
 from tests.browser.pages import OpenedPage, OpenPage
 from tests.shipped_runs import shipped_run
 
+pytestmark = pytest.mark.validate
+
 LATEST_MS = 0.1
 """Light may be so much later on the globe than by the plan's delays. It may be earlier, as routes stand for 15 s."""
 RUNS = {

@@ -14,6 +14,7 @@ from quorbit.world.build import build_world
 from tests.browser.pages import WAIT_MS
 
 
+@pytest.mark.validate
 def test_the_globe_grows_while_the_run_goes_on(browser: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("quorbit.virtual.simulation._SLICE", 100)
     world = build_world(load_scenario("smoke", ["duration_s=3"]))

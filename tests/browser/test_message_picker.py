@@ -15,6 +15,8 @@ from quorbit.report.figures.message_picker import message_picker
 from quorbit.report.page.run_page import report_style
 from tests.browser.pages import OpenPage
 
+pytestmark = pytest.mark.validate
+
 PICK = """block => {
     const slider = document.querySelector("#messages-picker input");
     slider.value = block;

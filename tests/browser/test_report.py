@@ -27,7 +27,6 @@ RUNS = {
     "laboratory": lambda: _laboratory(),
     "failed": lambda: _laboratory(fault=TRAITORS, consensus={"protocol": "pbft", "delta_ms": 50}),
 }
-QUICKLY = quickly(RUNS, ("hotstuff", "failed").__contains__)
 STUCK = {
     "fault": [{"kind": "crash", "target": ["replica/2", "replica/3"], "window_s": [0.005]}],
     "expect": {"progress": False},
@@ -49,7 +48,7 @@ def page_of(name: str) -> str:
     return report_page(result_of(name), Path("runs/one"))
 
 
-@pytest.mark.parametrize("name", QUICKLY)
+@pytest.mark.parametrize("name", quickly(RUNS, "failed".__eq__))
 def test_a_report_opens_from_disk_and_asks_for_nothing(name: str, open_page: OpenPage) -> None:
     opened = open_page(page_of(name))
     opened.page.locator("footer").scroll_into_view_if_needed()
@@ -57,7 +56,7 @@ def test_a_report_opens_from_disk_and_asks_for_nothing(name: str, open_page: Ope
     assert opened.messages == []
 
 
-@pytest.mark.parametrize("name", QUICKLY)
+@pytest.mark.parametrize("name", quickly(RUNS, "failed".__eq__))
 def test_numbers_on_the_page_are_those_of_the_result(name: str, open_page: OpenPage) -> None:
     result, page = result_of(name), open_page(page_of(name), java_script_enabled=False).page
     checks = page.locator("section", has_text="Checks").last.locator("tr")
@@ -72,7 +71,8 @@ def test_numbers_on_the_page_are_those_of_the_result(name: str, open_page: OpenP
     assert page.get_by_text("What led to the first violation").count() == (name == "failed")
 
 
-@pytest.mark.parametrize("name", QUICKLY)
+@pytest.mark.validate
+@pytest.mark.parametrize("name", RUNS)
 def test_figures_are_there_without_javascript(name: str, open_page: OpenPage) -> None:
     page = open_page(page_of(name), java_script_enabled=False).page
     figures = page.locator("figure svg[role=img]")
@@ -81,17 +81,20 @@ def test_figures_are_there_without_javascript(name: str, open_page: OpenPage) ->
         assert (figure.bounding_box() or {"height": 0})["height"] > 100
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("scheme", ["light", "dark"])
-@pytest.mark.parametrize("name", QUICKLY)
+@pytest.mark.parametrize("name", RUNS)
 def test_nobody_is_kept_out(name: str, scheme: str, open_page: OpenPage) -> None:
     assert open_page(page_of(name), color_scheme=scheme).violations() == []
 
 
+@pytest.mark.validate
 def test_nothing_is_wider_than_a_phone(open_page: OpenPage) -> None:
     page = open_page(page_of("hotstuff"), viewport={"width": 380, "height": 800}).page
     assert page.evaluate("document.documentElement.scrollWidth") <= 380
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("width", [768, 1200])
 def test_propagation_keeps_its_size_where_there_is_no_finality_beside_it(width: int, open_page: OpenPage) -> None:
     text = report_page(_laboratory(**STUCK), Path("runs/one"))
@@ -111,7 +114,8 @@ def wide_elements(page: Page) -> list[str]:
     }).map((element) => element.outerHTML.slice(0, 80))""")
 
 
-@pytest.mark.parametrize("name", QUICKLY)
+@pytest.mark.validate
+@pytest.mark.parametrize("name", RUNS)
 def test_on_a_phone_what_goes_on_beyond_the_edge_says_so(name: str, open_page: OpenPage) -> None:
     opened = open_page(page_of(name), viewport={"width": 390, "height": 800})
     page = opened.page
@@ -121,6 +125,7 @@ def test_on_a_phone_what_goes_on_beyond_the_edge_says_so(name: str, open_page: O
     assert numbers.evaluate("table => table.getBoundingClientRect().right <= innerWidth")
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("width", [390, 768, 1440])
 def test_every_variant_of_a_study_is_on_the_screen(width: int, open_page: OpenPage) -> None:
     """In one chart: the other one is for other screens."""

@@ -328,6 +328,7 @@ def test_in_a_standstill_everything_is_said_again() -> None:
     assert SetTimer("standstill", 40 * DELTA_NS) not in fresh(standstill_deltas=0).start({}, 0)
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(("deltas", "trouble"), [(40, set()), (0, {"recovery"})])
 def test_who_comes_back_without_certificates_is_freed_by_their_repetition_alone(deltas: int, trouble: set[str]) -> None:
     """The shipped scenario, after agave #13638: satellites miss certificates in a contact gap, and are then needed."""
@@ -371,6 +372,7 @@ def equivocating(n: int, crashed: int) -> Any:
     )
 
 
+@pytest.mark.validate
 def test_an_equivocating_leader_stops_everybody_if_another_fifth_has_crashed() -> None:
     """Decentralized Thoughts, 24 January 2026: neither block has 40 %, and there is nothing to fall back to."""
     assert min(heights(equivocating(11, crashed=0))[2:]) > 20

@@ -196,6 +196,7 @@ def test_messages_of_an_honest_replica_wait_however_many_others_do():
     assert two in held(tell(late, 1, Mined(one)))
 
 
+@pytest.mark.validate
 def test_a_chain_without_an_end_does_not_fill_memory_and_keeps_nobody_else_from_being_fetched():
     late, top = replica(), 100 * ORPHAN_LIMIT
     blocks = [Block(BlockId(bytes(32)), Height(top - 2 * ORPHAN_LIMIT), View(1), ReplicaId(2), Payload(0, 0, 0))]

@@ -102,6 +102,7 @@ def lying(protocol: str, *replicas: int) -> Result:
     return simulate(make_scenario(scenario))
 
 
+@pytest.mark.validate
 def test_two_lying_representatives_of_four_break_agreement_where_pbft_bears_them() -> None:
     assert "agreement" in {check.name for check in lying("orbitbft", 0, 4).safety.checks if not check.ok}
     assert lying("orbitbft", 0, 5).ok
@@ -214,6 +215,7 @@ def test_after_a_crash_a_replica_takes_no_part_in_agreements_that_it_may_have_ha
 # Members that lie in their planes
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("behaviour", ["double_vote", "equivocate", "flood", "wrong_signature", "withhold_commit"])
 def test_one_in_each_plane_may_lie_there(behaviour: str) -> None:
     """Also the representative of one plane, who leads its agreements."""

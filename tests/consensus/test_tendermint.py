@@ -528,6 +528,7 @@ def test_a_replica_that_is_stuck_says_everything_again() -> None:
     ]
 
 
+@pytest.mark.validate
 def test_proposals_for_far_rounds_leave_room_for_those_of_other_leaders() -> None:
     replica = started(3)
     rounds = [number for number in range(4, 10_000) if replica.leader(View(at(1, number))) == 1]

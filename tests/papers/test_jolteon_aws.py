@@ -46,6 +46,7 @@ def with_dead(dead: tuple[int, ...], duration_s: float) -> float:
     return float(result.to_dict()["consensus"]["finality_ms"]["mean"])
 
 
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("n", [10, 20, 50])
 def test_without_faults_finality_is_the_oracle_and_a_floor_under_what_was_measured(n: int) -> None:
     """369 ms and rounds of 152 ms within 1 %; and for every block and replica what order statistics say."""
@@ -60,6 +61,7 @@ def test_without_faults_finality_is_the_oracle_and_a_floor_under_what_was_measur
     assert (seen.finality_ns == expected[: len(seen.height)]).all()
 
 
+@pytest.mark.validate
 def test_one_dead_replica_of_ten_costs_what_was_measured() -> None:
     """1,579 ms measured, 1.9 times its 845; here 1.6 to 1.7 s by who is dead, within a tenth over all ten of them.
 

@@ -3,6 +3,7 @@
 import csv
 
 import numpy as np
+import pytest
 
 from tests.laboratory import MS, run_matrix
 from tests.shared import shared
@@ -31,6 +32,7 @@ def test_the_round_trip_times_are_those_of_the_reference_data() -> None:
     assert all(RTT_MS[int(row["source"][1:])][int(row["target"][1:])] == float(row["rtt_ms"]) for row in rows)
 
 
+@pytest.mark.validate
 def test_the_median_block_is_final_within_5_percent_of_what_was_measured() -> None:
     """Over all pairs of a block and a member that commits it."""
     result = run_matrix("mysticeti", np.array(RTT_MS) * MS // 2, 20.0, consensus={"delta_ms": 200})

@@ -64,6 +64,7 @@ def test_constant_delay_is_exact(n: int) -> None:
     assert (chain.finality(3).sum(axis=1) == (7 * n - 1) * delta).all()
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("n", THREE_PHASES)
 def test_three_phases_equal_the_published_table(n: int) -> None:
     """First, mean, (n-f)-th and last replica within three combined standard errors."""
@@ -93,6 +94,7 @@ def test_two_rounds_equal_the_published_table(n: int) -> None:
     assert max(away) <= 3, away
 
 
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("n", quickly(ROTATING, lambda n: n < 128))
 def test_votes_to_the_next_leader_equal_the_published_table(n: int) -> None:
     """Block period, two-chain and three-chain commit; blocks that overlap are averaged in batches of twenty."""

@@ -57,6 +57,7 @@ def expect_one_decision_at_zero_load(world: World, n: int) -> Result:
     return result
 
 
+@pytest.mark.validate
 def test_one_decision_of_a_cut_costs_what_it_must_and_takes_as_long() -> None:
     """200 of the satellites agree as fast as all 1,584."""
     result = expect_one_decision_at_zero_load(world_over(200), 200)
@@ -79,6 +80,7 @@ def test_one_decision_of_the_whole_shell_costs_what_was_published() -> None:
     assert np.median(final_ns) / 1e6 == pytest.approx(216, rel=0.01)
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("n", [40, pytest.param(200, marks=validate)])
 def test_links_without_limits_carry_the_same_messages_over_the_same_links_at_the_same_times(n: int) -> None:
     """Each of them crosses each of its links in an event of its own, and nothing is different."""
@@ -153,6 +155,7 @@ def finality_ms(n: int, verify_us: float) -> float:
     return float(result.to_dict()["consensus"]["finality_ms"]["p50"])
 
 
+@pytest.mark.validate
 def test_the_flat_curve_passes_the_hierarchy_near_a_tenth_of_a_millisecond_per_vote() -> None:
     """0.11 ms, where one vote after the other would make it 0.07: votes are verified while others are on their way.
 

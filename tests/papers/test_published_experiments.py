@@ -66,6 +66,7 @@ def papers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return folder
 
 
+@pytest.mark.validate
 def test_a_miss_stays_a_miss_and_fails_unless_we_know_why(papers: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (papers / "near.toml").write_text(f"{STUDY}value = 290")
     (papers / "far.toml").write_text(f'{STUDY}value = 200\nbecause = "Theirs has fewer phases."')

@@ -91,6 +91,7 @@ def test_commands_do_what_they_did(release, steps, as_user):
         check(command, expected)
 
 
+@pytest.mark.quick_cases(3)
 @pytest.mark.parametrize("program", cases("programs/*.py", quick="keywords_and_reading"))
 def test_a_program_runs(program, as_user):
     as_user(program.parents[1])
@@ -107,6 +108,7 @@ def test_what_init_wrote_passes_its_own_test(starter, as_user):
 # -- what is stored ---------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.quick_cases(5)
 @pytest.mark.parametrize("run", cases("stored/*/result.json"))
 def test_a_stored_run_opens_whole(run, as_user):
     """Wherever it lies now, without its protocol and its data."""

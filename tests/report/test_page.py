@@ -42,6 +42,7 @@ def short() -> Result:
     return demo()
 
 
+@pytest.mark.validate
 def test_the_page_answers_first_and_says_what_the_result_says(short: Result) -> None:
     words = Text(report_page(short, Path("runs/one"))).words
     finality = short.consensus.finality_ms
@@ -57,6 +58,7 @@ def test_the_page_answers_first_and_says_what_the_result_says(short: Result) -> 
         assert check.name in words
 
 
+@pytest.mark.validate
 def test_a_page_of_many_satellites_needs_no_routes(monkeypatch: pytest.MonkeyPatch) -> None:
     """Finding those of a million takes as long as the run."""
     result = simulate(load_scenario("smoke", ["duration_s=1"]))
@@ -68,6 +70,7 @@ def test_a_page_of_many_satellites_needs_no_routes(monkeypatch: pytest.MonkeyPat
     assert "every satellite could have it after" in words
 
 
+@pytest.mark.validate
 def test_what_is_not_known_is_not_claimed() -> None:
     """A stopped run says so, and a check that does not apply has not passed."""
     mined = simulate(load_scenario("iridium_forks", ["duration_s=60"]), enough=lambda: True)
@@ -79,6 +82,7 @@ def test_what_is_not_known_is_not_claimed() -> None:
     assert "zero-load bound – not applicable" in words
 
 
+@pytest.mark.validate
 def test_a_violation_is_the_answer_also_where_it_was_expected() -> None:
     liars = {"kind": "byzantine", "target": ["replica/0", "replica/1"]}
     scenario = {
@@ -99,6 +103,7 @@ def test_a_violation_is_the_answer_also_where_it_was_expected() -> None:
     assert page.count(f"agreement: {first.sentence}") == 1, "the story ends with it, and no list repeats it"
 
 
+@pytest.mark.validate
 def test_the_page_of_a_replica_alone() -> None:
     """Nothing spreads, nothing but its processor takes time, and that fills the bar."""
     result = simulate(load_scenario("smoke", ["committee.0.count=1", "duration_s=0.01", 'question=""']))
@@ -112,6 +117,7 @@ def test_the_page_of_a_replica_alone() -> None:
     assert sum(shares) >= 1, "less would leave a part of the bar empty"
 
 
+@pytest.mark.validate
 def test_a_row_without_a_name_has_no_heading() -> None:
     """What a fault cost stands in a second row."""
     crash = 'fault=[{kind="crash", target="replica/3", window_s=[1, 1.5]}]'
@@ -120,6 +126,7 @@ def test_a_row_without_a_name_has_no_heading() -> None:
     assert not re.search(r'<th scope="row">\s*<', page)
 
 
+@pytest.mark.validate
 def test_the_page_asks_nobody_for_anything(short: Result) -> None:
     page = report_page(short, Path("runs/one"))
     assert "default-src 'none'" in page
@@ -127,6 +134,7 @@ def test_the_page_asks_nobody_for_anything(short: Result) -> None:
     assert len(page) < 1_000_000
 
 
+@pytest.mark.validate
 def test_all_of_the_page_shares_one_network(monkeypatch: pytest.MonkeyPatch) -> None:
     """It takes longest where there are many satellites."""
     result = simulate(load_scenario("smoke", ["duration_s=2"]))
@@ -136,6 +144,7 @@ def test_all_of_the_page_shares_one_network(monkeypatch: pytest.MonkeyPatch) -> 
     assert constellation_of.call_count == 1
 
 
+@pytest.mark.validate
 def test_texts_of_a_scenario_cannot_act() -> None:
     evil = "<script>alert(1)</script> `b`"
     tables = {"committee": [{"on": "laboratory", "count": 4}], "network": {"model": "fixed", "delay_ms": 5}}
@@ -148,6 +157,7 @@ def test_texts_of_a_scenario_cannot_act() -> None:
     assert page.count("<code>b</code>") == 2, "in the question and what was expected"
 
 
+@pytest.mark.validate
 def test_the_command_writes_the_report_of_the_last_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -53,6 +53,7 @@ def test_blocks_say_what_their_protocol_calls_their_views() -> None:
         assert column(made, "view_names").tobytes().decode().splitlines()[1] == name
 
 
+@pytest.mark.validate
 def test_links_stand_when_the_plan_has_them(cities: Result) -> None:
     made, world = scene_of(cities), build_world(cities.scenario)
     topology = world.topology
@@ -105,6 +106,7 @@ def _halfway(position: FloatArray, velocity: FloatArray, step_s: float) -> Float
     return np.asarray((position[0] + position[1]) / 2 + (velocity[0] - velocity[1]) * step_s / 8)
 
 
+@pytest.mark.validate
 def test_outages_and_crashes_are_told(cities: Result) -> None:
     faults = """fault=[{kind="outage", target=["gs/tokyo"], window_s=[1, 2]},
                        {kind="crash", target=["replica/3"], window_s=[2, 3]}]"""
@@ -139,6 +141,7 @@ def test_a_long_run_is_shown_from_its_start(monkeypatch: pytest.MonkeyPatch) -> 
     assert made.manifest["shown_s"] == result.blocks["proposed_ns"][10].as_py() / SECOND_NS
 
 
+@pytest.mark.validate
 def test_a_long_run_is_shown_whole_with_its_links_at_some_times(monkeypatch: pytest.MonkeyPatch) -> None:
     """Stations choose their satellites every 15 s: of a run of days, that is more often than anybody can see."""
     monkeypatch.setattr(drawn_network, "MOST_CHOICES", 10)

@@ -125,6 +125,7 @@ def test_too_many_twins_are_told_apart_copy_by_copy() -> None:
     assert lines[-1].startswith("FAILED agreement: height ")
 
 
+@pytest.mark.validate
 def test_a_chain_that_forks_is_followed_up_to_the_blocks_that_decided_it() -> None:
     """Three of nine are no quorum, but the scenario says so."""
     apart = {"kind": "partition", "target": [f"replica/{i}" for i in range(4)], "window_s": [0.5, 1.5]}
@@ -196,6 +197,7 @@ def test_a_replica_is_shown_with_what_it_hears() -> None:
     assert all(line.startswith("replica 2 ") for line in lines)
 
 
+@pytest.mark.validate
 def test_a_repeated_run_is_compared_as_far_as_it_went() -> None:
     whole, other = run(duration_s=10), run(duration_s=10, workload={"transactions_per_s": 7})
     half = simulate(whole.scenario, enough=lambda: True)
@@ -219,6 +221,7 @@ def test_blocks_are_found_by_height_and_by_name() -> None:
             find_blocks(result, wrong)
 
 
+@pytest.mark.validate
 def test_a_good_run_shows_its_first_block_and_mistakes_are_one_sentence(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

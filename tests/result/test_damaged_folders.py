@@ -73,6 +73,7 @@ DAMAGE = {
 }
 
 
+@pytest.mark.quick_cases(14)
 @pytest.mark.parametrize("large", [False, True], ids=["small", "large"])
 @pytest.mark.parametrize("sentence", DAMAGE)
 def test_damage_is_named(run, sentence, large, monkeypatch, capsys):

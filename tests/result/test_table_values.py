@@ -31,6 +31,7 @@ def run(name):
     return simulate(load_scenario(scenario, settings))
 
 
+@pytest.mark.quick_cases(5)
 @pytest.mark.parametrize("name", RUNS)
 def test_no_table_holds_a_placeholder(name):
     result = run(name)

@@ -165,6 +165,7 @@ def test_delays_have_four_parts_that_add_up() -> None:
     assert busiest["queueing_ms"] <= busiest["longest_queueing_ms"]
 
 
+@pytest.mark.validate
 def test_queues_delay_finality_and_multicast_relieves_them() -> None:
     """A leader's copies of a block queue up at its own links; a tree sends one over each."""
     network = {"isl_rate_gbps": 0.05}
@@ -263,6 +264,7 @@ def test_memory_holds_what_is_under_way_and_no_more(dissemination: str) -> None:
     assert 0 < max(left) < sent[0] / 8
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(
     ("network", "check"),
     [

@@ -477,6 +477,7 @@ def test_handover_reaches_the_plan():
     assert handover_of(build_world(scenario({"on": "s1", "count": 4}))).acquisition_ns == 12 * SECOND_NS
 
 
+@pytest.mark.validate
 def test_a_larger_committee_flies_on_the_same_satellites():
     four, seven = (load_scenario("smoke", [f"committee.0.count={count}"]) for count in (4, 7))
     first = build_world(four)
@@ -491,6 +492,7 @@ def test_a_larger_committee_flies_on_the_same_satellites():
     assert closer.topology is not first.topology
 
 
+@pytest.mark.validate
 def test_handovers_in_a_survey():
     """Half an hour of the grid at most, and counts for all stations, also those without a member."""
     shell = SHELL | {"polar_cutoff_deg": 40.0}
@@ -523,6 +525,7 @@ def test_handovers_in_a_survey():
     )
 
 
+@pytest.mark.validate
 def test_handovers_in_a_result(monkeypatch):
     """Those of the run's own choices; none where nobody moves, no number where too many would have to be made again."""
     shell = SHELL | {"polar_cutoff_deg": 55.0}
