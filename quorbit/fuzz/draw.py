@@ -49,6 +49,8 @@ SURE_LINKS = {"isl_max_range_km": 8000, "isl_grazing_altitude_km": 0}
 """Keys of the network with which the shells drawn here are connected."""
 SLEEPERS = 25
 """One scenario in so many has a long sleep. These take many times as long as others."""
+FLAPPING = 5
+"""One scenario in so many has a replica that crashes while it catches up."""
 SLEEP = (150, 400)
 """The shortest and the longest sleep, in multiples of Δ."""
 ORBITS_MS = 150.0
@@ -143,10 +145,39 @@ def draw_sleeper(protocol: str, seed: int, number: int) -> Tables:
     }
 
 
+def draw_flapping(protocol: str, seed: int, number: int) -> Tables:
+    """Draw a scenario in which one replica misses several blocks, and crashes again while it catches up, repeatedly."""
+    facts, rng = load_protocol(protocol).facts, python_random(seed, f"fuzz/{protocol}/{number}/flapping")
+    n = max(facts.resilience + 1, facts.shape.chain + 2 if isinstance(facts.shape, Chained) else 0)
+    place, delta_ms = _laboratory(rng, n)
+    delta_s, target = delta_ms / 1e3, [f"replica/{rng.randrange(n)}"]
+    timeout_s = delta_s * (facts.timeout_deltas or 4)
+    faults, begin_s = [], rng.uniform(0, 2) * timeout_s
+    for _ in range(rng.randint(3, 8)):
+        end_s = begin_s + rng.uniform(1, 10) * timeout_s
+        faults.append({"kind": "crash", "target": target, "window_s": [round(begin_s, 4), round(end_s, 4)]})
+        begin_s = end_s + rng.uniform(0.2, 3) * delta_s
+    return {
+        "title": f"fuzz {protocol}, seed {seed}, scenario {number}",
+        "seed": rng.randrange(2**31),
+        "duration_s": round(2 * begin_s + RECOVERY * timeout_s, 3),
+        "consensus": {"protocol": protocol, "delta_ms": delta_ms},
+        **place,
+        "workload": {"transactions_per_s": 10},
+        "compute": {"signatures": "modelled", "sign_us": 0, "verify_us": 0},
+        "fault": faults,
+        "expect": {"progress_after_s": round(begin_s + timeout_s, 3)},
+    }
+
+
 def draw_for_campaign(protocol: str, seed: int, number: int) -> Tables:
-    """Draw scenario `number` of a campaign against a protocol: mostly with `draw`, at regular intervals a sleeper."""
-    is_sleeper = number % SLEEPERS == 4 and not isinstance(load_protocol(protocol).facts.shape, Lottery)
-    return (draw_sleeper if is_sleeper else draw)(protocol, seed, number)
+    """Draw scenario `number` of a campaign against a protocol: mostly with `draw`, at intervals about catching up."""
+    if not isinstance(load_protocol(protocol).facts.shape, Lottery):
+        if number % SLEEPERS == 4:
+            return draw_sleeper(protocol, seed, number)
+        if number % FLAPPING == 1:
+            return draw_flapping(protocol, seed, number)
+    return draw(protocol, seed, number)
 
 
 def size(tables: Tables) -> int:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from itertools import pairwise
 from typing import Any
 
 import pytest
@@ -10,7 +11,8 @@ import pytest
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.consensus.protocols.hotstuff import HotStuff
 from quorbit.consensus.protocols.raft import Raft
-from quorbit.fuzz.draw import draw, given_up, is_bearable, size
+from quorbit.fuzz.draw import draw, draw_for_campaign, given_up, is_bearable, size
+from quorbit.fuzz.trial import attempt
 from quorbit.fuzz.twins.enumeration import has_schedules
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
 from quorbit.protocol import Lottery
@@ -122,3 +124,13 @@ def test_hotstuff_is_not_asked_for_what_it_cannot_do() -> None:
     assert not is_bearable(tables(7, 3, 4, 5), facts)
     assert is_bearable({**tables(4, 1), "expect": {}}, facts)
     assert not is_bearable({**tables(7, 3, 4), "consensus": {"leaders": "recent_voters"}}, facts)
+
+
+def test_a_campaign_has_a_replica_that_crashes_again_while_it_catches_up() -> None:
+    tables = draw_for_campaign("raft", 1, 1)
+    windows = [fault["window_s"] for fault in tables["fault"]]
+    gaps_ms = [1e3 * (later[0] - earlier[1]) for earlier, later in pairwise(windows)]
+    assert 0 < min(gaps_ms) <= max(gaps_ms) < 3.1 * tables["consensus"]["delta_ms"]
+    trial = attempt(tables)
+    assert not trial.failed
+    assert {"restarts", "fetches"} <= trial.features

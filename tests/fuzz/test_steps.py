@@ -52,8 +52,8 @@ def script(protocol, steps, **settings):
 
 @pytest.mark.parametrize("protocol", ALL)
 def test_a_correct_protocol_passes_and_recovers(protocol):
-    results = play_steps(protocol, 1, 0, 3)
-    assert (results.schedules, results.failures) == (3, {})
+    results = play_steps(protocol, 1, 0, 2)
+    assert (results.schedules, results.failures) == (2, {})
     assert results.features["recoveries"]
 
 

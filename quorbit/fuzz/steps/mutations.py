@@ -35,6 +35,7 @@ Path = tuple[str, ...]
 
 def walk(value: Any, path: Path = (), owner: object = None) -> Iterator[tuple[Path, object, Any]]:
     """Yield every field in a message, nested ones too: its path, a key that like fields share, and its value."""
+    inner: list[tuple[str, object, Any]]
     if isinstance(value, Struct):
         inner = [(name, (type(value), name), getattr(value, name)) for name in value.__struct_fields__]
     elif type(value) is tuple:
