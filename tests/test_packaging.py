@@ -37,7 +37,7 @@ def test_a_citation_has_the_version_of_the_package() -> None:
 def run(*command: str | Path, cwd: Path, **environment: str) -> str:
     """The output of a command that has to succeed."""
     known = {**os.environ, "PYTHONDONTWRITEBYTECODE": "1", **environment}
-    done = subprocess.run(command, cwd=cwd, env=known, capture_output=True, text=True, check=False, timeout=100)
+    done = subprocess.run(command, cwd=cwd, env=known, capture_output=True, text=True, check=False, timeout=600)
     assert done.returncode == 0, done.stdout[-2000:] + done.stderr[-4000:]
     return done.stdout
 

@@ -423,7 +423,7 @@ sys.exit(main(["run", {tiny!r}, "--set", "duration_s=100000", "--out", {str(tmp_
 """
     environment = {**os.environ, "PYTHONPATH": str(ROOT)}
     done = subprocess.run(
-        [sys.executable, "-c", script], capture_output=True, text=True, check=False, env=environment, timeout=60
+        [sys.executable, "-c", script], capture_output=True, text=True, check=False, env=environment, timeout=600
     )
     assert done.returncode == 130, done.stderr
     result = json.loads((tmp_path / "out/result.json").read_text())

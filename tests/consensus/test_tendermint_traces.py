@@ -4,12 +4,15 @@ Committee v1 to v4, of which v2, v3, v4 propose in rounds 0, 1, 2. Each step has
 it must answer. The specification answers with one thing at a time and goes on in steps of its own (`PendingDInput`,
 `StepChangeDInput`, `ProposeValueDInput`); a replica of ours does all at once, so what it says to an input is compared
 with all outputs up to the validator's next input. `OURS` lists every answer in which the two differ, and why.
+
+Three short runs are in `tendermint_traces/`. The others are reference data, and skip where it is absent.
 """
 
 from __future__ import annotations
 
 import json
 from itertools import groupby
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -110,7 +113,9 @@ class Replay:
 
     def __init__(self, trace: str, protocol: type[Tendermint]) -> None:
         self.name = trace.partition("--")[2]
-        entries = json.loads(shared(f"truth/tendermint-itf/{trace}.json").read_text(encoding="utf-8"))
+        file = Path(__file__).with_name("tendermint_traces") / f"{trace}.json"
+        file = file if file.exists() else shared(f"truth/tendermint-itf/{trace}.json")
+        entries = json.loads(file.read_text(encoding="utf-8"))
         # What only moves messages shows the validators' last step again.
         steps = [next(same) for _, same in groupby(enumerate(entries), key=lambda pair: pair[1])]
         self.steps = [(at, entry) for at, entry in steps if entry["validator"] != "INIT"]

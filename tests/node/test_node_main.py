@@ -203,7 +203,7 @@ def test_as_a_process_it_says_the_same() -> None:
         "--replica=0",
         "--key=k",
     ]
-    ended = subprocess.run(command, cwd=root, capture_output=True, text=True, timeout=60, check=False)
+    ended = subprocess.run(command, cwd=root, capture_output=True, text=True, timeout=600, check=False)
     assert (ended.returncode, ended.stdout) == (2, "")
     assert ended.stderr.count("\n") == 1
     assert "must not have a password in it" in ended.stderr

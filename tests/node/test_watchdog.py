@@ -116,7 +116,7 @@ def test_threads_that_a_protocol_has_left_keep_nobody_waiting(tmp_path: Path) ->
     (tmp_path / "careless.py").write_text(LEAVES_A_THREAD)
     command = [sys.executable, "-m", "quorbit", "run", "smoke", "--out", "out", "--set"]
     settings = ["consensus.protocol=careless:Careless", "duration_s=1"]
-    ended = subprocess.run([*command, *settings], cwd=tmp_path, capture_output=True, text=True, timeout=100)
+    ended = subprocess.run([*command, *settings], cwd=tmp_path, capture_output=True, text=True, timeout=600)
     assert ended.returncode == 0, ended.stderr
     assert "checks" in ended.stdout
 

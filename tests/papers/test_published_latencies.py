@@ -109,6 +109,7 @@ def published(*means: float) -> list[Estimate]:
     return [Estimate(mean, TABLE_SE) for mean in means]
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("n", COMMITTEES)
 def test_pbft_equals_the_published_table(n: int) -> None:
     """With 2f+1 votes: commit at the first, mean, (n-f)-th and last replica."""
@@ -139,6 +140,7 @@ def test_pbft_with_its_safe_quorum_equals_the_oracle_with_that_quorum(n: int) ->
     assert run("pbft", n, None).to_dict()["bound"]["check"].startswith("ok: ")
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(("n", "blocks"), [(64, 25), *validated([(16, 1000)])])
 def test_minimmit_equals_the_published_table(n: int, blocks: int) -> None:
     """Two rounds with n-f votes, f = ⌊(n-1)/5⌋: commit at the mean and at the last replica."""
@@ -150,6 +152,7 @@ def test_minimmit_equals_the_published_table(n: int, blocks: int) -> None:
     assert result.to_dict()["bound"]["check"].startswith("ok: ")
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("n", COMMITTEES)
 def test_hotstuff_equals_the_published_table(n: int) -> None:
     """Block period and three-chain commit, with the quorum that the table was made with."""
@@ -213,6 +216,7 @@ class OneVoteTooFew(Pbft):
         super().__init__(dataclasses.replace(seat, committee=committee))
 
 
+@pytest.mark.validate
 def test_one_vote_too_few_is_seen() -> None:
     """A mutant one vote short is many standard errors too fast, and the run's own check says so."""
     quorum = PBFT_QUORUM[16]

@@ -10,7 +10,7 @@ import pytest
 from quorbit.cli import main
 from tests.realtime.emulations import need_isolation
 
-pytestmark = [pytest.mark.realtime]
+pytestmark = [pytest.mark.validate, pytest.mark.realtime]
 PAGE = Path(__file__).parents[2] / "docs/real-software.md"
 
 

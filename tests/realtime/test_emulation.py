@@ -50,6 +50,7 @@ def round_trip_ms(plan: DelayMap, at_s: float) -> float:
     return (there_ns + int(plan.at(round(at_s * 1e9) + there_ns).delay_ns[1, 0])) / 1e6
 
 
+@pytest.mark.validate
 def test_ping_takes_the_plans_round_trip_through_a_handover(tmp_path: Path) -> None:
     stations = [
         {"name": name, "latitude_deg": latitude, "longitude_deg": longitude, "elevation_mask_deg": 25}
@@ -79,6 +80,7 @@ def test_ping_takes_the_plans_round_trip_through_a_handover(tmp_path: Path) -> N
     assert "<iframe" in page
 
 
+@pytest.mark.validate
 def test_faults_reach_real_programs(tmp_path: Path) -> None:
     """A crash is a power cut, and a program comes back with its files; a cut link carries nothing."""
     faults = [
@@ -98,6 +100,7 @@ def test_faults_reach_real_programs(tmp_path: Path) -> None:
     assert all(fault.effect.count for fault in result.faults)
 
 
+@pytest.mark.validate
 def test_loss_and_rates_are_the_scenarios(tmp_path: Path) -> None:
     """A third of the echoes vanish, as each packet is lost with a probability; a slow link takes its time."""
     tables = in_orbit(2, 8, pinging("10.0.0.2", at="replica/0"), network={"loss": 0.2, "isl_rate_gbps": 1e-5})
@@ -150,6 +153,7 @@ def test_logs_tell_how_blocks_spread_and_when_they_are_final(tmp_path: Path) -> 
     assert "ms until received" in page
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGINT])
 def test_nothing_is_left_however_it_ends(tmp_path: Path, number: int) -> None:
     need_isolation()
@@ -177,6 +181,7 @@ def wait_until(done: Any) -> None:
         time.sleep(0.1)
 
 
+@pytest.mark.validate
 def test_a_program_that_nobody_is_ready_for_is_missed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """The run ends as soon as nothing can change that; its folder is an emulation's to all commands."""
     need_isolation()
@@ -203,6 +208,7 @@ def test_a_program_that_nobody_is_ready_for_is_missed(tmp_path: Path, capsys: py
         assert f"this is an emulation; see quorbit report {out}" in capsys.readouterr().err
 
 
+@pytest.mark.validate
 def test_times_may_count_from_when_all_programs_are_ready(tmp_path: Path) -> None:
     """However long that takes: a crash and a cut link then come when the scenario says, and the run lasts as long."""
     faults = [crash(1, 2, 3), {"kind": "partition", "target": "replica/0", "window_s": [0, 1]}]
@@ -224,6 +230,7 @@ def test_times_may_count_from_when_all_programs_are_ready(tmp_path: Path) -> Non
     assert 0 < result.packets < 2 * len(sent_s), "those before do not count"
 
 
+@pytest.mark.validate
 def test_a_run_that_never_begins_says_what_it_waited_for(tmp_path: Path) -> None:
     silent = {"name": "silent", "command": ["true"], "ready": "never said"}
     result, _ = emulated(in_orbit(2, 60, silent, times_from="ready"), tmp_path)
@@ -254,6 +261,7 @@ def test_the_result_is_stored_before_logs_are_searched(tmp_path, monkeypatch):
     assert not (out / "running.json").exists()
 
 
+@pytest.mark.validate
 def test_nothing_begins_after_a_run_was_stopped(tmp_path: Path) -> None:
     """Programs that take long to end keep the network up: meanwhile one gets ready, and a crash would be over."""
     need_isolation()
@@ -267,6 +275,7 @@ def test_nothing_begins_after_a_run_was_stopped(tmp_path: Path) -> None:
     assert result.never_started == "true was never started: the run was over when deaf was ready"
 
 
+@pytest.mark.validate
 def test_one_can_enter_a_member(tmp_path: Path) -> None:
     need_isolation()
     proxied = {**os.environ, "HTTP_PROXY": "http://proxy:3128"}

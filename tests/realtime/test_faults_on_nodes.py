@@ -19,6 +19,7 @@ def both(tables: dict[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
     return run_in_time(tables).to_dict(), simulate(make_scenario(tables)).to_dict()
 
 
+@pytest.mark.validate
 def test_crashed_nodes_are_killed_and_come_back_when_the_scenario_says() -> None:
     """One comes back and fetches what it missed, one never does, one comes late: dates, counts and blocks agree."""
     faults = [crash(3, 2, 4), crash(5, 6), crash(1, 0, 1.5)]
@@ -61,6 +62,7 @@ def test_a_late_run_is_invalid_and_says_what_to_change() -> None:
     assert "mqtt.time_scale" in result.invalid
 
 
+@pytest.mark.validate
 def test_time_can_pass_more_slowly() -> None:
     """Twice the wall time, and the same finality: lateness counts half."""
     tables = starlink("hotstuff", 4, 2, mqtt={"time_scale": 2})

@@ -360,6 +360,7 @@ async def test_forgeries_as_large_as_a_frame_may_be_do_not_wait_for_their_hour_i
         await _stop(stage)
 
 
+@pytest.mark.validate
 async def test_messages_that_lie_about_their_hour_are_looked_at_soon_and_leave_nothing_behind() -> None:
     """Without anything that comes after them and would push them out, and without an alarm that rings in an hour."""
     mill = Mill(SEED + 3, 3)

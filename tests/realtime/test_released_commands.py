@@ -10,7 +10,7 @@ import pytest
 from tests.realtime.emulations import need_isolation
 from tests.releases.played_commands import check, parts_of
 
-pytestmark = [pytest.mark.realtime]
+pytestmark = [pytest.mark.validate, pytest.mark.realtime]
 FILES = sorted((Path(__file__).parents[1] / "releases").glob("*/commands_in_real_time.txt"))
 PARTS = [(file.parent, steps) for file in FILES for steps in parts_of(file.read_text(encoding="utf-8")).values()]
 

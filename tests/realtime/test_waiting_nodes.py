@@ -10,7 +10,7 @@ from quorbit.virtual.simulation import simulate
 from tests.few_satellites import five_satellites
 from tests.realtime.nodes import needs_broker, run_on_nodes
 
-pytestmark = pytest.mark.realtime
+pytestmark = [pytest.mark.validate, pytest.mark.realtime]
 CRASH = {"kind": "crash", "target": "replica/2", "window_s": (3600.0, 10_800.0)}
 
 

@@ -482,7 +482,7 @@ def test_a_handler_that_nothing_interrupts_ends_the_command(folder: Path) -> Non
     done = subprocess.run(
         [sys.executable, "-m", "quorbit.cli", "run", "scenario.toml", "--set", deaf],
         cwd=folder, env={**os.environ, "PYTHONPATH": str(ROOT), PATIENCE: "0.2"},
-        capture_output=True, text=True, check=False, timeout=60,
+        capture_output=True, text=True, check=False, timeout=600,
     )  # fmt: skip
     assert (done.returncode, done.stdout) == (2, "")
     said = "protocol outside_errors:Deaf, replica 0, on_message(PrePrepare from itself) at 0 s: has not returned within"

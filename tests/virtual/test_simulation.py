@@ -302,8 +302,9 @@ def test_the_result_is_a_value(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("n", "protocol"), [(1, "pbft"), (1, "hotstuff"), *validated([(4, "pbft")])])
-def test_a_network_without_any_delay_is_a_mistake_not_a_hang(n: int, protocol: str) -> None:
+def test_a_network_without_any_delay_is_a_mistake_not_a_hang(n: int, protocol: str, monkeypatch) -> None:
     """Zero delay, zero CPU, zero interval: blocks without end at one instant."""
+    monkeypatch.setenv("QUORBIT_LIMITS", "off")  # the estimate of the run's cost would refuse it earlier
     tables = {
         **LABORATORY,
         "committee": [{"on": "laboratory", "count": n}],
