@@ -2,6 +2,9 @@
 
 Dijkstra's algorithm by the time of arrival, as in contact graph routing (CCSDS 734.3-B-1). A link sends in the order in
 which messages were booked on it, and what no longer fits into a contact waits for the next one.
+
+A search for one goal is A*: it adds the least delay to the goal over all links that ever exist. That finds the same
+route, and visits few nodes where nothing waits.
 """
 
 from __future__ import annotations
@@ -13,7 +16,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorbit.network.arrays import UNREACHABLE, IntArray
+from quorbit.network.arrays import FAR_NS, UNREACHABLE, IntArray
 from quorbit.network.routes.contacts import Contact, ContactPlan
 
 Edge = tuple[int, int]
@@ -55,9 +58,26 @@ class ContactGraph:
         for contact in contacts:
             links.setdefault((contact.tail, contact.head), []).append(BookedContact(contact))
         self._out: list[list[tuple[int, list[int], list[BookedContact]]]] = [[] for _ in range(nodes)]
+        self._into: list[list[tuple[int, int]]] = [[] for _ in range(nodes)]
         for (tail, head), there in links.items():
             there.sort(key=lambda contact: contact.begin_ns)
             self._out[tail].append((head, [contact.end_ns for contact in there], there))
+            self._into[head].append((tail, min(contact.delay_ns for contact in there)))
+        self._remaining_ns: dict[int | None, list[int]] = {None: [0] * nodes}
+
+    def _least_ns(self, goal: int | None) -> list[int]:
+        """Return a lower bound for the delay from each node to a goal; 0 without a goal."""
+        if goal not in self._remaining_ns:
+            assert goal is not None, "the bounds without a goal are known"
+            least_ns = self._remaining_ns[goal] = [FAR_NS] * len(self._into)
+            queue = [(0, goal)]
+            while queue:
+                delay_ns, node = heappop(queue)
+                if delay_ns < least_ns[node]:
+                    least_ns[node] = delay_ns
+                    for tail, link_ns in self._into[node]:
+                        heappush(queue, (delay_ns + link_ns, tail))
+        return self._remaining_ns[goal]
 
     def arrivals(
         self,
@@ -75,13 +95,16 @@ class ContactGraph:
         arrivals are the earliest that are possible.
         """
         found: dict[int, Leg] = {}
-        queue = [Leg(now_ns, 0, start, start, now_ns, now_ns, None)]
+        least_ns = self._least_ns(goal)
+        # Each entry is the least arrival at the goal, and then the fields of a leg.
+        queue: list[tuple[int, int, int, int, int, int, int, BookedContact | None]]
+        queue = [(0, now_ns, 0, start, start, now_ns, now_ns, None)]
         while queue:
-            leg = heappop(queue)
-            here_ns, hops, node = leg[:3]
+            entry = heappop(queue)
+            _, here_ns, hops, node = entry[:4]
             if node in found:
                 continue
-            found[node] = leg
+            found[node] = Leg._make(entry[1:])
             if node == goal:
                 break
             for head, ends_ns, there in self._out[node]:
@@ -92,8 +115,9 @@ class ContactGraph:
                     leaves_ns = max(here_ns, contact.free_ns if booked else contact.begin_ns)
                     sent_ns = leaves_ns + (round(size_bytes * contact.ns_per_byte) if booked else 0)
                     if sent_ns < contact.end_ns:
-                        arrives_ns = sent_ns + contact.delay_ns
-                        heappush(queue, Leg(arrives_ns, hops + 1, head, node, leaves_ns, sent_ns, contact))
+                        due_ns = sent_ns + contact.delay_ns
+                        at_goal_ns = due_ns + least_ns[head]
+                        heappush(queue, (at_goal_ns, due_ns, hops + 1, head, node, leaves_ns, sent_ns, contact))
                         break
         return found
 
@@ -114,13 +138,25 @@ class ContactDelays:
     def __init__(self, plan: ContactPlan) -> None:
         self._plan = plan
         self._graph = ContactGraph(plan.contacts, len(plan.names))
+        self._changes_ns = sorted({time_ns for each in plan.contacts for time_ns in (each.begin_ns, each.end_ns)})
         self._known: dict[tuple[int, int], IntArray] = {}
+        self._steady: dict[tuple[int, int], tuple[IntArray, int]] = {}
+        """By source and next change of the contacts: the delays of messages that arrive before it, and the longest."""
 
     def from_member(self, source: int, sent_ns: int) -> IntArray:
         """Return the delay to each member of a message sent at a time, int64[members], or `UNREACHABLE`."""
-        if (source, sent_ns) not in self._known:
-            self._known[source, sent_ns] = np.array(self._search(source, sent_ns), dtype=np.int64)
-        return self._known[source, sent_ns]
+        if (source, sent_ns) in self._known:
+            return self._known[source, sent_ns]
+        passed = bisect_right(self._changes_ns, sent_ns)
+        change_ns = self._changes_ns[passed] if passed < len(self._changes_ns) else 0
+        steady = self._steady.get((source, change_ns))
+        if steady is not None and sent_ns + steady[1] < change_ns:
+            return steady[0]
+        found_ns = self._search(source, sent_ns)
+        delays_ns = self._known[source, sent_ns] = np.array(found_ns, dtype=np.int64)
+        if UNREACHABLE not in found_ns and sent_ns + max(found_ns) < change_ns:
+            self._steady[source, change_ns] = delays_ns, max(found_ns)
+        return delays_ns
 
     def _search(self, source: int, sent_ns: int) -> list[int]:
         start, within_ns = self._plan.members[source], self._plan.within_ns[source]

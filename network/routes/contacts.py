@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from operator import itemgetter
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
 
@@ -23,6 +23,8 @@ from quorbit.network.space.links import LinkRates, Links, Topology
 
 BEGIN, END = 2, 3
 """Places of the times in a contact."""
+_AT_ONCE: Final = 20_000
+"""Number of pairs, times the instants, whose geometry is computed in one array."""
 
 
 class Contact(NamedTuple):
@@ -86,32 +88,34 @@ def _at_once(topology: Topology, standing: IntArray, acquisition_ns: int, times_
     lasers, ground = [_none()], [_none()]
     permanent = among(standing, topology.permanent)
     serving = np.flatnonzero(topology.ground.serving(len(track_km)))
-    for (one, other), stands in zip(standing.tolist(), permanent.tolist(), strict=True):
-        allowed = topology.rules.isl_limits.allow(track_km[one], track_km[other])
-        found = _rows(one, other, allowed, lengths_km(track_km[one], track_km[other]), times_ns)
-        if not stands:
-            found = _acquired(found, acquisition_ns, times_ns)
-        lasers.append(found)
-    for station in range(len(topology.stations)):
-        for satellite in serving.tolist():
-            visible, range_km = topology.ground.in_sight(station, track_km[satellite])
-            ground.append(_rows(station, satellite, visible, range_km, times_ns))
+    at_once = max(1, _AT_ONCE // len(times_ns))
+    for first in range(0, len(standing), at_once):
+        some = slice(first, first + at_once)
+        one_km, other_km = (track_km[ends].reshape(-1, 3) for ends in standing[some].T)
+        allowed = topology.rules.isl_limits.allow(one_km, other_km)
+        wait_ns = np.where(permanent[some], 0, acquisition_ns)
+        lasers.append(_rows(standing[some], allowed, lengths_km(one_km, other_km), times_ns, wait_ns))
+    for first in range(0, len(serving) if topology.stations else 0, at_once):
+        satellites = serving[first : first + at_once]
+        there_km, no_wait_ns = track_km[satellites].reshape(-1, 3), np.zeros_like(satellites)
+        for station in range(len(topology.stations)):
+            pairs = np.column_stack((np.full_like(satellites, station), satellites))
+            ground.append(_rows(pairs, *topology.ground.in_sight(station, there_km), times_ns, no_wait_ns))
     return _together(lasers), _together(ground)
 
 
-def _rows(one: int, other: int, linked: BoolArray, length_km: FloatArray, times_ns: IntArray) -> _Seen:
-    """The steps at whose beginning two nodes are linked. The last of the times is an end alone."""
-    step = np.flatnonzero(linked[:-1])
-    longest_km = np.fmax(length_km[step], length_km[step + 1])
-    return _Seen(np.tile([one, other], (len(step), 1)), step, times_ns[step], longest_km)
+def _rows(pairs: IntArray, linked: BoolArray, length_km: FloatArray, times_ns: IntArray, wait_ns: IntArray) -> _Seen:
+    """Find the steps at whose beginning pairs of nodes are linked. The last of the times is an end alone.
 
-
-def _acquired(seen: _Seen, acquisition_ns: int, times_ns: IntArray) -> _Seen:
-    """One pair's lasers, which carry once they have been acquired; those of the start are."""
-    first = np.diff(seen.step, prepend=-2) > 1
-    begin_ns = times_ns[seen.step[first]]
-    ready_ns = np.where(begin_ns > 0, begin_ns + acquisition_ns, 0)[np.cumsum(first) - 1]
-    return seen._replace(carries_ns=np.maximum(seen.carries_ns, ready_ns))
+    `linked` and `length_km` are [pairs * times]. A link that appears later carries after its pair's `wait_ns`.
+    """
+    pair, step = np.nonzero(linked.reshape(len(pairs), -1)[:, :-1])
+    place = pair * len(times_ns) + step
+    first = np.diff(place, prepend=-2) > 1
+    begin_ns = times_ns[step[first]]
+    ready_ns = np.where(begin_ns > 0, begin_ns + wait_ns[pair[first]], 0)[np.cumsum(first) - 1]
+    longest_km = np.fmax(length_km[place], length_km[place + 1])
+    return _Seen(pairs[pair], step, np.maximum(times_ns[step], ready_ns), longest_km)
 
 
 class _ChosenLinks:

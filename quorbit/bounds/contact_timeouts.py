@@ -20,13 +20,20 @@ from quorbit.network.model import DAY_NS
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.scenario.mistakes import Mistake
 from quorbit.time_units import length_text
+from quorbit.world.build import World, short_delta
 from quorbit.world.run_settings import Setup, committee_of, protocol_parameters
-from quorbit.world.storing import contacts_until, longest_wait_s, usual_pass_s, waits_over_ns, who_is_apart
+from quorbit.world.storing import (
+    always_linked,
+    contacts_until,
+    longest_wait_s,
+    usual_pass_s,
+    waits_over_ns,
+    who_is_apart,
+)
 
 if TYPE_CHECKING:
     from quorbit.scenario import Scenario
     from quorbit.scenario.models import Consensus
-    from quorbit.world.build import World
 
 MOST_TRIED: Final = 30_000
 """Greatest number of proposals, times the replicas that take part, that are tried for the slowest decision."""
@@ -36,6 +43,9 @@ ROOM: Final = 1.1
 """The first view lasts so much longer than the slowest decision that was found."""
 LATE: Final = 100
 """Real nodes may be late by such a part of Δ, where messages wait for so long."""
+SHORT_RUN_NS: Final = 600 * SECOND_NS
+"""About one pass in low orbit. A run up to this length in which no message waits takes nothing from a day's contacts:
+finding them would cost more than the run, and at one block per pass it would have none."""
 PACES: Final = ("block_interval_ms", "batch_interval_ms", "round_interval_ms")
 MINING_INTERVAL: Final = "block_interval_s"
 INTERVALS: Final = (*PACES, MINING_INTERVAL)
@@ -47,7 +57,10 @@ def setup_of(world: World, protocol: type[Replica]) -> Setup:
     somebody never hears of somebody else, and nobody says what Δ is."""
     if world.network.contacts is None:
         return Setup(world, protocol)
-    scenario = world.scenario
+    scenario, duration_ns = world.scenario, world.network.duration_ns
+    if duration_ns <= SHORT_RUN_NS and always_linked(world, duration_ns):
+        warnings = tuple(dict.fromkeys((*world.warnings, *short_delta(scenario, world.plan))))
+        return Setup(replace(world, warnings=warnings), protocol)
     consensus, found = scenario.consensus, from_contacts(world, protocol)
     parameters = consensus.parameters | {key: value for key, value in found.items() if key in INTERVALS}
     others = {key: value for key, value in found.items() if key not in INTERVALS}
@@ -67,6 +80,9 @@ def _too_short(world: World, timeout_ms: float | None) -> Iterator[str]:
     longest_s = longest_wait_s(world)
     if longest_s is None:
         yield who_is_apart(world)
+        return
+    if longest_s == 1:  # the second that is added for the route: no message waits
+        yield from short_delta(world.scenario, world.plan)
         return
     if duration_s < longest_s:
         yield (

@@ -265,7 +265,7 @@ def build_world(
                 missing += forbidden_lasers(scenario, topology, members, outages)
             warnings += [*missing, *_cut_off_clients(scenario, whole_plan, len(members))]
         if detour_ns is None or scenario.consensus.delta_ms * 1e6 < _delays(scenario.network) * detour_ns:
-            warnings += _short_delta(scenario, plan)
+            warnings += short_delta(scenario, plan)
     elif topology is not None:
         warnings += forbidden_lasers(scenario, topology, (), ())
     if constellation is not None:
@@ -297,8 +297,8 @@ def world_for(scenario: Scenario, world: World) -> World:
         )
     warnings = world.warnings
     if wanted.consensus.delta_ms != built.consensus.delta_ms:
-        before = set(_short_delta(built, world.plan))
-        warnings = (*(each for each in warnings if each not in before), *_short_delta(wanted, world.plan))
+        before = set(short_delta(built, world.plan))
+        warnings = (*(each for each in warnings if each not in before), *short_delta(wanted, world.plan))
     return replace(world, scenario=wanted, warnings=warnings)
 
 
@@ -424,7 +424,7 @@ def _unused_masks(scenario: Scenario) -> Iterator[str]:
         )
 
 
-def _short_delta(scenario: Scenario, plan: DelayMap) -> Iterator[str]:
+def short_delta(scenario: Scenario, plan: DelayMap) -> Iterator[str]:
     """A warning if Δ does not even cover the way of a broadcast at the start, without queues and transmission."""
     delays, delta_ms = _delays(scenario.network), scenario.consensus.delta_ms
     start = plan.at(0)

@@ -34,6 +34,12 @@ def waits_over_ns(world: World) -> int:
     return max(seconds(world.scenario.duration_s), DAY_NS)
 
 
+def always_linked(world: World, until_ns: int) -> bool:
+    """Tell whether replicas at different places have routes to each other at all times until `until_ns`."""
+    plan, n = contacts_until(world, until_ns), len(world.plan.endpoints)
+    return len(set(plan.members[:n])) > 1 and longest_wait_ns(plan, n, until_ns) == 0
+
+
 def longest_wait_s(world: World) -> int | None:
     """The longest time that a message between replicas takes, in whole seconds and rounded up; None if somebody does
     not reach somebody else within a month."""

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from quorbit.network.delay_map import Outage
-from quorbit.network.routes.contact_graph import ContactGraph
+from quorbit.network.routes.contact_graph import ContactDelays, ContactGraph
 from quorbit.network.routes.contacts import (
     Contact,
     ContactPlan,
@@ -154,3 +154,34 @@ def test_an_outage_cuts_the_contacts_that_it_meets() -> None:
     assert contacts_cut(plan, [Outage(0, None, place)]) == 4
     assert contacts_cut(plan, [Outage(10 * SECOND_NS, 20 * SECOND_NS, place)]) == 0
     assert contacts_cut(plan, [Outage(5 * SECOND_NS, 6 * SECOND_NS, links=frozenset({("sat/s/1", "sat/s/0")}))]) == 2
+
+
+def random_contacts(seed: int) -> ContactPlan:
+    """Eight nodes whose links have few different delays, so that routes tie, and come and go in 100 ns."""
+    rng = np.random.default_rng(seed)
+    contacts = [
+        Contact(tail, head, begin_ns, end_ns, int(rng.integers(3)), float(rng.integers(2)))
+        for tail, head in np.argwhere((rng.random((8, 8)) < 0.5) & ~np.eye(8, dtype=bool)).tolist()
+        for begin_ns, end_ns in ([(0, 100)] if rng.random() < 0.7 else [(0, 25), (50, 75)])
+    ]
+    return plan_between(8, *contacts)
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_the_search_for_one_goal_finds_the_route_of_the_search_for_all(seed: int) -> None:
+    graph = ContactGraph(random_contacts(seed).contacts, 8)
+    for now_ns in (0, 22, 40, 73, 97):
+        for start in range(8):
+            everywhere = graph.arrivals(start, now_ns, 2)
+            for goal in everywhere.keys() - {start}:
+                route = graph.way(start, goal, now_ns, 2, frozenset())
+                assert route[-1].node == goal
+                assert route == [everywhere[leg.node] for leg in route]
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_delays_are_reused_only_while_the_contacts_stay_the_same(seed: int) -> None:
+    plan = random_contacts(seed)
+    reused = ContactDelays(plan)
+    for sent_ns in np.random.default_rng(seed).permutation(105).tolist():
+        assert reused.from_member(0, sent_ns).tolist() == ContactDelays(plan).from_member(0, sent_ns).tolist()

@@ -15,10 +15,10 @@ from quorbit.bounds.prediction import scenario_bound
 from quorbit.bounds.zero_load import FAR, Proposals, block_bounds, rank
 from quorbit.consensus.types import Committee
 from quorbit.network.arrays import IntArray
-from quorbit.network.routes.contacts import Contact, ContactPlan
+from quorbit.network.routes.contacts import Contact, ContactFinder, ContactPlan
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
 from quorbit.result.model import Result
-from quorbit.scenario import ScenarioError, make_scenario
+from quorbit.scenario import ScenarioError, load_scenario, make_scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from tests.cases import quickly
@@ -220,6 +220,34 @@ def test_a_longest_chain_with_hardly_a_final_block_is_pointed_out() -> None:
 
 
 @pytest.mark.validate
+def test_a_short_run_in_which_nothing_waits_looks_at_no_later_contacts(monkeypatch: pytest.MonkeyPatch) -> None:
+    asked_ns, until = [], ContactFinder.until
+    monkeypatch.setattr(ContactFinder, "until", lambda finder, at_ns: asked_ns.append(at_ns) or until(finder, at_ns))
+    # With the cut-off, links come and go: at one block per pass the run would have none.
+    settings = ["duration_s=1", "shell.0.polar_cutoff_deg=70"]
+    routed, waiting = (
+        simulate(load_scenario("smoke", [*settings, f"network.store_and_forward={key}"])) for key in ("false", "true")
+    )
+    assert asked_ns == [10**9]
+    assert waiting.warnings == []
+    assert waiting.network.storage is not None
+    assert waiting.scenario.consensus == routed.scenario.consensus
+    assert waiting.consensus.finality_ms.p50 == pytest.approx(routed.consensus.finality_ms.p50, rel=0.03)
+
+
+@pytest.mark.parametrize("duration_s", [60, 3600])
+def test_where_nothing_waits_delta_is_compared_with_the_routes(duration_s: int) -> None:
+    def warnings(delta_ms: float) -> tuple[str, ...]:
+        consensus = {"delta_ms": delta_ms, "timeout_ms": 900}
+        grounded = {"committee": [{"on": "ground", "select": "all"}], "network": {"hybrid": True}}
+        scenario = five_satellites(**grounded, consensus=consensus, duration_s=duration_s)
+        return setup_of(build_world(scenario), load_protocol("pbft")).world.warnings
+
+    assert warnings(500) == ()
+    (told,) = warnings(5)
+    assert "delta_ms = 5 is too short for this network: the slowest route takes" in told
+
+
 def test_without_the_key_messages_are_lost_as_before() -> None:
     result = run(duration_s=7200, network={"store_and_forward": False})
     assert result.consensus.committed_blocks == 0
