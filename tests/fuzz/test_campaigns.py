@@ -56,6 +56,7 @@ def test_nothing_drawn_breaks_a_protocol_and_much_is_tried(protocol: str) -> Non
     assert facts.crashes_only or len(campaign.behaviours) >= 6
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(
     ("mutant", "check", "seed"),
     [
@@ -121,6 +122,7 @@ def test_a_plane_that_nobody_helps_is_found() -> None:
     assert "recovery" in campaign.failures[campaign.first_failure].failed
 
 
+@pytest.mark.validate
 def test_the_campaign_is_the_same_on_any_number_of_cores() -> None:
     one, two = (run_campaign("tendermint", seed=5, runs=6, processes=count) for count in (1, 2))
     assert (one.features, one.behaviours, one.deliveries) == (two.features, two.behaviours, two.deliveries)
@@ -173,6 +175,7 @@ def test_fuzz_takes_time_instead_of_a_number(
     assert next(readings) > 3, "it ends when the time is up, and not before"
 
 
+@pytest.mark.validate
 def test_a_campaign_says_what_came_of_it_and_nothing_of_what_it_did_not_try(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
@@ -203,6 +206,7 @@ def fuzzing(*arguments: str) -> Iterator[tuple[subprocess.Popen[str], TextIO]]:
                 os.killpg(fuzz.pid, signal.SIGKILL)
 
 
+@pytest.mark.validate
 def test_ctrl_c_keeps_what_was_seen_and_says_so() -> None:
     """Sent to the whole group, as a terminal does, once the campaign has shown its first scenario."""
     with fuzzing("pbft", "--minutes", "60", "--twins", "0", "--json") as (fuzz, progress):
@@ -232,6 +236,7 @@ def cut_short() -> bool:
     return simulate(make_scenario(tables), observers=[Interrupting()]).partial
 
 
+@pytest.mark.validate
 def test_ctrl_c_cuts_no_scenario_of_a_campaign_short() -> None:
     """It would look like a protocol that has come to a stop."""
     with ProcessPoolExecutor(1) as pool:

@@ -27,6 +27,7 @@ def drawn(request: pytest.FixtureRequest) -> tuple[str, list[dict[str, Any]]]:
     return request.param, [draw(request.param, 7, number) for number in range(MANY)]
 
 
+@pytest.mark.validate
 def test_all_are_scenarios_that_the_protocol_must_bear(drawn: tuple[str, list[dict[str, Any]]]) -> None:
     protocol, scenarios = drawn
     facts = load_protocol(protocol).facts

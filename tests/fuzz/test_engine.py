@@ -35,6 +35,7 @@ def facts_of(tables: Tables) -> ProtocolFacts:
     return load_protocol(tables["consensus"]["protocol"]).facts
 
 
+@pytest.mark.validate
 def test_everything_on_the_menus_is_combined_within_what_protocols_must_bear() -> None:
     """Only what needs a file of its own is left out. A scenario repeats, whatever was drawn before it."""
     seen: Counter[str] = Counter()
@@ -105,6 +106,7 @@ class Here(HashWorker):
         pass
 
 
+@pytest.mark.validate
 def test_an_engine_whose_nodes_never_crash_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(engine_module, "HashWorker", Here)
     monkeypatch.setattr(engine_module, "PATIENCE", 5)

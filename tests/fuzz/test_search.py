@@ -39,6 +39,7 @@ STOPPED: dict[str, Any] = {
 }
 
 
+@pytest.mark.validate
 def test_one_habit_stops_a_protocol_that_a_silent_replica_does_not() -> None:
     assert "recovery" in attempt(STOPPED).failed
     silent = {"kind": "byzantine", "behaviour": "silent", "target": ["replica/1"], "window_s": [0.0]}
@@ -46,12 +47,14 @@ def test_one_habit_stops_a_protocol_that_a_silent_replica_does_not() -> None:
     assert not attempt(STOPPED | {"consensus": {"protocol": "streamlet", "delta_ms": 50.0}}).failed
 
 
+@pytest.mark.validate
 def test_a_search_is_the_same_each_time() -> None:
     first, again = (play_search("jolteon", 1, 0, 16) for _ in range(2))
     assert first == again
     assert (first.runs, first.failures) == (16, {})
 
 
+@pytest.mark.validate
 def test_a_protocol_that_raises_does_not_end_the_search() -> None:
     found = play_search("tests.fuzz.mutants:SurprisedTendermint", 0, 0, 40)
     assert found.runs
@@ -71,6 +74,7 @@ def test_a_habit_reads_as_it_is_written() -> None:
             Habit.read(wrong)
 
 
+@pytest.mark.validate
 def test_the_campaign_writes_down_what_the_search_has_found(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

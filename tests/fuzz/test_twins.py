@@ -196,6 +196,7 @@ def test_a_mutant_is_found(mutant: str, begin: int, end: int, sentence: str) -> 
 # Aimed schedules
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(("name", "height"), [("hotstuff", 2), *validated([("pbft", 2), ("tendermint", 2)])])
 def test_an_aimed_schedule_is_played_as_a_run_plays_it(name: str, height: int) -> None:
     """Votes that reach one replica, restarts and misbehaviour included."""
@@ -232,6 +233,7 @@ def test_what_the_copies_hold_back_is_late_in_a_run_too(name: str) -> None:
             assert told(run.blocks[replica])[: len(played)] == told(played), (outcome.choices, replica)
 
 
+@pytest.mark.quick_cases(5)
 @pytest.mark.parametrize(
     ("mutant", "behaviour", "sentence"),
     [
@@ -278,6 +280,7 @@ def test_no_aimed_schedule_breaks_a_protocol(name: str) -> None:
 # From the failure to a file
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(
     ("mutant", "check"),
     [
@@ -321,6 +324,7 @@ def test_what_is_found_is_small_and_repeats_with_one_command(
         assert check in capsys.readouterr().out
 
 
+@pytest.mark.validate
 def test_the_schedule_that_breaks_a_mutant_does_not_break_the_protocol() -> None:
     seen = play_stretch(f"{MUTANTS}:FastJolteon", 0, 400)
     (outcome,) = seen.failures.values()
@@ -340,11 +344,13 @@ def test_stretches_make_a_whole(capsys: pytest.CaptureFixture[str]) -> None:
     assert report["schedules_with"] == dict(whole.features)
 
 
+@pytest.mark.validate
 def test_a_protocol_without_views_has_no_schedules(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["fuzz", "longest_chain", "--runs", "1", "--json"]) == 0
     assert json.loads(capsys.readouterr().out)["twins"]["schedules"] == 0
 
 
+@pytest.mark.validate
 def test_a_protocol_from_elsewhere_may_keep_anything_and_draw_by_chance() -> None:
     name, count = f"{MUTANTS}:OwnJolteon", 60
     seen = play_stretch(name, 0, count)
@@ -367,6 +373,7 @@ def test_a_parameter_without_a_default_is_one_sentence(capsys: pytest.CaptureFix
     assert "every parameter needs a default to be fuzzed with" in capsys.readouterr().err
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("schedule", [True, False])
 def test_what_a_run_does_not_repeat_is_said_so(
     schedule: bool, tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch

@@ -248,6 +248,7 @@ def test_where_nothing_waits_delta_is_compared_with_the_routes(duration_s: int) 
     assert "delta_ms = 5 is too short for this network: the slowest route takes" in told
 
 
+@pytest.mark.validate
 def test_without_the_key_messages_are_lost_as_before() -> None:
     result = run(duration_s=7200, network={"store_and_forward": False})
     assert result.consensus.committed_blocks == 0
