@@ -104,10 +104,7 @@ def _ratio(account: _Account) -> str:
 
 def _why_not_applicable(setup: Setup) -> str:
     """Return the reason why a run's requests may have to be repeated any number of times; empty if there is none."""
-    kinds = [fault.kind for fault in setup.scenario.fault]
-    if not kinds:
-        return "no fault makes a replica miss blocks"
-    if others := [kind for kind in kinds if kind not in ABSENCES]:
+    if others := [fault.kind for fault in setup.scenario.fault if fault.kind not in ABSENCES]:
         return f"under {others[0]} faults, requests may have to be repeated"
     return "" if setup.world.network.contacts is None else "answers wait for contacts"
 

@@ -76,7 +76,7 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
             NoDoubleVote(facts, honest, setup.view_name),
             CertificateSoundness(facts, committee, notary, honest, setup.view_name),
             *([Elections(honest, setup.view_name)] if facts.elected else []),
-            FetchedBytes(setup),
+            *([FetchedBytes(setup)] if setup.scenario.fault else []),
         ],
         in_one_order=isinstance(facts.shape, Dag),
     )

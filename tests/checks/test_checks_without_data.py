@@ -30,7 +30,7 @@ def test_every_check_that_passes_has_counted_something(protocol):
 
 def test_a_run_without_commits_has_not_passed_agreement():
     result = run_matrix("pbft", constant(4, 20), 0.03, expect={"progress": False})
-    idle = {"agreement", "commit order", "certificate soundness", "fetched bytes", "zero-load bound"}
+    idle = {"agreement", "commit order", "certificate soundness", "zero-load bound"}
     assert not_applicable(result) == idle
 
 
@@ -44,4 +44,4 @@ def test_the_terminal_lists_such_checks_apart(tmp_path, capsys):
     passed, idle = " ".join(capsys.readouterr().out.split()).split("checks passed: ")[1].split("not applicable: ")
     assert "no double vote" in passed
     assert "certificate soundness" not in passed
-    assert idle == "certificate soundness, fetched bytes"
+    assert idle == "certificate soundness"

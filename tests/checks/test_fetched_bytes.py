@@ -61,7 +61,6 @@ def test_blocks_that_were_committed_before_do_not_count_as_missed():
 @pytest.mark.parametrize(
     ("faults", "delta_ms", "why"),
     [
-        ([], 50, "no fault"),
         ([SLEEP | {"window_s": [0.1]}], 50, "no answers"),
         ([SLEEP, {"kind": "loss", "target": "replica/2", "rate": 0.01}], 50, "loss"),
         ([SLEEP], 15, "longer than Δ"),
