@@ -18,7 +18,7 @@ import numpy as np
 
 from quorbit.network.arrays import UNREACHABLE, FloatArray, IntArray
 from quorbit.network.clock import VirtualClock
-from quorbit.network.delay_map import DelayMap, MatrixDelays, Outage
+from quorbit.network.delay_map import DelayMap, MatrixDelays, Outage, boundaries_ns
 from quorbit.network.delivery.channel import Channel
 from quorbit.network.delivery.delay_models import MODELS, Draws
 from quorbit.network.delivery.fabric import Fabric
@@ -30,7 +30,7 @@ from quorbit.network.delivery.stack import ChannelConfig
 from quorbit.network.delivery.store_and_forward import StoreAndForward, StoreAndForwardRules
 from quorbit.network.delivery.traffic import window_ns
 from quorbit.network.routes.contact_graph import ContactDelays
-from quorbit.network.routes.contacts import ContactPlan
+from quorbit.network.routes.contacts import ContactPlan, links_in_contact
 from quorbit.network.routes.mesh import LinkClass, MeshSource, PrivateLinks
 from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.routes.timetable import Timetable
@@ -91,6 +91,8 @@ class NetworkModel(ABC):
     """True if delays depend so much on the load that only a run can measure their mean."""
     why_no_bound: ClassVar[str] = ""
     """The reason why finality has no lower bound on this network, if it has none."""
+    connectivity_span_ns: ClassVar[int] = 0
+    """The time for which `connectivity` looks ahead."""
 
     @abstractmethod
     def channel_config(self, common: ChannelConfig, down: Iterable[Windows]) -> ChannelConfig:
@@ -141,6 +143,15 @@ class NetworkModel(ABC):
             return PrivateLinks(self.delays)
         assert self.orbits is not None, "a delay map has links if it comes from a matrix or from orbits"
         return self.orbits
+
+    def connectivity(self, at_ns: int) -> IntArray:
+        """Return the directed links that a message sent at a time can use, int64[k, 2], as nodes of `mesh()`."""
+        graph = self.mesh().mesh(at_ns).graph
+        return np.column_stack((graph.tail, graph.head))
+
+    def connectivity_changes_ns(self) -> set[int]:
+        """Return the times in a run at which to look at `connectivity` again."""
+        return set(self.delays.link_changes_ns(self.duration_ns))
 
     def travel_ms(self, sent_ns: IntArray, sources: IntArray) -> FloatArray:
         """Return the zero-load time from the source of each message to each receiver, float64[messages, receivers];
@@ -259,6 +270,8 @@ class WaitForContacts(NetworkModel):
     storage_bytes: float
     lifetime_ns: float
 
+    connectivity_span_ns = DAY_NS
+
     def channel_config(self, common: ChannelConfig, down: Iterable[Windows]) -> ChannelConfig:
         rules = StoreAndForwardRules(
             plan=self.source(self.duration_ns),
@@ -281,6 +294,14 @@ class WaitForContacts(NetworkModel):
     @property
     def contacts(self) -> ContactSource:
         return self.source
+
+    def connectivity(self, at_ns: int) -> IntArray:
+        """Return the links that have a contact within a day. Contacts are assumed to recur, so their order is ignored:
+        a message can use any of them if it waits long enough."""
+        return links_in_contact(self.source(at_ns + DAY_NS), self.outages, at_ns)
+
+    def connectivity_changes_ns(self) -> set[int]:
+        return {*boundaries_ns(self.outages, self.duration_ns), *range(DAY_NS, self.duration_ns, DAY_NS)}
 
     @cached_property
     def _contact_delays(self) -> ContactDelays:

@@ -7,8 +7,8 @@ message is faster than light.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from operator import itemgetter
+from collections.abc import Iterable, Iterator, Sequence
+from operator import attrgetter, itemgetter
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -230,13 +230,27 @@ def _groups(links: Iterable[tuple[int, int]]) -> list[list[int]]:
 
 def contacts_cut(plan: ContactPlan, outages: Sequence[Outage]) -> int:
     """Number of contacts that these outages cut short or prevent, each way for itself."""
-    cut = 0
+    return sum(any(_outages_of(plan, contact, outages)) for contact in plan.contacts)
+
+
+def links_in_contact(plan: ContactPlan, outages: Sequence[Outage], from_ns: int) -> IntArray:
+    """Return the directed links that carry at any time from `from_ns` on despite the outages, int64[k, 2]."""
+    ascending, links = sorted(outages, key=attrgetter("begin_ns")), set()
     for contact in plan.contacts:
-        ends = {plan.names[contact.tail], plan.names[contact.head]}
-        cut += any(
-            outage.begin_ns < contact.end_ns
-            and (outage.end_ns is None or contact.begin_ns < outage.end_ns)
-            and (bool(ends & outage.endpoints) or any(set(link) == ends for link in outage.links))
-            for outage in outages
-        )
-    return cut
+        if contact[:2] not in links and contact.end_ns > from_ns:
+            up_ns = max(contact.begin_ns, from_ns)
+            for outage in _outages_of(plan, contact, ascending):
+                if outage.active(up_ns):
+                    up_ns = contact.end_ns if outage.end_ns is None else outage.end_ns
+            if up_ns < contact.end_ns:
+                links.add(contact[:2])
+    return np.array(sorted(links), dtype=np.int64).reshape(-1, 2)
+
+
+def _outages_of(plan: ContactPlan, contact: Contact, outages: Sequence[Outage]) -> Iterator[Outage]:
+    """Yield the outages that strike a contact's link, or one of its ends, while the contact lasts."""
+    ends = {plan.names[contact.tail], plan.names[contact.head]}
+    for outage in outages:
+        overlaps = outage.begin_ns < contact.end_ns and (outage.end_ns is None or contact.begin_ns < outage.end_ns)
+        if overlaps and (ends & outage.endpoints or any(set(link) == ends for link in outage.links)):
+            yield outage

@@ -19,7 +19,7 @@ from quorbit.consensus.replica import Lottery
 from quorbit.consensus.types import Committee
 from quorbit.network.arrays import NOWHERE, BoolArray, FloatArray, IntArray
 from quorbit.network.delay_map import Outage
-from quorbit.network.routes.mesh import MeshSource
+from quorbit.network.model import NetworkModel
 from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
@@ -161,18 +161,20 @@ def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatch
                      back; None if it never does
     `data_survives`  how many may vanish, whichever they are, before coded data is lost
 
-    Where blocks are mined there is no quorum to lose: those about one are None then.
+    Where blocks are mined there is no quorum to lose: those about one are None then. Where messages wait for contacts,
+    links are those of the following day (see `NetworkModel.connectivity`).
 
     Raises ValueError if members do not speak through satellites.
     """
     # Clients have places in the world's own plan, and no votes.
-    plan, scenario = world.over(world.plan_between(world.plan.endpoints)).network.orbits, world.scenario
+    world = world.over(world.plan_between(world.plan.endpoints))
+    plan, scenario = world.network.orbits, world.scenario
     if plan is None or not plan.endpoints:
         raise ValueError("needs a committee that speaks through satellites")
     protocol = protocol_of(scenario.consensus.protocol, scenario.consensus.protocol_folder)
     committee = committee_of(world, protocol)
     mined = isinstance(protocol.facts.shape, Lottery)
-    graph = voting_graph(plan, _votes(world, committee, at_s), committee.quorum, at_s)
+    graph = voting_graph(world.network, _votes(world, committee, at_s), committee.quorum, at_s)
     speaking = np.where(graph.in_play(), graph.votes, 0)
     columns = columns_left(world, coding, at_s)
     rows: list[dict[str, object]] = []
@@ -205,10 +207,11 @@ def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatch
 
 
 def _votes(world: World, committee: Committee, at_s: float) -> IntArray:
-    """The votes of each replica, int64[replica]; none where a fault has stopped it."""
-    votes = _stakes(committee)
+    """Return the votes of each replica, int64[replica]; 0 if a fault stops it for as long as messages can wait."""
+    votes, at_ns = _stakes(committee), round(at_s * SECOND_NS)
+    last_ns = max(at_ns, at_ns + world.network.connectivity_span_ns - 1)
     for episode in chain.from_iterable(_stops(world)):
-        if round(at_s * SECOND_NS) in episode.window:
+        if at_ns in episode.window and last_ns in episode.window:
             votes[list(episode.target.replicas)] = 0
     return votes
 
@@ -228,19 +231,16 @@ def _halted_until_s(world: World, committee: Committee, down: BoolArray, at_s: f
     """When a quorum hangs together again after the places in `down`, bool[place], have failed at a time, and the others
     have chosen their links anew: that time itself if they halt nobody, None if it is not before the end of the run."""
     scenario, at_ns = world.scenario, round(at_s * SECOND_NS)
-    members = world.over(world.plan_between(world.plan.endpoints)).network.mesh()
-    outage = Outage(at_ns, None, frozenset(members.node_names[place] for place in np.flatnonzero(down).tolist()))
-    outages = [*outages_of(scenario, world.episodes), outage]
-    without = world.over(plan_of(scenario, world.plan.endpoints, world.topology, outages)).network.orbits
-    assert without is not None, "an outage leaves a plan what it is"
-    lost = down[without.senders]
+    mesh = world.network.mesh()
+    outage = Outage(at_ns, None, frozenset(mesh.node_names[place] for place in np.flatnonzero(down).tolist()))
+    delays = plan_of(scenario, world.plan.endpoints, world.topology, [*outages_of(scenario, world.episodes), outage])
+    delays.reuse_links(world.plan, at_ns)
+    without, lost = world.over(delays).network, down[mesh.senders]
     if int(_stakes(committee)[~lost].sum()) < committee.quorum:
         return None
     end_ns = round(scenario.duration_s * SECOND_NS)
     back_ns = {each.window.end_ns for each in chain.from_iterable(_stops(world)) if each.window.end_ns is not None}
-    changes_ns = sorted(
-        time_ns for time_ns in without.handover.changes_ns(end_ns) | back_ns if at_ns < time_ns < end_ns
-    )
+    changes_ns = sorted(time_ns for time_ns in without.connectivity_changes_ns() | back_ns if at_ns < time_ns < end_ns)
     for time_ns in (at_ns, *changes_ns[:MOST_LOOKS]):
         time_s = time_ns / SECOND_NS
         left = voting_graph(without, _votes(world, committee, time_s), committee.quorum, time_s)
@@ -256,19 +256,15 @@ def _held(domain_of: IntArray, count: int, amount: IntArray | int = 1) -> IntArr
     return held[:count]
 
 
-def voting_graph(plan: MeshSource, votes: IntArray, quorum: int, at_s: float) -> VotingGraph:
-    """The nodes of a network with the votes there, out of int64[replica], and the links between them at a time."""
-    held = np.zeros(len(plan.node_names), dtype=np.int64)
-    np.add.at(held, plan.senders, votes)
+def voting_graph(network: NetworkModel, votes: IntArray, quorum: int, at_s: float) -> VotingGraph:
+    """Build the graph of a network's nodes, with their votes out of int64[replica] and the links usable at a time."""
+    mesh = network.mesh()
+    held = np.zeros(len(mesh.node_names), dtype=np.int64)
+    np.add.at(held, mesh.senders, votes)
     relays = np.ones(len(held), dtype=np.bool_)
-    relays[plan.senders[plan.senders != plan.receivers]] = False
-    return VotingGraph(_links(plan, at_s), relays, held, quorum)
-
-
-def _links(plan: MeshSource, at_s: float) -> IntArray:
-    """The links that carry at a time, int64[k, 2]. A place that does not relay has a node that sends and one that
-    receives: here it is the first alone."""
-    graph = plan.mesh(round(at_s * SECOND_NS)).graph
-    place = np.arange(graph.nodes)
-    place[plan.receivers] = plan.senders
-    return np.unique(np.sort(place[np.column_stack((graph.tail, graph.head))], axis=1), axis=0)
+    relays[mesh.senders[mesh.senders != mesh.receivers]] = False
+    # A place that does not relay has a node that sends and one that receives: here it is the first alone.
+    place = np.arange(len(held))
+    place[mesh.receivers] = mesh.senders
+    links = np.unique(np.sort(place[network.connectivity(round(at_s * SECOND_NS))], axis=1), axis=0)
+    return VotingGraph(links, relays, held, quorum)

@@ -226,6 +226,7 @@ def _show_arrivals(scenario: "Scenario", at_s: Sequence[float], places: Sequence
     """Print when all satellites have a block from each of these places."""
     from quorbit.analysis.reach import arrival_rows
     from quorbit.world.build import build_world
+    from quorbit.world.storing import without_waiting
 
     with ProgressLine("building the network") as line:
         world = build_world(scenario.model_copy(update={"committee": (), "client": ()}), line.begin, to_run=False)
@@ -233,7 +234,7 @@ def _show_arrivals(scenario: "Scenario", at_s: Sequence[float], places: Sequence
             rows = arrival_rows(world, places, at_s, line.each)
         except ValueError as error:
             raise typer.BadParameter(str(error), param_hint="--spread-from") from None
-    warn(world.warnings)
+    warn([*world.warnings, *without_waiting(world, "--spread-from")])
     if as_json:
         satellites = 0 if world.constellation is None else len(world.constellation)
         print_json({"satellites": satellites, "arrivals": rows})

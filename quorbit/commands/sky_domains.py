@@ -16,8 +16,13 @@ from quorbit.report.digits import number
 from quorbit.scenario import Scenario
 from quorbit.scenario.check_protocol import is_lottery
 from quorbit.world.build import World, build_world
+from quorbit.world.storing import without_waiting
 
 _MOST_COLUMNS: Final = 10_000_000
+_BY_CONTACTS: Final = (
+    "Messages wait here, so places count as linked if they have a contact in the {hours:g} h from {at} s on. This"
+    " assumes that contacts recur, and that no message expires or lacks room; it does not say how long a quorum waits."
+)
 
 
 def show_domains(
@@ -35,17 +40,21 @@ def show_domains(
                 raise typer.BadParameter(str(error), param_hint="--domains") from None
             for row in found["domains"]:
                 row["run"] = _halting(world, row, at_s, again) if row["cut"] else None
+            if span_ns := world.network.connectivity_span_ns:
+                found["assumes"] = _BY_CONTACTS.format(hours=span_ns / 3600e9, at=number(at_s))
         if data is not None:
             if world.constellation is None:
                 raise typer.BadParameter("needs satellites, which keep the data", param_hint="--data")
             line.begin("finding routes")
             found["data"] = data_in_orbit(world, coding, at_s)
-    warn(world.warnings)
+    warn([*world.warnings, *(without_waiting(world, "--data") if data is not None else ())])
     if as_json:
         print_json(found)
         return
     if domains:
         print_table(domain_table(found["domains"]))
+        if "assumes" in found:
+            print_line(f"\n{found['assumes']}")
         cut = next((row for row in found["domains"] if row["run"]), None)
         if is_lottery(scenario.consensus.protocol):
             print_line(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from math import ceil
 from statistics import median
 from typing import TYPE_CHECKING, Final
@@ -83,3 +84,9 @@ def usual_pass_s(world: World) -> float:
         each.end_ns - each.begin_ns for each in plan.contacts if 0 < each.begin_ns < each.end_ns < plan.until_ns
     ]
     return median(passes_ns) / SECOND_NS if passes_ns else 0.0
+
+
+def without_waiting(world: World, option: str) -> Iterator[str]:
+    """Warn that an option computes times over the links of one moment, if this world's messages wait for contacts."""
+    if world.network.contacts is not None:
+        yield f"{option} uses the links of one moment, and no later contacts; --between gives the longest wait"

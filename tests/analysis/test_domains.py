@@ -12,6 +12,7 @@ from quorbit.analysis.domains import domain_rows, voting_graph
 from quorbit.consensus.types import Committee
 from quorbit.network.arrays import NOWHERE
 from quorbit.world.build import build_world
+from tests.few_satellites import five_satellites
 
 FIRST_SHELL = {"planes": 72, "satellites_per_plane": 22, "phasing": 1, "altitude_km": 550, "inclination_deg": 53}
 STAR = {
@@ -58,7 +59,7 @@ def test_two_planes_halt_starlinks_first_shell(first_shell):
 
 
 def test_planes_0_and_k_halt_it_for_25_of_71_choices_of_k(first_shell):
-    graph = voting_graph(first_shell.plan, np.ones(1584, int), Committee.of(1584).quorum, 0.0)
+    graph = voting_graph(first_shell.network, np.ones(1584, int), Committee.of(1584).quorum, 0.0)
     plane_of = first_shell.constellation.plane_of
     halting = [k for k in range(1, 72) if graph.votes[graph.together(np.isin(plane_of, [0, k]))].sum() < graph.quorum]
     assert halting == list(range(24, 49))
@@ -211,3 +212,25 @@ def test_who_passes_on_nothing_joins_no_parts_but_can_lead_all_that_it_hears():
 def test_the_fullest_domains_hold_a_third_first():
     assert fullest(np.array([1, 5, 2, 5]), 10) == (1, 3)
     assert fullest(np.array([1, 5, 2, 5]), 14) is None
+
+
+@pytest.mark.parametrize(
+    ("fault", "cut"),
+    [
+        (None, ["gs/svalbard", "gs/troll"]),
+        ({"kind": "outage", "target": "gs/troll"}, ["gs/svalbard"]),
+        # Messages wait for whatever comes back within the day.
+        ({"kind": "outage", "target": "gs/troll", "window_s": [0, 36_000]}, ["gs/svalbard", "gs/troll"]),
+        ({"kind": "crash", "target": ["replica/0", "replica/1"], "window_s": [0, 36_000]}, ["gs/svalbard", "gs/troll"]),
+        ({"kind": "crash", "target": ["replica/0", "replica/1"]}, []),
+    ],
+)
+def test_where_messages_wait_cuts_are_over_the_contacts_of_a_day(fault, cut):
+    stations = rows(build_world(five_satellites(fault=[fault] if fault else [])))["stations"]
+    assert (stations["cut"], stations["cut_at_least"], stations["cut_until_s"]) == (cut, len(cut), None)
+
+
+def test_a_cut_over_contacts_lasts_until_another_station_comes_back_within_a_day():
+    out = {"kind": "outage", "target": "gs/troll", "window_s": [0, 100_000]}
+    stations = rows(build_world(five_satellites(fault=[out], duration_s=150_000)))["stations"]
+    assert (stations["cut"], stations["cut_until_s"]) == (["gs/svalbard"], 86_400)

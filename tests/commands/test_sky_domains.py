@@ -110,3 +110,25 @@ def test_mistakes_are_one_sentence(capsys, arguments, why):
 def test_domains_need_satellites_between_members(capsys):
     assert main(["sky", "fibre_pbft", "--domains"]) == 2
     assert "needs a committee that speaks through satellites" in capsys.readouterr().err
+
+
+def test_a_cut_over_contacts_states_its_assumptions(capsys):
+    assert main(["sky", "five_satellites", "--domains"]) == 0
+    told = capsys.readouterr().out
+    assert "gs/svalbard, gs/troll" in told
+    assert "a contact in the 24 h from 0 s on. This assumes that contacts recur" in told
+
+
+@pytest.mark.validate
+def test_a_cut_over_contacts_halts_the_run(capsys, tmp_path):
+    assert main(["sky", "five_satellites", "--domains", "--json"]) == 0
+    told = json.loads(capsys.readouterr().out)
+    assert "contacts recur" in told["assumes"]
+    assert main([*shlex.split(told["domains"][-1]["run"])[1:], "--out", str(tmp_path / "run"), "--json"]) == 1
+    assert json.loads(capsys.readouterr().out)["consensus"]["committed_blocks"] == 0
+
+
+@pytest.mark.parametrize("option", [("--data", "2/4"), ("--spread-from", "troll")])
+def test_times_over_the_links_of_one_moment_say_that_they_ignore_waiting(capsys, option):
+    assert main(["sky", "five_satellites", *option]) == 0
+    assert f"{option[0]} uses the links of one moment" in capsys.readouterr().err
