@@ -83,6 +83,7 @@ def test_documents_show_what_the_code_prints(file: str, name: str, text: Callabl
     assert document.read_text(encoding="utf-8") == expected
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("name", sorted(file.stem for file in (ROOT / "benchmarks").glob("*.py")))
 def test_benchmarks_find_what_they_measure(name: str) -> None:
     """Nothing else runs them, and whatever they import may have another name by now."""

@@ -49,6 +49,7 @@ def cells_of_markdown(text):
     return rows
 
 
+@pytest.mark.validate
 @given(TABLES)
 @example([["_a_", "*b*"], ["`c`", "~~d~~"], ["[e](f)", "<g> &amp; \\|"]])
 def test_markdown(table):

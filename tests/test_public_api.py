@@ -64,6 +64,7 @@ def test_an_observer_learns_of_each_arrival() -> None:
     assert arrivals.count == result.engine.deliveries > 0
 
 
+@pytest.mark.validate
 def test_the_package_runs_as_the_command() -> None:
     done = subprocess.run([sys.executable, "-m", "quorbit", "--version"], capture_output=True, text=True, check=True)
     assert done.stdout.startswith("quorbit ")

@@ -198,6 +198,7 @@ def test_a_survey_says_how_many_satellites_and_members_are_dark() -> None:
     assert survey(fibre, [0.0])["conditions"] == []
 
 
+@pytest.mark.validate
 def test_conditions_are_counted_until_the_end_of_a_long_run() -> None:
     """This satellite comes into the shadow after 50 minutes."""
     alone = {"planes": 1, "satellites_per_plane": 1, "altitude_km": 550, "inclination_deg": 0, "first_raan_deg": 200}

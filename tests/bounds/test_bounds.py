@@ -289,6 +289,7 @@ def test_chained_equals_the_oracle(delay_ns: IntArray, data: st.DataObject) -> N
 # Votes by stake
 
 
+@pytest.mark.validate
 @given(matrices(least=1, most=5), st.data())
 def test_with_stakes_a_phase_ends_with_the_luckiest_set_that_has_the_votes(
     delay_ns: IntArray, data: st.DataObject
@@ -348,6 +349,7 @@ def run_few_blocks(protocol: str, delay_ns: IntArray, **tables: Any) -> Result:
     return run_matrix(protocol, delay_ns, 2.5 * float(last_ns) / 1e9, **tables)
 
 
+@pytest.mark.validate
 @given(matrices())
 @drawn(10, 40)
 def test_pbft_runs_at_its_bound_on_any_matrix(delay_ns: IntArray) -> None:
@@ -375,6 +377,7 @@ def test_raft_runs_at_its_bound_on_routed_matrices(delay_ns: IntArray) -> None:
     assert_equal_to_bound("raft", result, over(delay_ns), quorum_of("raft", n), n)
 
 
+@pytest.mark.validate
 @given(matrices().map(closed))
 @drawn(10, 20)
 def test_tendermint_runs_at_its_bound_on_routed_matrices(delay_ns: IntArray) -> None:
@@ -436,6 +439,7 @@ def test_minimmit_runs_at_its_bound_on_routed_matrices(delay_ns: IntArray) -> No
     assert_equal_to_bound("minimmit", run_few_blocks("minimmit", delay_ns), over(delay_ns), quorum_of("minimmit", n), n)
 
 
+@pytest.mark.validate
 @given(matrices(least=6))
 @settings(max_examples=8)
 def test_minimmit_is_at_its_bound_on_any_matrix_until_a_child_overtakes_its_parent(delay_ns: IntArray) -> None:
@@ -783,6 +787,7 @@ def test_where_something_happened_in_every_block_s_life_nothing_is_checked() -> 
     )
 
 
+@pytest.mark.quick_cases(3)
 @pytest.mark.parametrize(
     "fault",
     [
@@ -912,6 +917,7 @@ class HastyLight(Propagation):
         return super().carry(source, targets, size_bytes, now_ns) - ONE_MICROSECOND_NS
 
 
+@pytest.mark.quick_cases(5)
 @pytest.mark.parametrize("protocol", ALL_KINDS)
 def test_a_quorum_too_small_is_faster_than_possible(protocol: str) -> None:
     """Replicas 0 to 3 do not all have the same third-best vote, so one less shows."""

@@ -148,6 +148,7 @@ def test_over_links_the_shortest_way_takes_each_at_its_least_delay() -> None:
     assert (found < routed_ns).any()
 
 
+@pytest.mark.validate
 def test_floods_keep_the_bound_while_links_move() -> None:
     """They find ways that are shorter than the routes, which were chosen seconds ago."""
     bound = simulate(flooding()).to_dict()["bound"]
@@ -155,6 +156,7 @@ def test_floods_keep_the_bound_while_links_move() -> None:
     assert 1 <= bound["ratio_min"] <= bound["ratio"] < 1.001
 
 
+@pytest.mark.validate
 def test_links_that_are_too_short_are_faster_than_possible(monkeypatch: pytest.MonkeyPatch) -> None:
     """A microsecond each is enough."""
     measure = LinkTable._measure

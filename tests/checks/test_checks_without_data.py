@@ -15,6 +15,7 @@ def not_applicable(result):
     return {check.name for check in result.safety.checks if not check.applies}
 
 
+@pytest.mark.quick_cases(10)
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_every_check_that_passes_has_counted_something(protocol):
     parameters = {"orbitbft": {"plane_size": 1}, "longest_chain": {"block_interval_s": 0.05}}.get(protocol, {})

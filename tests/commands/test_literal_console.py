@@ -16,6 +16,7 @@ TEXTS = st.text("ab[/]:=#\\$ \x1b", min_size=1, max_size=12) | st.sampled_from(
 )
 
 
+@pytest.mark.validate
 @given(TEXTS, TEXTS, TEXTS)
 @example("[/b]", "[bold]a", ":rocket:")
 def test_texts_are_printed_as_they_stand(title, header, cell):

@@ -111,6 +111,7 @@ def test_the_list_fits_a_terminal(monkeypatch: pytest.MonkeyPatch, capsys: pytes
     assert max(map(len, capsys.readouterr().out.splitlines())) in range(70, 81)
 
 
+@pytest.mark.validate
 def test_listing_imports_little() -> None:
     script = """
 import sys

@@ -186,6 +186,7 @@ def test_a_name_that_an_honest_replica_needs_outlives_all_made_up_ones(liars):
     assert len(late._missing) <= MISSING_LIMIT
 
 
+@pytest.mark.validate
 def test_messages_of_an_honest_replica_wait_however_many_others_do():
     late, (one, two) = replica(), line(2)
     for number in range(3 * MISSING_LIMIT):

@@ -317,6 +317,7 @@ def test_all_that_is_missing_is_asked_for_however_much_is_made_up() -> None:
     assert len(asked[3]) == 1000
 
 
+@pytest.mark.validate
 def test_who_names_what_nobody_has_fills_no_room_but_its_own() -> None:
     replica = member(0)
     first = [vertex(1, author, ()) for author in range(4)]

@@ -46,6 +46,7 @@ def ids(*numbers: int) -> tuple[ReplicaId, ...]:
 # The rule
 
 
+@pytest.mark.validate
 @given(st.integers(4, 13), st.integers(0, 10**6), st.data())
 def test_the_leader_has_voted_and_made_none_of_the_last_f_blocks(n: int, first: int, data: st.DataObject) -> None:
     committee = Committee.of(n)

@@ -218,6 +218,7 @@ def test_no_password_can_be_read_by_others(served: Served) -> None:
         assert account.password not in repr(account)
 
 
+@pytest.mark.quick_cases(2)
 @needs_proc
 async def test_a_broker_that_is_killed_comes_back_with_the_same_port_and_accounts(served: Served) -> None:
     (victim,) = set(members(served.cleanup.process_group)) - {served.cleanup.process_group}

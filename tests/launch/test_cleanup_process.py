@@ -82,6 +82,7 @@ def test_a_port_that_is_open_is_not_yet_a_broker(tmp_path: Path) -> None:
             await_broker(port, BrokerAccount.fresh("a", (), ()), tmp_path / "none.log", timeout_s=0.2)
 
 
+@pytest.mark.validate
 def test_stopping_ends_every_process_and_removes_the_folder(cleanup: CleanupProcess) -> None:
     cleanup.keep_running(SLEEP)
     nodes = [start_node(command, cleanup.process_group) for command in (SLEEP, STUBBORN, SLEEP)]

@@ -355,6 +355,7 @@ def test_windows_are_united_where_they_touch(windows: list[tuple[int, int]], exp
     assert united(windows) == expected
 
 
+@pytest.mark.validate
 @given(
     windows=st.lists(
         st.tuples(st.integers(0, 30), st.integers(0, 6)).map(lambda pair: (pair[0], sum(pair))), max_size=9

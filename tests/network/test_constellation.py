@@ -70,6 +70,7 @@ def test_elements_and_walkers_together_move_as_they_do_apart(iridium_file):
     assert together.endpoints[6] == "sat/iridium/24793"
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(
     ("name", "flying", "warnings"),
     [
@@ -191,6 +192,7 @@ def test_nothing_left(tmp_path):
         Constellation([ElementShell("s", file)], START)
 
 
+@pytest.mark.validate
 def test_a_satellite_that_decays_on_the_way_is_nowhere(starlink_file):
     constellation = Constellation([ElementShell("s", starlink_file)])
     later_km = constellation.positions_itrs_km(100 * 86_400.0)

@@ -57,6 +57,7 @@ def test_everything_arrives_twice_and_nothing_else_changes(name: str) -> None:
     assert copies[1] == 2 * copies[0] == 2 * fault["effect"]["count"]
 
 
+@pytest.mark.validate
 def test_a_share_is_doubled_inside_the_window_only() -> None:
     copies = run(scenario("fixed"))["network"]["copies"]["sent"]
     some = run(scenario("fixed", duplicate(0.3)))["faults"][0]["effect"]["count"]

@@ -300,6 +300,7 @@ def test_md1k_loses_what_theory_says(utilisation, places):
     assert net.link(0, 1).dropped / count == pytest.approx(md1k_loss(utilisation, places), rel=0.03)
 
 
+@pytest.mark.validate
 def test_unstable_load_grows_linearly():
     """At 1.25 times what the link carries, the backlog grows by a quarter of the time."""
     count = 20_000

@@ -157,6 +157,7 @@ def test_an_outage_at_the_start_means_acquisition(star):
     assert carries_s(slides(star, *[{A, B}] * 5, outages=[outage]), 1) == {A: 4, B: 0}
 
 
+@pytest.mark.validate
 @given(st.lists(st.frozensets(st.sampled_from([A, B, (0, 2), (1, 3)])), min_size=1, max_size=12), st.integers(0, 5))
 def test_acquired_is_who_was_there_all_the_time(shown, acquisition_s):
     """Against the definition, for every second and every laser."""

@@ -187,6 +187,7 @@ def test_an_empty_file_of_pairs_is_no_shell_without_links(tmp_path):
         Topology(constellation, rules=LinkRules({"s1": IslPolicy("pairs", pairs_file=file)}))
 
 
+@pytest.mark.validate
 def test_pairs_of_satellites_that_were_left_out(tmp_path, starlink_file):
     file = tmp_path / "pairs.csv"
     file.write_text("0,1\n1,2\n")

@@ -155,6 +155,7 @@ CITIES = {
 }
 
 
+@pytest.mark.validate
 def test_named_routes_over_an_orbit():
     """E6: medians of the round trip over an orbit, 2 ms."""
     shell = WalkerShell("s1", "walker_delta", 72, 22, phasing=39, altitude_km=550, inclination_deg=53)

@@ -98,6 +98,7 @@ def by_links(mesh_plan: Any, size: int, how: str) -> IntArray:
     return due_ns
 
 
+@pytest.mark.quick_cases(4)
 @pytest.mark.parametrize(
     ("how", "size", "processing_ns"),
     [

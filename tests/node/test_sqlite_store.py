@@ -332,6 +332,7 @@ def test_committed_data_survives_its_process_and_no_other_does(mode: str, tmp_pa
         assert check(tmp_path / "store") == 4 * lives
 
 
+@pytest.mark.validate
 def test_killed_at_any_instant_promises_trace_and_output_agree(tmp_path: Path) -> None:
     file, reached = tmp_path / "store", 0
     for _ in range(5):

@@ -144,6 +144,7 @@ def assert_many_miners(x: float, blocks: int, confirmations: int) -> None:
     assert within(interval_s(result), block_interval_s(result) * (1 + x), 1 / MANY)
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(("x", "confirmations"), [(0.1, 12)])
 def test_many_miners_with_one_delay(x: float, confirmations: int) -> None:
     """F1, the small version."""

@@ -83,6 +83,7 @@ def test_three_phases_equal_bft_simulator(n: int) -> None:
     assert Estimate.of(times[:, n - faulty(n) - 1]).away(BFT_SIMULATOR_PBFT[n]) <= 3
 
 
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("n", TWO_ROUNDS)
 def test_two_rounds_equal_the_published_table(n: int) -> None:
     """n > 5f, q = n-f: mean and last replica."""

@@ -102,6 +102,7 @@ def test_faults_cost_time_and_blocks() -> None:
     assert answer(result).text.endswith(told)
 
 
+@pytest.mark.validate
 def test_a_longest_chain_answers_with_its_stale_blocks() -> None:
     result = simulate(load_scenario("iridium_forks", ["duration_s=100"]))
     stale = result.consensus.stale_rate
@@ -201,6 +202,7 @@ def test_what_a_partition_costs_is_not_put_down_to_processors() -> None:
     assert found.timeouts > 2 > found.processors > 0
 
 
+@pytest.mark.validate
 def test_what_a_fault_costs_that_lasts_all_the_time_is_not_said_of_links() -> None:
     away = {"kind": "partition", "target": ["replica/0", "replica/1"], "window_s": [0]}
     found = limits(run_matrix("alpenglow", constant(6, 10), 2.0, fault=[away], consensus={"delta_ms": 20}))

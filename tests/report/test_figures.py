@@ -93,6 +93,7 @@ def reaches(figure: Any, label: str, share: float) -> float:
     return float(x[np.argmax(np.asarray(y) >= share - 1e-9)])
 
 
+@pytest.mark.validate
 def test_names_are_no_formulas() -> None:
     """Matplotlib reads what stands between two dollar signs as TeX, and fails where it is none."""
     station = {"latitude_deg": 10, "longitude_deg": 10}
@@ -381,6 +382,7 @@ def test_the_same_run_gives_the_same_bytes_and_no_warning_without_a_home(
     assert (done.stdout.strip(), done.stderr) == (sha256(here.encode()).hexdigest(), "")
 
 
+@pytest.mark.validate
 def test_notebooks_show_the_answer_a_table_and_a_figure(runs: dict[str, Result]) -> None:
     html = runs["demo"]._repr_html_()
     assert "A block is final after" in html

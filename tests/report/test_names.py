@@ -110,6 +110,7 @@ def folder(run, tmp_path_factory):
     return folder
 
 
+@pytest.mark.validate
 def test_the_page_of_a_run(run, folder):
     page = Page(report_page(run, folder))
     assert page.of("title")[0] == run.scenario.title
@@ -159,6 +160,7 @@ def test_perfetto_has_any_title(run, title):
     assert json.loads(msgspec.json.encode(trace_of(named)))["otherData"]["title"] == title
 
 
+@pytest.mark.validate
 @given(st.sets(st.text(st.characters(exclude_categories=["Cc", "Cn", "Cs", "Zl", "Zp", "Zs"]), min_size=1)))
 def test_graphml_has_any_name(names):
     """Scenarios allow no control characters and no spaces in names."""

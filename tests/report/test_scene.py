@@ -66,6 +66,7 @@ def test_links_stand_when_the_plan_has_them(cities: Result) -> None:
         assert sorted((radio - [0, 1584])[:, ::-1].tolist()) == links.gsl.tolist()
 
 
+@pytest.mark.validate
 def test_loads_are_those_of_the_result(cities: Result) -> None:
     made = scene_of(cities)
     windows = np.repeat(np.arange(len(column(made, "loads"))), column(made, "loads"))

@@ -114,6 +114,7 @@ def modules_in(run):
 # -- what is kept -----------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.validate
 def test_imports_in_handlers_and_with_computed_names_are_kept(stored):
     assert modules_in(stored) == set(MODULES)
 

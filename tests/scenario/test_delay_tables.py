@@ -83,6 +83,7 @@ def test_published_tables_of_clouds_load_as_they_are(tmp_path: Path, excerpt: bo
     assert azure.delay_ns[australia, brazil] == 151_000_000
 
 
+@pytest.mark.validate
 def test_a_run_over_a_matrix_draws_what_the_matrix_says(tmp_path: Path) -> None:
     """Finality lies above the bound of the least delays, 3 times 6 ms, and near three means."""
     rows = [f"{one},{other},10,4" for one in "abcd" for other in "abcd" if one != other]

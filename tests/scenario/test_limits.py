@@ -62,12 +62,14 @@ def test_each_key_is_tried_in_a_scenario_that_accepts_it(refusal):
     assert {"consensus.parameters.window", "fault.0.partitions", "network.compact.receiver.0.missing"} <= found
 
 
+@pytest.mark.validate
 def test_a_huge_value_is_refused_by_name_unless_the_key_is_known_to_cost_nothing(refusal):
     reasons = {key: refusal(key, HUGE) for key in numeric_keys()}
     assert {key.name for key, why in reasons.items() if why is None and not key.name.endswith(FREE_UNITS)} == FREE
     assert [why for key, why in reasons.items() if why is not None and not key.is_named_in(why)] == []
 
 
+@pytest.mark.validate
 def test_a_number_that_overflows_is_refused_unless_the_key_takes_inf_for_no_limit(refusal):
     keys = [key for key in numeric_keys() if key.name in FREE or key.name.endswith(FREE_UNITS)]
     unlimited = {key.name for key in keys if not refusal(key, 1e300) and refusal(key, "inf")}

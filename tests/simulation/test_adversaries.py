@@ -150,6 +150,7 @@ def test_more_twins_than_f_break_agreement_without_any_attacking_code(protocol: 
     assert "agreement" in failed(result)
 
 
+@pytest.mark.validate
 def test_what_adversaries_say_of_themselves_counts_for_nothing() -> None:
     """They hold, adopt and commit nothing; blocks are final without them."""
     result = run("pbft", byzantine("replay", 2), network={"model": "fixed", "delay_ms": 20.0})

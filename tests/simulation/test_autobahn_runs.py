@@ -76,6 +76,7 @@ class RunsAhead(Autobahn):
                 self._lead(slot, view, proven.cut.tips)
 
 
+@pytest.mark.validate
 def test_a_leader_that_runs_ahead_costs_no_view_change():
     assert run(0.8, [byzantine(0)], RunsAhead).to_dict()["consensus"]["view_changes"] == 0
 

@@ -41,6 +41,7 @@ def test_a_censor_leaves_out_one_client_and_votes_for_blocks_of_others_that_have
     assert (theirs[0] > 0) == (share == "all"), "what entered at replica 0 is proposed by it alone unless it is shared"
 
 
+@pytest.mark.validate
 def test_who_is_left_out_waits_for_the_next_honest_leader():
     """Three leaders of four in a row leave a transaction out: it waits for 0 to 3 more blocks, 1.5 on average."""
     near = {"network": {"model": "fixed", "delay_ms": 0.5}, "workload": {"share_interval_ms": 0.1}}

@@ -165,6 +165,7 @@ def test_an_idle_leader_sees_what_arrives(tmp_path: Path, protocol: str) -> None
     assert result.to_dict()["workload"]["final"] == 1
 
 
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize(("transaction_bytes", "protocol"), [(250, "hotstuff"), (3, "hotstuff"), (250, "tendermint")])
 def test_compact_blocks_refer_to_transactions_however_long_they_are(
     tmp_path: Path, transaction_bytes: int, protocol: str
@@ -293,6 +294,7 @@ def test_what_full_mempools_refuse_is_counted_and_hides_no_growth(tmp_path: Path
 # Faults, forks, restarts
 
 
+@pytest.mark.validate
 def test_clients_suffer_losses_partitions_and_crashes_like_everybody() -> None:
     """Those at lab/3 are on its side of the partition; who finds its replica down is counted."""
     clients = [{"at": f"lab/{place}", "to": "replica/1", "transactions_per_s": 100} for place in (0, 3)]
@@ -316,6 +318,7 @@ def test_clients_suffer_losses_partitions_and_crashes_like_everybody() -> None:
     assert not failed(result)
 
 
+@pytest.mark.validate
 def test_forks_lose_no_transaction_and_take_none_twice() -> None:
     """Miners at 200 ms from each other, a block every 500 ms; clients at three places."""
     clients = [{"at": f"lab/{place}", "transactions_per_s": 40} for place in (0, 3, 5)]

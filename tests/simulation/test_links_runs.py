@@ -106,6 +106,7 @@ def test_every_dissemination_commits_and_conserves(dissemination: str) -> None:
     assert copies["delivered"] > 100
 
 
+@pytest.mark.validate
 def test_a_run_is_its_digest() -> None:
     """The same again, and another one where only a queue was longer."""
     network = {"isl_rate_gbps": 0.01}
@@ -245,6 +246,7 @@ def test_real_nodes_have_no_links_and_say_so() -> None:
     assert all("exists in virtual time only" in line for line in error.value.problems)
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("dissemination", ["unicast", "gossip", *validated(["flood", "shreds"])])
 def test_memory_holds_what_is_under_way_and_no_more(dissemination: str) -> None:
     """Twice as long a run and twice as many messages leave no more behind: what the last of them need."""
@@ -352,6 +354,7 @@ def test_goodput_is_a_share_of_what_was_really_sent(way: dict[str, Any]) -> None
     assert (sent_bytes == result.to_dict()["network"]["bytes"]) == (way == {"dissemination": "unicast"})
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("dissemination", ["unicast", "gossip"])
 def test_a_leader_sends_whole_blocks_to_those_who_take_no_others(dissemination: str) -> None:
     """Of four receivers two have no part in compact blocks: half of what it sends is whole."""
@@ -438,5 +441,6 @@ def test_over_links_a_message_is_received_when_it_has_crossed_them() -> None:
     assert mean_ns(slow) > 1.02 * mean_ns(fast)
 
 
+@pytest.mark.validate
 def test_who_observes_what_is_received_changes_no_digest() -> None:
     assert journeys({})[0].digest == run({}).digest

@@ -349,6 +349,7 @@ class ForgedRounds(Tendermint):
         return Standing(honest.committed, honest.polka, forged)
 
 
+@pytest.mark.validate
 def test_forged_rounds_trip_certificate_soundness_and_move_nobody() -> None:
     away = partition([0, 1], 1.0, 2.0)
     assert not run("tendermint", None, away)

@@ -72,6 +72,7 @@ def test_clients_are_no_replicas() -> None:
     assert {network[f"{key}_mbps"]["count"] for key in ("egress", "egress_peak", "ingress")} == {4}
 
 
+@pytest.mark.validate
 def test_the_table_shows_the_quality_of_a_chain_with_adversaries() -> None:
     result = mine("selfish_mining", 0.45, blocks=100)
     assert "chain quality" in table_of(result)

@@ -45,6 +45,7 @@ WICKED = 3
 quick = drawn(2, 6, derandomize=True)
 
 
+@pytest.mark.validate
 @given(case=cases())
 @quick
 def test_restarts_are_safe_and_everyone_catches_up(case: Any) -> None:

@@ -256,6 +256,7 @@ def test_without_the_key_messages_are_lost_as_before() -> None:
     assert result.network.storage is None
 
 
+@pytest.mark.validate
 def test_the_result_says_where_messages_waited() -> None:
     result = run(network={"hybrid": True})
     storage = result.network.storage
@@ -292,6 +293,7 @@ def test_a_replica_that_comes_back_is_told_what_it_missed() -> None:
     assert committed_ns[0] >= 21_600 * 10**9
 
 
+@pytest.mark.validate
 def test_an_outage_of_a_station_sends_all_through_the_other() -> None:
     out, alone = run(**one_fault(kind="outage", target="gs/svalbard")), run(stations=["troll"])
     assert out.ok

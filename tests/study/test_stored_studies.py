@@ -137,6 +137,7 @@ def runs(digest):
     return pa.table({"key": ["a"], "digest": [digest], "error": [""]})
 
 
+@pytest.mark.validate
 def test_a_table_of_other_runs_is_noticed(tmp_path, capsys):
     study = read_stored_study(RELEASED) | {"asked": "this"}
     for name in ("one", "other"):
@@ -150,6 +151,7 @@ def test_a_table_of_other_runs_is_noticed(tmp_path, capsys):
         (tmp_path / "one/runs.parquet").write_bytes(b"PAR1")
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(("cause", "repeated"), [("killer", True), ("no_memory", True), ("mistake", False)])
 def test_only_runs_that_ended_for_a_reason_outside_their_scenario_are_made_again(
     tmp_path, monkeypatch, capsys, cause, repeated

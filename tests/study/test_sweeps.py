@@ -329,6 +329,7 @@ def test_ctrl_c_before_there_is_anything_to_compare(
     assert "1 of 2 runs of the first repetition are made; the same command goes on" in capsys.readouterr().err
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("printing", ["print_comparison", "warn"])
 def test_a_closed_pipe_costs_what_is_printed_and_not_the_study(
     printing: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -55,6 +55,7 @@ def test_progress_comes_in_order_and_ends_at_the_end(monkeypatch: pytest.MonkeyP
     assert (seen[-1].virtual_s, seen[-1].duration_s) == (2, 2)
 
 
+@pytest.mark.validate
 def test_ctrl_c_keeps_what_was_measured_and_says_partial() -> None:
     """The handler of before is back afterwards, so that a second Ctrl-C stops the program."""
     before = signal.getsignal(signal.SIGINT)
@@ -146,6 +147,7 @@ JSON_TYPES = {
 }
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("protocol", ["pbft", "longest_chain"])
 def test_every_key_of_a_result_is_defined_and_every_definition_is_used(protocol: str) -> None:
     """`quorbit schema result` and `result.json` say the same, for BFT and for longest chain."""
@@ -197,6 +199,7 @@ def test_what_only_real_nodes_report_is_defined_too() -> None:
     assert (report["invalid"], report["lateness_ms"]["max"]) == (None, "inf")
 
 
+@pytest.mark.validate
 def test_a_result_with_a_key_too_many_or_too_few_is_noticed() -> None:
     report = simulate(make_scenario(LABORATORY)).to_dict()
     del report["engine"]["bus"]

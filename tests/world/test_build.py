@@ -236,6 +236,7 @@ def test_an_outage_that_nobody_notices_has_no_effect(begin_s):
     assert build_world(found).outage_effect(0) == 0
 
 
+@pytest.mark.validate
 def test_an_outage_counts_pairs_that_do_better_in_a_world_without_it():
     """They begin alone, with the grid, as another begins or ends, and as lasers are ready again."""
     windows = [[0, 3], [2, 5], [5, 9], [7.3, 8], [15, 20], [17, 21], [17, 19], [20.5, 22]]
@@ -276,6 +277,7 @@ def elements(file=None, **keys):
     return [{"name": "x", "pattern": "elements", "file": str(file or element_sets("Starlink"))} | keys]
 
 
+@pytest.mark.validate
 def test_what_only_the_geometry_finds_is_told_at_once(tmp_path):
     pairs = tmp_path / "pairs.csv"
     pairs.write_text("0,1\n0,99999\n")

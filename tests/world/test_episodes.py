@@ -158,6 +158,7 @@ def test_two_faults_that_put_the_same_replicas_to_sleep_say_so():
     assert sum("was down because of another fault" in warning for warning in result.warnings) == 2
 
 
+@pytest.mark.validate
 def test_radiation_crashes_computers_in_proportion():
     """Twice the rate, twice as many; whoever is down cannot crash. Each replica has dice of its own."""
     shell = {**ORBIT["shell"][0], "altitude_km": 1500}

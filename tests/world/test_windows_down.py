@@ -41,6 +41,7 @@ def test_a_crash_counts_where_no_other_has_the_node_down(drawn):
     assert not down_alone(windows.items(), [])
 
 
+@pytest.mark.validate
 def test_thousands_of_crashes_are_not_compared_each_with_each(monkeypatch):
     asked = []
     end_ns = fault_effects._end_ns
