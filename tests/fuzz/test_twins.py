@@ -245,7 +245,7 @@ def test_what_the_copies_hold_back_is_late_in_a_run_too(name: str) -> None:
         ("YieldingTendermint", "stale_certificate", "agreement: two blocks are final"),
         ("CredulousTendermint", "weak_certificate", "agreement: two blocks are final"),
         ("LooseHotStuff", "two_chains", "agreement: two blocks are final"),
-        ("WaveringSimplex", "slow", "agreement: two blocks are final"),
+        ("WaveringSimplex", "slow", "double vote: replica"),
         ("HastySimplex", "stale_certificate", "agreement: two blocks are final"),
         ("CredulousSimplex", "deep_fork", "agreement: two blocks are final"),
         ("WaveringJolteon", "stale_certificate", "agreement: two blocks are final"),
@@ -264,8 +264,9 @@ def test_a_rule_that_only_a_lie_at_the_right_moment_tests_is_found_broken(
     turn = next(turn for turn, behaviours in enumerate(MISBEHAVIOURS) if behaviours[:1] == (behaviour,))
     begin, end = turn * AIMED_STRETCH, (turn + 1) * AIMED_STRETCH
     seen = (play_aimed(f"{MUTANTS}:{mutant}", seed, begin, end) for seed in range(8))
-    outcome = next(outcome for each in seen for outcome in each.failures.values())
-    assert any(each.startswith(sentence) for each in outcome.sentences)
+    # An earlier schedule may trip another check first, such as the one for double votes.
+    outcomes = (outcome for each in seen for outcome in each.failures.values())
+    assert any(each.startswith(sentence) for outcome in outcomes for each in outcome.sentences)
 
 
 @pytest.mark.validate
