@@ -214,6 +214,7 @@ def test_the_engine_says_what_the_nodes_counted(honest: Run) -> None:
     assert engine.pop("deliveries_per_s") == deliveries
     assert engine == {
         "bus": "mqtt",
+        "name": "nodes",
         "virtual_s": DURATION_S,
         "wall_s": 9.0,
         "cpu_s": 1.0,
