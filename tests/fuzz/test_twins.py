@@ -16,6 +16,7 @@ import pytest
 
 from quorbit.cli import main
 from quorbit.consensus.replica import LaneCuts
+from quorbit.fuzz import campaign as campaigns
 from quorbit.fuzz.campaign import Campaign
 from quorbit.fuzz.trial import IDLE, Trial, attempt
 from quorbit.fuzz.twins.arena import Arena
@@ -304,6 +305,9 @@ def test_what_is_found_is_small_and_repeats_with_one_command(
     monkeypatch.chdir(tmp_path)
     if check.startswith("error"):  # elsewhere a busy machine could take longer
         monkeypatch.setenv("QUORBIT_PATIENCE_S", "0.4")
+    # Only Twins schedules are played, because the drawn scenario would find some of these mutants first.
+    tasks = campaigns._in_turns
+    monkeypatch.setattr(campaigns, "_in_turns", lambda *given: (task for task in tasks(*given) if task.kind == "twins"))
     name = f"{MUTANTS}:{mutant}"
     assert main(["fuzz", name, "--runs", "1", "--steps", "0", "--twins", "520", "--json"]) == 1
     out, err = capsys.readouterr()
