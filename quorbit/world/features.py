@@ -217,7 +217,7 @@ def features_of(scenario: Scenario) -> Features:
 
 def scenario_keys(table: type[Table] = Scenario) -> dict[str, FieldInfo]:
     """Return every key that a scenario can have, by its dotted name without list indices."""
-    keys = {}
+    keys: dict[str, FieldInfo] = {}
     for name, field in table.model_fields.items():
         inner = [scenario_keys(each) for each in _tables_in(field.annotation)]
         keys |= {f"{name}.{key}": each for found in inner for key, each in found.items()} or {name: field}

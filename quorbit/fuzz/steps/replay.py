@@ -68,7 +68,9 @@ def shrink_script(script: Script, check: str) -> tuple[Script, Trial]:
 def _simpler_settings(script: Script) -> Iterator[dict[str, object]]:
     if not any(step.verb in ("forge", "corrupt") for step in script.steps):
         yield {"byzantine": None, "behaviours": ()}
-    yield from ({"behaviours": ()}, {"repeats": False}, {"in_transit": "lost"})
+    yield {"behaviours": ()}
+    yield {"repeats": False}
+    yield {"in_transit": "lost"}
     yield {"parameters": {key: value for key, value in script.parameters.items() if key == "plane_size"}}
 
 

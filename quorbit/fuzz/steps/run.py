@@ -213,7 +213,7 @@ class Run(Cluster):
     def _run_fairly(self, stalled: float) -> None:
         """Deliver every message in time and fire every timer when it is due, until all have committed enough."""
         script, progress = self.script, self.progress
-        faulty = self.stopped | ({script.byzantine} & set(range(self.n)))
+        faulty = self.stopped | {me for me in range(self.n) if me == script.byzantine}
         awaited = [me for me in range(self.n) if me not in faulty]
         self.features |= {VIEW_CHANGES} if progress.view_changes else set()
         self.features |= {COMMITS} if progress.height else set()
