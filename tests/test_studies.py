@@ -45,6 +45,12 @@ def test_every_protocol_that_can_draw_its_leaders_has_a_row() -> None:
     assert {row[0] for row in table("who_leads")[2:]} == able
 
 
+def test_every_protocol_that_tolerates_a_byzantine_replica_has_its_cost_listed() -> None:
+    facts = [load_protocol(name).facts for name in PROTOCOLS]
+    able = {each.name for each in facts if not (isinstance(each.shape, Lottery) or each.crashes_only)}
+    assert {row[0] for row in table("one_faulty")[2:]} == able
+
+
 @pytest.mark.validate
 def test_a_cell_is_what_its_runs_give() -> None:
     """Of the protocol and the world that take least time, over all repetitions."""
