@@ -65,6 +65,6 @@ LIMITS: Final = {
     "globe-opening": Limit("the same in a browser without a graphics card, until it is drawn: CPU", "s", 4, 3),
     "globe-frame": Limit("the same, playing: CPU a frame", "ms", 70, 70),
     "globe-frame-10000": Limit("10,000 satellites with their lasers, playing: CPU a frame", "ms", 160, 130),
-    "smoke": Limit("quorbit run smoke, nearly all of it loading: CPU", "s", 1, 1.5),
-    "first-line": Limit("quorbit protocols: wall time to the first line", "s", 0.4, 0.3),
+    "smoke": Limit("the command quorbit run smoke, nearly all of it loading: CPU", "s", 1, 1.5),
+    "first-line": Limit("the command quorbit protocols: wall time to the first line", "s", 0.4, 0.3),
 }

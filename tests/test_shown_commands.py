@@ -22,7 +22,7 @@ BLOCK = re.compile(r"^```.*?^```$", re.DOTALL | re.MULTILINE)
 def typed(page: Path) -> Iterator[str]:
     """The commands in blocks, whole as somebody types them; not those in a table of what something costs."""
     for block in BLOCK.findall(page.read_text(encoding="utf-8")):
-        yield from re.findall(r"^(?:\$ )?(quorbit (?!.*  at most ).*)$", block.replace("\\\n", " "), re.MULTILINE)
+        yield from re.findall(r"^(?:\$ )?(quorbit .*)$", block.replace("\\\n", " "), re.MULTILINE)
 
 
 def mentioned(page: Path) -> Iterator[str]:

@@ -226,7 +226,6 @@ class Autobahn(LaneReplica):
     def __init__(self, seat: Seat) -> None:
         super().__init__(seat)
         self._stride = _stride(seat.committee)
-        self._timeout_ns = timeout_ns(seat, TIMEOUT_DELTAS)
         self._slots: dict[int, _Slot] = {}
         self.decided: dict[int, Proven] = {}
         self._next: dict[int, int] = {}
@@ -250,6 +249,10 @@ class Autobahn(LaneReplica):
         """When I last found that I had been cut off."""
         self._asking_ns = -1
         """The time at which something will be asked for; -1 for none."""
+
+    @property
+    def _timeout_ns(self) -> int:
+        return timeout_ns(self._seat, TIMEOUT_DELTAS)
 
     @classmethod
     def turn(cls, committee: Committee, view: int, height: int | None) -> int:

@@ -222,16 +222,16 @@ def test_a_catalogue_number_that_is_none(tmp_path):
     ]
 
 
-def test_omm_epochs_in_other_spellings(tmp_path):
-    records = omm_records()[:2]
+def test_omm_epochs_in_other_spellings(tmp_path, iridium_file):
+    records = omm_records(iridium_file)[:2]
     records[0]["EPOCH"], records[1]["EPOCH"] = "2022-09-14T12:00:00", "2022-09-14T12:00:00.000000Z"
     assert {epoch_of(model) for model in read_elements(as_json(records, tmp_path)).models} == {
         datetime(2022, 9, 14, 12, tzinfo=UTC)
     }
 
 
-def test_broken_omm(tmp_path):
-    records = omm_records()
+def test_broken_omm(tmp_path, iridium_file):
+    records = omm_records(iridium_file)
     del records[1]["MEAN_MOTION"]
     records[2]["ECCENTRICITY"] = "many"
     assert mistakes_of(as_json(records, tmp_path)) == [

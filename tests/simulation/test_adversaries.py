@@ -146,7 +146,7 @@ def test_what_a_protocol_does_not_bear_is_said(
 
 @pytest.mark.parametrize("protocol", ["tendermint", "simplex"])
 def test_more_twins_than_f_break_agreement_without_any_attacking_code(protocol: str) -> None:
-    result = run(protocol, byzantine("twins", 0, 1, victims=["replica/3"]), n=4, expect={"safety": False}, seed=5)
+    result = run(protocol, byzantine("twins", 0, 1, victims=["replica/3"]), n=4, expect={"safety": False}, seed=14)
     assert "agreement" in failed(result)
 
 

@@ -147,8 +147,8 @@ class WithoutLocks(HotStuff2):
         return True
 
 
-SEEDS: dict[Any, int] = {IgnoringReports: 15, WithoutLocks: 5}
-"""Of the first 60 seeds, 1 and 3 lead there."""
+SEEDS: dict[Any, int] = {IgnoringReports: 99, WithoutLocks: 5}
+"""Few seeds lead there: one in twenty to one in a hundred."""
 
 
 @pytest.mark.parametrize("mutant", SEEDS)

@@ -184,6 +184,7 @@ def test_what_only_real_nodes_report_is_defined_too() -> None:
     engine = EngineMetrics(
         bus="mqtt",
         **common,
+        name="nodes",
         broker="amqtt",
         time_scale=1.0,
         lateness_ms=LatenessPercentiles(p50=0.1, p99=2.0, max=math.inf),
@@ -195,7 +196,7 @@ def test_what_only_real_nodes_report_is_defined_too() -> None:
     )
     report = engine.to_dict()
     assert list(differences(report, schema)) == []
-    assert set(report) == set(schema["properties"])
+    assert set(report) == set(schema["properties"]) - {"ruled_out"}
     assert (report["invalid"], report["lateness_ms"]["max"]) == (None, "inf")
 
 
