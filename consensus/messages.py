@@ -9,9 +9,11 @@ and how many payload bytes travel with it beyond its encoding.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
 from hashlib import blake2b
+from typing import Any
 
 import msgspec
 
@@ -168,9 +170,14 @@ class Vote(Message, frozen=True, array_like=True, tag=True):
 
 
 def votes_in(message: Message) -> Iterator[CastVote]:
-    """Return `message.votes()`, also for a message with a field called `votes`, which hides that method."""
-    if callable(message.votes):
+    """Return `message.votes()`. Protocols of 0.2.0 may use that name for a field, or for a method with another meaning:
+    such a message is a vote only if it is a `Vote`."""
+    if type(message).votes in (Message.votes, Vote.votes):
         return message.votes()
+    with suppress(TypeError):  # it cannot be called without arguments, or returns no collection
+        cast: list[Any] = list(message.votes())
+        if all(isinstance(each, tuple) and len(each) == 4 and isinstance(each[0], str) for each in cast):
+            return iter(cast)
     return Vote.votes(message) if isinstance(message, Vote) else iter(())
 
 

@@ -394,6 +394,22 @@ def test_votes_in_different_groups_and_fallback_votes_do_not_conflict(notary):
     assert verdict_on(notary, for_block(ONE, "notarize"), Skip(View(1), fallback=True)).ok
 
 
+@pytest.mark.parametrize(
+    "votes",
+    [
+        pytest.param(lambda self: 3, id="count"),
+        pytest.param(lambda self, committee: 3, id="argument"),
+        pytest.param(lambda self: [for_block(ONE)], id="messages"),
+        pytest.param(lambda self: [(0, b"signature")], id="pairs"),
+        pytest.param(property(lambda self: 3), id="property"),
+    ],
+)
+def test_a_message_may_have_a_method_called_votes_with_another_meaning(notary, votes):
+    plain, vote = (type(base)("Own", (base,), {"votes": votes}, frozen=True) for base in (Message, Vote))
+    assert not verdict_on(notary, plain()).applies
+    assert not verdict_on(notary, for_block(ONE, kind=vote), for_block(RIVAL, kind=vote)).ok
+
+
 def test_a_message_may_have_a_field_called_votes(notary):
     assert not verdict_on(notary, Bundle((for_block(ONE), for_block(RIVAL)))).applies
 
