@@ -8,7 +8,8 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from typing import Final
 
-_DECIMAL: Final = re.compile(r"[+-]?\d{1,18}(\.\d*)?")
+_DECIMAL: Final = re.compile(r"[+-]?\d{1,20}(\.\d*)?")
+"""Up to 64 bits, as a Unix time in ns needs."""
 _SCIENTIFIC: Final = re.compile(r"[+-]?\d(\.\d+[eE][+-]?|[eE][+-])\d{1,2}")
 """With a point or a signed exponent, because 1e10 may be a short hash."""
 _GROUPED: Final = re.compile(r"[+-]?[1-9]\d{0,2}(?P<separator>[,_'’\s])\d{3}(?:(?P=separator)\d{3}){0,4}(\.\d*)?")

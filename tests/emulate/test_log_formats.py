@@ -72,6 +72,11 @@ def test_numbers(text):
     assert read_value(text, START_S) == 1234
 
 
+def test_numbers_of_64_bits():
+    assert read_value("1763800205118000000", START_S) / 1e9 == pytest.approx(1763800205.118, abs=1e-6)
+    assert read_value(str(2**64 - 1), START_S) == read_value("0x" + "f" * 16, START_S) == 2**64 - 1
+
+
 @pytest.mark.parametrize(
     "text", ["0x" + "ab" * 32, "1e10", "0,118", "1,23", "2-17", "12:34", "2025-11-22 09:30:05 IST", "13-45|09:30:05"]
 )
