@@ -61,6 +61,7 @@ def name_key(name: str) -> str:
 def _words(name: str) -> list[str]:
     """Split a name at punctuation and at capitals: `altKm`, `alt_km` and `Alt (km)` have the same two words."""
     name = re.sub(r"(?<=[kKMG])B(?=ps|/s)", "byte", normalize("NFKC", name)).replace("°", " deg ")
+    name = re.sub(r"(?<=[kKMG])b(?=/s)", "bit", name)
     return re.findall(r"[^\W_]+", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name).casefold())
 
 

@@ -102,6 +102,12 @@ class TableFile:
             return ((line, list(cells)) for line, cells in self._converted.rows if any(cells))
         return self._split(self._separator, comments=comments, check_quotes=True)
 
+    def captions(self) -> list[Row]:
+        """Return text that may describe the table: the comments above it, or the JSON keys that hold it."""
+        if self._converted is not None:
+            return [(1, [key]) for key in self._converted.outer_keys]
+        return list(takewhile(lambda row: _is_comment(row[1]), self.rows(comments=True)))
+
     def _split(self, separator: str, *, comments: bool = False, check_quotes: bool = False) -> Iterator[Row]:
         line = 0
         try:

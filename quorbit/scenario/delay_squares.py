@@ -11,8 +11,12 @@ from quorbit.network.table_formats import FORMATS
 from quorbit.scenario.delay_rows import NS_PER_MS, TabledDelays, nanoseconds
 from quorbit.scenario.place_names import SUMMARY_LABELS, first_spellings, place_key
 
-_ONE_WAY: Final = re.compile(r"\b(one ?way|owd)\b|\bhalf\b.*\b(rtt|round|ping)|\brtt ?/ ?2\b")
-_ROUND_TRIP: Final = re.compile(r"\b(rtts?|round ?trips?|pings?|two ?way)\b")
+_ONE_WAY: Final = re.compile(r"\b((one|1) ?way|owd)\b")
+_ROUND_TRIP: Final = re.compile(r"\b(rtts?|rtd|round ?trips?|pings?|(two|2) ?way)\b")
+_HALVED: Final = re.compile(r"\bhal(f|ved)\b|½|\b1/2\b|[/÷] ?2\b|\b0[.,]5 ?[x×*·]|[x×*·] ?0[.,]5\b")
+_OTHER_QUANTITY: Final = re.compile(r"[(\[] ?(km|mi|miles|m|min|h|hops|%|[kmg]bps) ?[)\]]|\b(km|miles)\b")
+_NO_UNIT: Final = re.compile(r"\bUS\b|(?i:\bus[ _](east|west|central)|\b(?!time|delay|rtt|ping|latency)[a-z]+\(s\))")
+"""What only looks like a unit: "Latency in the US", "us west" and "Region(s)", but not "Time(s)"."""
 _DELAY: Final = re.compile(r"\b(latenc|latenz|delay|time|rtt|round|ping|one ?way|owd)")
 _BLANK_DIAGONAL: Final = frozenset({"-", "--", "\u2013", "\u2014", "x", "n/a", "na"})
 """What people write for the delay from an endpoint to itself."""
@@ -30,7 +34,7 @@ def delays_in_square(table: TableFile, round_trips: bool) -> TabledDelays:
     first = rows[0][1]
     head, columns, rows, labelled = _with_labels(table, rows)
     corner = first[0] if len(first) > len(columns) else ""
-    round_trips, unit = _kind_and_unit(table, (head, corner), titles, round_trips)
+    round_trips, unit = _kind_and_unit(table, (head, corner), [*table.captions(), *titles], round_trips)
     spelled = first_spellings((*columns, *(cells[0] for _, cells in rows)))
     if len({spelled[column] for column in columns}) == len(set(columns)):
         columns = [spelled[column] for column in columns]
@@ -56,14 +60,14 @@ def _kind_and_unit(table: TableFile, corner: tuple[int, str], titles: list[Row],
     stated_kind, stated_unit = _stated(label)
     round_trips, unit = round_trips if stated_kind is None else stated_kind, stated_unit or "ms"
     read_as = f"the numbers are read as {'round trips' if round_trips else 'one-way delays'} in {unit}"
-    if not stated_unit and re.search(r"[(\[] ?(km|mi|miles|m|min|h|hops|%|[kmg]bps) ?[)\]]", label.casefold()):
-        table.warnings.append(f'{table.file}:{line}: the corner says "{label}", but {read_as}')
     remedy = 'say what they are in the corner, such as "RTT (ms)" or "one way (us)"'
+    if not stated_unit and (_OTHER_QUANTITY.search(label.casefold()) or MILLISECONDS.get(_unit_in(label), 1) != 1):
+        table.warnings.append(f'{table.file}:{line}: the corner says "{label}", but {read_as}; {remedy}')
     if not round_trips:
         remedy = f"set network.round_trips = true, or {remedy}"
     for line, cells in titles:
         title = " ".join(filter(None, cells))
-        kind, other = _stated(title)
+        kind, other = _stated(title)[0], _unit_in(title)
         if (stated_kind is None and kind not in (None, round_trips)) or (
             not stated_unit and MILLISECONDS.get(other, 1) != 1
         ):
@@ -77,13 +81,16 @@ def _kind_and_unit(table: TableFile, corner: tuple[int, str], titles: list[Row],
 def _stated(label: str) -> tuple[bool | None, str]:
     """Return whether a label names round trips, None if it names no kind of delay, and the unit that it states."""
     text = re.sub(r"[-_\s]+", " ", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", label)).casefold()
-    kind = False if _ONE_WAY.search(text) else True if _ROUND_TRIP.search(text) else None
-    # "Region(s)" and "Latency in the US" state no unit.
-    words = [name_key(word) for word in re.findall(r"(?<!['’])(?<![^\W_])[^\W_]+(?![^\W_]|-)", label) if word != "US"]
-    units = [word for word in words if word in MILLISECONDS]
-    if not units or not (_DELAY.search(text) or len(words) == 1):
-        return kind, ""
-    return kind, next((unit for unit in units if MILLISECONDS[unit] == 1), units[0])
+    kind = False if _ONE_WAY.search(text) else not _HALVED.search(text) if _ROUND_TRIP.search(text) else None
+    unit = _unit_in(label)
+    return kind, unit if kind is not None or _DELAY.search(text) or name_key(label) == unit else ""
+
+
+def _unit_in(label: str) -> str:
+    """Return the unit of time among the words of a label, ms if there are several; empty if there is none."""
+    words = re.findall(r"(?<!['’])(?<![^\W_])[^\W_]+(?![^\W_]|-)", _NO_UNIT.sub("", label))
+    units = [unit for unit in map(name_key, words) if unit in MILLISECONDS]
+    return min(units, key=lambda unit: MILLISECONDS[unit] != 1, default="")
 
 
 def _pairs(

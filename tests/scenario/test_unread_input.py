@@ -266,6 +266,15 @@ def test_masks_and_eastern_longitudes_give_the_passes_that_sgp4_counts(write):
         ("RTT [s]", 0.069, 34.5),
         ("Latency (µs)", 69_000, 69),
         ("RTT/2", 69, 69),
+        ("RTT ÷ 2", 69, 69),
+        ("RTT (half)", 69, 69),
+        ("0.5 x RTT", 69, 69),
+        ("2-way (ms)", 69, 34.5),
+        ("Time(s)", 0.069, 69),
+        ("µs", 69_000, 69),
+        ("Ping from region(s)", 69, 34.5),
+        ("Latency from us west", 69, 69),
+        ("from/to (ms)", 69, 69),
         ("Region(s)", 69, 69),
         ("Latency in the US", 69, 69),
         ("Latency from us-east-1", 69, 69),
@@ -274,6 +283,30 @@ def test_masks_and_eastern_longitudes_give_the_passes_that_sgp4_counts(write):
 def test_a_corner_label_says_what_the_numbers_are(write, corner, cell, one_way_ms):
     matrix = read_delays(write(f"{corner},a,b\na,-,{cell}\nb,{cell},0\n"))
     assert (delays_ms(matrix), matrix.warnings) == ([[0, one_way_ms], [one_way_ms, 0]], ())
+
+
+@pytest.mark.parametrize(
+    ("content", "said"),
+    [
+        ("from/to (us),a,b\na,0,69\nb,69,0\n", "from/to (us)"),
+        ("median [s],a,b\na,0,69\nb,69,0\n", "median [s]"),
+        ("Distance in km,a,b\na,0,69\nb,69,0\n", "Distance in km"),
+        ("All values in microseconds\n,a,b\na,0,69\nb,69,0\n", "All values in microseconds"),
+        ("# RTT of May\n,a,b\na,0,69\nb,69,0\n", "# RTT of May"),
+        ({"rtt_ms": {"a": {"b": 69}, "b": {"a": 69}}}, "rtt_ms"),
+        ({"latency_us": [[0, 69], [69, 0]]}, "latency_us"),
+    ],
+)
+def test_a_kind_or_unit_of_delays_that_is_not_used_is_named(write, content, said):
+    matrix = read_delays(write(content))
+    (warning,) = matrix.warnings
+    assert delays_ms(matrix) == [[0, 69], [69, 0]]
+    assert f'says "{said}", but the numbers are read as one-way delays in ms' in warning
+
+
+def test_bits_and_bytes_per_second_are_told_apart(write):
+    (station,) = stations(write("name,lat,lon,Upload (MB/s),Download (Gb/s)\nA,1,2,10,2\n"))
+    assert station["gsl_rate_mbps"] == {"up": 80, "down": 2000}
 
 
 def test_delays_that_are_labelled_one_way_are_never_halved(write):
