@@ -308,6 +308,11 @@ class Validity(Check):
             sentence = f"replica {replica} committed height {block.height}, which {fault}"
             self.violate(sentence, now_ns, [replica], [block.id])
 
+    def verdict(self) -> Verdict:
+        if self.seen == len(self._proposed):  # a proposal is judged only when it is committed
+            return _not_applicable(self.name, "the run had no commits")
+        return super().verdict()
+
 
 class NoDoubleVote(Check):
     """An honest replica votes for one block only in each phase of a view (of a height of a view in PBFT).

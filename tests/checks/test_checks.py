@@ -249,8 +249,9 @@ def test_a_block_of_its_leader_with_submitted_payload_is_valid(notary: Notary) -
     good = block(GENESIS, 1, count=3)
     propose(check, notary, good)
     propose(check, notary, block(good, 2, count=7))
+    assert not check.verdict().applies, "proposals are judged when they are committed"
     commit(check, 0, good, block(good, 2, count=7))
-    assert check.verdict().ok
+    assert (check.verdict().ok, check.verdict().applies) == (True, True)
 
 
 @pytest.mark.parametrize(
