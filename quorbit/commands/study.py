@@ -162,7 +162,7 @@ def _given_keys(
 def _sweep(path: Path, given: Mapping[str, Any], carrying: Carrying) -> int:
     """Run every variant of a scenario, or of the study in a file, and compare them. Options that are `given` are
     merged with the file's."""
-    from quorbit.study.study_file import read_study
+    from quorbit.study.study_file import read_study, unread_warnings
     from quorbit.study.study_options import MergedStudy
     from quorbit.study.sweep import Sweep
     from quorbit.study.variants import axis_of, grid_of, variants_of
@@ -182,7 +182,7 @@ def _sweep(path: Path, given: Mapping[str, Any], carrying: Carrying) -> int:
         (sweep, grid), axis = _in_worlds(variants, study.over), None
     else:
         name, sweep, grid, axis = path.stem, Sweep.of(variants, study.over), grid_of(chosen), axis_of(chosen)
-    warn(merged.unused(given, sweep.over))
+    warn([*unread_warnings(path), *merged.unused(given, sweep.over)])
     return make_study(name, sweep, study, carrying, axis, grid)
 
 

@@ -48,10 +48,7 @@ def read_study(file: Path) -> Study:
     """
     if not file.exists():
         file = shipped_study(file) or file
-    tables: dict[str, Any] = {}
-    with suppress(ValueError):  # whoever reads it as a scenario says what is wrong with it
-        if file.is_file() and (read := read_text(file, keep_blanks=True)).guessed_line is None:
-            tables = parse_toml(read.text)
+    tables = _tables_in(file)
     if "study" not in tables:
         return Study(scenario=str(file))
     try:
@@ -63,3 +60,20 @@ def read_study(file: Path) -> Study:
         raise ValueError(f"{file}: [study]: {error}") from None
     beside = file.parent / study.scenario
     return msgspec.structs.replace(study, scenario=str(beside)) if beside.is_file() else study
+
+
+def unread_warnings(file: Path) -> list[str]:
+    """Warn of keys beside `[study]`, which look like settings of the scenario but are not read."""
+    tables = _tables_in(file)
+    if "study" not in tables or len(tables) == 1:
+        return []
+    others = ", ".join(key for key in tables if key != "study")
+    return [f"{file}: only [study] is read, and not {others}; change the scenario with study.set"]
+
+
+def _tables_in(file: Path) -> dict[str, Any]:
+    """Parse a file; empty if that fails, as reading it as a scenario then says why."""
+    with suppress(ValueError):
+        if file.is_file() and (read := read_text(file, keep_blanks=True)).guessed_line is None:
+            return parse_toml(read.text)
+    return {}

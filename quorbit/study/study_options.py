@@ -5,16 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from msgspec.structs import replace
 
+from quorbit.network.nested_text import parse_toml
 from quorbit.scenario import Scenario, ScenarioError, load_scenario
 from quorbit.scenario.overrides import Setting
 from quorbit.study.study_file import Study
-
-if TYPE_CHECKING:
-    from quorbit.study.variants import Variant
+from quorbit.study.variants import Variant, variants_of
 
 Key = tuple[str, ...]
 
@@ -50,19 +49,32 @@ class MergedStudy:
         return cls(replace(study, **merged), [*own, *map(Setting.read, sets)], tables)
 
     def scenario_of(self, variant: Variant) -> Scenario:
-        """Load a variant's scenario. Settings inside a table or list that is varied as a whole are applied last."""
+        """Load a variant's scenario. Settings inside a table or list that is varied as a whole are applied last, unless
+        the variant has its own value for their key."""
         varied = [_key(key, self._tables) for key, _ in variant.values]
         before, after = list[Setting](), list[Setting]()
         for setting in self.settings:
             key = _key(setting.key, self._tables)
-            (after if any(key[:length] in varied for length in range(1, len(key))) else before).append(setting)
+            inside = any(key[:length] in varied for length in range(1, len(key)))
+            (after if inside and not self._gives(variant, key) else before).append(setting)
         return load_scenario(self.study.scenario, (*before, *variant.settings, *after))
+
+    def _gives(self, variant: Variant, key: Key) -> bool:
+        """Tell whether a variant has a value for a key, by itself or within a table or list."""
+        for written, text in variant.values:
+            varied = _key(written, self._tables)
+            with suppress(ValueError):  # loading the variant reports it
+                if key == varied or (
+                    key[: len(varied)] == varied and _has(parse_toml(f"v = {text}")["v"], key[len(varied) :])
+                ):
+                    return True
+        return False
 
     def unused(self, given: Mapping[str, Any], over: Sequence[str]) -> Iterator[str]:
         """Yield a sentence for each option or setting without effect, if repetitions vary what `over` names."""
-        varied = {_key(each, self._tables) for each in self.study.vary}
+        variants = variants_of(self.study.vary)
         for each in given.get("settings", ()):
-            if _key(each, self._tables) in varied:
+            if all(self._gives(variant, _key(each, self._tables)) for variant in variants):
                 yield f"--set {each} has no effect: --vary gives this key its values"
         for each in (*self.study.settings, *self.study.vary):
             key = _key(each, self._tables)
@@ -71,6 +83,18 @@ class MergedStudy:
         for what in self.study.over:
             if what not in over:
                 yield f"--over {what} has no effect: the scenario does not leave that open"
+
+
+def _has(value: object, key: Key) -> bool:
+    """Tell whether nested tables and lists have a key. An entry of a list is named as in `--set`."""
+    if not key:
+        return True
+    if isinstance(value, list):
+        for number, entry in enumerate(value):
+            if key[0] == str(number) or (isinstance(entry, dict) and key[0] == entry.get("name")):
+                return _has(entry, key[1:])
+        return len(value) == 1 and _has(value[0], key)
+    return isinstance(value, dict) and key[0] in value and _has(value[key[0]], key[1:])
 
 
 def _drawn_as(key: Key, *, varied: bool) -> str | None:

@@ -78,9 +78,25 @@ def test_a_setting_inside_a_varied_table_is_kept(variants):
     ]
 
 
+def test_a_varied_table_keeps_its_own_values(variants):
+    Path("study.toml").write_text(STUDY.replace('"duration_s=2"', '"workload.transactions_per_s=7"'))
+    fixed = "sweep study.toml --set consensus.protocol=pbft shell.altitude_km=550"
+    found = variants(f"{fixed} --vary workload={{transactions_per_s=3}},{{}}").values()
+    assert [each.workload.transactions_per_s for each in found] == [3, 7]
+    found = variants(f'{fixed} --vary committee=[{{on="star",count=4}}],[{{on="star"}}]').values()
+    assert [each.committee[0].count for each in found] == [4, 7]
+
+
+def test_keys_beside_the_study_are_named(variants, capsys):
+    Path("study.toml").write_text(f"seed = 3\n{STUDY}[network]\nloss = 0.1\n")
+    variants("sweep study.toml")
+    assert "study.toml: only [study] is read, and not seed, network;" in capsys.readouterr().err
+
+
 @pytest.mark.parametrize(
     ("command", "warning"),
     [
+        ("sweep smoke --set consensus.delta_ms=9 --vary consensus={delta_ms=200},{delta_ms=300}", "=9 has no effect"),
         ("sweep smoke --set duration_s=1 --vary duration_s=2,3", "--set duration_s=1 has no effect: --vary gives"),
         ("sweep smoke --vary consensus.first_leader=0,1", "draws this key. Leave leader out of --over"),
         ("sweep smoke --vary seed=1,2", "seed=1,2 has no effect"),
