@@ -387,6 +387,12 @@ class LaneReplica(Replica):
             # A batch that may not exist must not hold up the rest of its lane.
             queue = claim[0] if missing.can_be_had else claim
             chosen[queue] = max(chosen.get(queue, claim), claim, key=rank)
+        # A Byzantine lane can open new gaps at its top for ever, so its lowest gap waits for one turn at most.
+        gaps = [claim for claim, missing in self.lanes.missing.items() if missing.can_be_had]
+        lowest = {claim[0]: claim for claim in sorted(gaps, key=lambda each: -each[1].height)}
+        for claim in lowest.values():
+            if self.lanes.missing[claim].request.due_ns + TURN_DELTAS * self.delta_ns <= self.now_ns:
+                chosen[claim] = claim
         for claim in chosen.values():
             if self.lanes.missing[claim].request.due_ns <= self.now_ns:
                 self._request(claim)
