@@ -28,9 +28,9 @@ from quorbit.node.contract import ProtocolError
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.scenario import ScenarioError
 
-TURN = {"steps": 120, "drawn": 40, "aimed": 12, "twins": 3, "search": 1}
+TURN = {"steps": 180, "drawn": 40, "aimed": 12, "twins": 3, "search": 1}
 """Proportions in which the strategies' tasks are mixed; every strategy has a task at the start. Step schedules get
-about half of the time, and scenarios and aimed schedules a fifth each."""
+about 60 % of the time, because they find the most."""
 STEPS_STRETCH = 10
 """Number of step schedules that one process plays at a time."""
 STEPS_PER_SCENARIO = 20
@@ -94,11 +94,6 @@ class Campaign:
     def failed(self) -> bool:
         """True if any scenario or schedule has failed."""
         return self._count_failures() > 0
-
-    @property
-    def first_failure(self) -> int | None:
-        """The lowest number of a scenario that failed: the same, however many cores there are."""
-        return min(self.failures, default=None)
 
 
 class Task(NamedTuple):

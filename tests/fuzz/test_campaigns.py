@@ -118,8 +118,8 @@ def test_a_broken_rule_is_found_and_repeats_with_one_command(
 def test_a_plane_that_nobody_helps_is_found() -> None:
     """It takes 13 replicas at least to lose one plane of four and go on, so it does not get as small as others do."""
     campaign = run_campaign(f"{MUTANTS}:UnhelpfulOrbitBft", seed=3, runs=10, processes=1)
-    assert campaign.first_failure is not None
-    assert "recovery" in campaign.failures[campaign.first_failure].failed
+    assert campaign.failures
+    assert "recovery" in campaign.failures[min(campaign.failures)].failed
 
 
 @pytest.mark.validate

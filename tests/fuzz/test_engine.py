@@ -112,7 +112,7 @@ def test_an_engine_whose_nodes_never_crash_is_found(monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(engine_module, "PATIENCE", 5)
     monkeypatch.setattr(Host, "_crash", lambda host, nothing, due_ns: None)
     campaign, found = run_engine_campaign(["hotstuff"], seed=43, runs=1)
-    assert campaign.first_failure == 0
+    assert min(campaign.failures) == 0
     assert found is not None
     tables, trial = found
     assert trial.failed == ("something happened",)

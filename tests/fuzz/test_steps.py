@@ -19,7 +19,7 @@ from quorbit.fuzz.campaign import TURN, Campaign, _in_turns
 from quorbit.fuzz.steps.mutations import draw_changes, mutate
 from quorbit.fuzz.steps.replay import describe, replay, shrink_script
 from quorbit.fuzz.steps.run import Run
-from quorbit.fuzz.steps.scheduler import Scheduler, draw_script, play_steps
+from quorbit.fuzz.steps.scheduler import Ambush, Scheduler, draw_script, play_steps
 from quorbit.fuzz.steps.script import Script, Step, format_script, read_script
 from quorbit.node.protocol_menu import PROTOCOLS
 from quorbit.protocol import GENESIS, Block, Payload, Persist, QuorumCertificate, Vote
@@ -73,11 +73,12 @@ def test_schedules_are_the_same_in_any_process():
     assert int(other) == play_steps("monadbft", 4, 0, 12).events
 
 
+@pytest.mark.parametrize("kind", [Scheduler, Ambush])
 @pytest.mark.parametrize("seed", range(4))
-def test_the_script_of_a_run_repeats_it_from_its_file(seed, tmp_path):
+def test_the_script_of_a_run_repeats_it_from_its_file(seed, kind, tmp_path):
     rng = random.Random(seed)
-    run = Run(draw_script(rng, "tendermint"))
-    scheduler = Scheduler(run, rng)
+    run = Run(draw_script(rng, "tendermint", ambush=kind is Ambush))
+    scheduler = kind(run, rng)
     trial = run.play(scheduler)
     (tmp_path / "run.steps.toml").write_text(format_script(replace(run.script, steps=tuple(scheduler.steps)), "a\nb"))
     assert replay(read_script(tmp_path / "run.steps.toml")) == trial
@@ -132,7 +133,9 @@ def test_a_forged_field_stops_a_protocol_that_believes_it():
     shrunk, trial = shrink_script(padded, "recovery")
     assert [*map(str, shrunk.steps)] == steps
     assert trial.sentences == ("recovery: replicas 1, 2, 3 commit no new blocks, although the network is fair",)
-    assert "replica 1: hears that 0 (forged) proposes" in "\n".join(map(str, describe(shrunk)[0].lines))
+    lines = describe(shrunk)[0].lines
+    assert "replica 1: hears that 0 (forged) proposes" in "\n".join(map(str, lines))
+    assert lines[-1].text == f"FAILED after waiting until now: {trial.sentences[0]}"
 
 
 def test_a_lasting_change_applies_to_later_messages():
@@ -146,6 +149,29 @@ def test_a_crash_right_after_sending_shows_a_promise_that_is_persisted_late():
     assert replay(script(f"{__name__}:LateJolteon", steps, byzantine=1)).failed == ("no double vote",)
 
 
+def test_the_event_that_breaks_safety_is_marked():
+    steps = ["crash 0", "deliver proposal from 1 to 0", "forge proposal from 1 to 0 with block shorter", "fire 2"]
+    *_, event, mark = describe(script(f"{__name__}:LateJolteon", steps, byzantine=1))[0].lines
+    assert event.text.startswith("replica 0: hears that 1 (forged) proposes")
+    assert mark.text.startswith("FAILED in the event above: no double vote")
+
+
+@pytest.mark.parametrize(("writes", "blocks"), [(0, 1), (100, 2)])
+def test_a_leader_that_rewinds_proposes_a_second_block(writes, blocks):
+    run = Run(script("jolteon", [f"rewind 1 by {writes}"], byzantine=1))
+    assert not run.play(run.script.steps).failed
+    assert len(run.progress.old) == blocks
+
+
+@pytest.mark.validate
+def test_a_lane_that_keeps_opening_gaps_at_its_top_does_not_starve_its_lowest_gap():
+    steps = ["deliver car from 2 to 3", "rewind 3 by 2", "deliver acknowledge from 3 to 2", "deliver car from 2 to 3"]
+    steps += ["fire 3", "deliver fetchbatches from 3 to 2", "corrupt batches from 3 to 0 with blocks.0 other 0"]
+    trial = replay(script("autobahn", steps, byzantine=3, behaviours=("equivocate",), seed=260))
+    assert not trial.failed
+    assert "recoveries" in trial.features
+
+
 @pytest.mark.validate
 @pytest.mark.parametrize(
     ("protocol", "check"),
@@ -154,6 +180,8 @@ def test_a_crash_right_after_sending_shows_a_promise_that_is_persisted_late():
         (f"{MUTANTS}:CredulousRaft", "elections"),
         (f"{MUTANTS}:WaveringRaft", "elections"),
         (f"{MUTANTS}:ForgetfulPbft", "agreement"),
+        (f"{MUTANTS}:LocklessTendermint", "agreement"),
+        ("tests.mutants.blind_trial:AutobahnConfirmsBeforePersisting", "agreement"),
     ],
 )
 def test_random_schedules_find_a_broken_rule(protocol, check):
@@ -182,6 +210,7 @@ def test_fuzz_writes_a_script_that_run_and_trace_play(tmp_path, capsys):
         ('steps = ["fire 4"]', "there is no replica 4"),
         ('steps = ["forge vote from 0 to 1 with view +1"]', "need a Byzantine replica"),
         ('steps = ["stop 1", "stop 2"]', "at most one replica"),
+        ('byzantine = 0\nsteps = ["rewind 1 by 2"]', "only the Byzantine replica can rewind"),
         ('byzantine = 0\nbehaviours = ["rude"]', '"rude" is none'),
         ("parameters = { window = 0 }", "`window`"),
         ("colour = 1", "colour"),

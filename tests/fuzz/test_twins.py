@@ -190,8 +190,8 @@ def test_nothing_breaks_a_protocol_and_much_happens(name: str) -> None:
 )
 def test_a_mutant_is_found(mutant: str, begin: int, end: int, sentence: str) -> None:
     seen = play_stretch(f"{MUTANTS}:{mutant}", begin, end)
-    assert seen.first_failure is not None
-    assert seen.failures[seen.first_failure].sentences[0].startswith(sentence)
+    assert seen.failures
+    assert seen.failures[min(seen.failures)].sentences[0].startswith(sentence)
 
 
 # Aimed schedules

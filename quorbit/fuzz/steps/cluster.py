@@ -22,7 +22,7 @@ from quorbit.checks.invariants import (
     Validity,
 )
 from quorbit.consensus.byzantine import BEHAVIOURS, Adversary, corrupted, corrupted_member
-from quorbit.consensus.effects import Broadcast, Committed, Effect, Fact, Send, Settled
+from quorbit.consensus.effects import Broadcast, Committed, Effect, Fact, Persist, Send, Settled
 from quorbit.consensus.messages import GENESIS, Block, Message, Payload
 from quorbit.consensus.replica import NOTHING, Dag, Lottery, Recovered, Seat, StateMachine
 from quorbit.consensus.types import BlockId, ReplicaId
@@ -67,6 +67,8 @@ def check_script(script: Script) -> None:
         raise ValueError(f'behaviours: "{unknown[0]}" is none for a script; use {", ".join(ADVERSARIES)}')
     if script.byzantine is None and (script.behaviours or any(step.change for step in script.steps)):
         raise ValueError("behaviours and changed fields need a Byzantine replica; add e.g. byzantine = 0")
+    if any(step.verb == "rewind" and step.replica != script.byzantine for step in script.steps):
+        raise ValueError("only the Byzantine replica can rewind; name it in byzantine, or use restart")
     if len({script.byzantine, *(step.replica for step in script.steps if step.verb == "stop")} - {None}) > 1:
         raise ValueError("at most one replica may be Byzantine or stop; remove a stop step")
 
@@ -155,6 +157,8 @@ class Node:
         self.crashing = False
         """True if the replica is to crash right after its next message."""
         self.down = False
+        self.writes: list[Persist] = []
+        """All that the replica has persisted, if it is Byzantine."""
         self._cluster = cluster
         self._byzantine = me == cluster.script.byzantine
         self._payloads = 0
@@ -170,6 +174,13 @@ class Node:
         else:
             self.timers[parcel.name] = due_ns, cast(Any, action), parcel
             self.longest_timer_ns = max(self.longest_timer_ns, due_ns - self.now_ns)
+
+    def rewind(self, count: int) -> None:
+        """Undo the last writes to the store."""
+        del self.writes[max(0, len(self.writes) - count) :]
+        self.store = MemoryStore()
+        for write in self.writes:
+            self.store.put(write.key, write.value)
 
     def spawn(self) -> StateMachine:
         """Make a new replica."""
@@ -208,9 +219,11 @@ class Node:
             return NOTHING
         if self._byzantine:
             try:
-                return [effect for effect in handler(*event) if not isinstance(effect, Fact)]
+                actions = [effect for effect in handler(*event) if not isinstance(effect, Fact)]
             except Exception:  # the replica inside is not built to see its own lies come back
                 return NOTHING
+            self.writes += [action for action in actions if isinstance(action, Persist)]
+            return actions
         effects = handler(*event)
         # A commit is reported before it is durable, so a crash in between would look like a second commit.
         if self.crashing and not any(type(effect) in (Committed, Settled) for effect in effects):
@@ -229,6 +242,8 @@ class Progress(Trace):
         self.height = 0
         """The greatest height that any replica has committed."""
         self.heights = [0] * n
+        self.views: set[object] = set()
+        """The views that any replica has entered."""
         self.view_changes = False
         self.old: set[BlockId] = set()
         """The blocks that were proposed before the fair phase."""
@@ -243,6 +258,7 @@ class Progress(Trace):
         super().proposed(now_ns, replica, block, message)
 
     def entered(self, now_ns: int, replica: ReplicaId, view: Any, timed_out: bool) -> None:
+        self.views.add(view)
         self.view_changes |= timed_out and not self.fair
         super().entered(now_ns, replica, view, timed_out)
 

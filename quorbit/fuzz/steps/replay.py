@@ -66,9 +66,11 @@ def shrink_script(script: Script, check: str) -> tuple[Script, Trial]:
 
 
 def _simpler_settings(script: Script) -> Iterator[dict[str, object]]:
-    if not any(step.verb in ("forge", "corrupt") for step in script.steps):
+    if not any(step.verb in ("forge", "corrupt", "rewind") for step in script.steps):
         yield {"byzantine": None, "behaviours": ()}
     yield {"behaviours": ()}
+    for name in script.behaviours:
+        yield {"behaviours": (name,)}
     yield {"repeats": False}
     yield {"in_transit": "lost"}
     yield {"parameters": {key: value for key, value in script.parameters.items() if key == "plane_size"}}
@@ -81,6 +83,9 @@ def describe(script: Script) -> tuple[Excerpt, Trial]:
     run.on_event = narrator.begin
     trial = run.play(script.steps)
     lines = narrator.lines(whole=bool(trial.failed) and not run.stall)
+    if trial.failed:
+        where = "after waiting until now" if run.stall else "in the event above"
+        lines.append(Line(run.now_ns / 1e9, (), f"FAILED {where}: {'; '.join(trial.sentences)}"))
     byzantine = "" if script.byzantine is None else f", of which replica {script.byzantine} is Byzantine"
     verdict = "; ".join(trial.sentences) or "no check fails, and " + (
         "all honest replicas commit again" if RECOVERIES in trial.features else "progress could not be judged"
@@ -109,9 +114,9 @@ class Narrator(Observer):
         """Return all steps, and the events of the fair phase that had an effect: all of them, or the first."""
         steps: list[Line] = []
         fair: list[Line] = []
-        for at_ns, me, cause, is_fair, effects in self._events:
+        for number, (at_ns, me, cause, is_fair, effects) in enumerate(self._events, 1):
             text = (f"replica {me}: " if me >= 0 else "") + cause + f" -> {', '.join(effects)}" * bool(effects)
-            if effects or me < 0 or not is_fair:
+            if effects or me < 0 or not is_fair or (whole and number == len(self._events)):
                 (fair if is_fair else steps).append(Line(at_ns / 1e9, (me,) if me >= 0 else (), text))
         return steps + (fair if whole else fair[:FAIR_LINES])
 

@@ -23,6 +23,7 @@ from quorbit.node.contract import ProtocolError
 from quorbit.node.trace import Observer
 from quorbit.node.watchdog import patience_s, watched
 from quorbit.node.wire import Envelope, decoder, encode
+from quorbit.report.digits import counted
 
 FEATURES = VIEW_CHANGES, COMMITS, RESTARTS, FORGERIES, RECOVERIES = (
     "view changes",
@@ -111,6 +112,9 @@ class Run(Cluster):
             self._fire(me)
         elif verb == "restart":
             self._restart(me, "restart")
+        elif verb == "rewind":
+            self.nodes[me].rewind(step.age)
+            self._restart(me, f"lose the last {counted(step.age, 'write')}, restart")
         elif verb == "crash":
             self.nodes[me].crashing = True
         elif verb == "stop":
@@ -122,7 +126,7 @@ class Run(Cluster):
         elif (forged := self.forge(step)) is not None:
             self._forged.append((me, forged))
             self._send_forged(me, forged)
-        if self.nodes[me].down:
+        if self.nodes[me].down and not self._is_unsafe():
             self._restart(me, "crash right after sending, restart")
         self._collect()
 
@@ -247,6 +251,8 @@ class Run(Cluster):
                 continue
             if envelope.sender == self.script.byzantine:
                 self._deliver(to, envelope)
+                if self._is_unsafe():
+                    return True
             else:
                 queue.append((self.now_ns + DELAY_NS, to, envelope))
         self.outbox.clear()
@@ -259,12 +265,12 @@ class Run(Cluster):
         if not queue:
             return False
         self.now_ns = queue[0][0]
-        while queue and queue[0][0] == self.now_ns:
+        while queue and queue[0][0] == self.now_ns and not self._is_unsafe():
             self._deliver(*queue.popleft()[1:])
         return True
 
     def _repeat_forged(self, me: int) -> None:
         """Send a replica its forged messages again. This follows each of its timers, with which it may forget them."""
         for to, envelope in self._forged if self.script.repeats else ():
-            if to == me:
+            if to == me and not self._is_unsafe():
                 self._send_forged(to, envelope)

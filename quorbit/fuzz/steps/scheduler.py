@@ -35,6 +35,11 @@ CLASSES: Final[tuple[Callable[[Link, int], Hashable], ...]] = (
 )
 """Classes of messages that are held back together: by pair of replicas, by sender and kind, by receiver and kind, by
 all three, and by kind with an exception for one receiver."""
+FORKING: Final = (
+    *("equivocate", "double_vote", "twins", "fork", "deep_fork", "two_chains"),
+    *("stale_certificate", "weak_certificate", "borrowed_certificate", "old_certificate", "old_timeout", "out_of_turn"),
+)
+"""The behaviours that can give a block a rival."""
 MOST_FORGERIES: Final = 60
 """About the number of messages that a run forges at most: they cost more than other steps."""
 
@@ -62,8 +67,9 @@ def play_steps(protocol: str, seed: int, begin: int, end: int) -> StepResults:
     results = StepResults()
     for number in range(begin, end):
         rng = python_random(seed, f"fuzz/steps/{number}")
-        run = Run(draw_script(rng, protocol))
-        scheduler = Scheduler(run, rng)
+        ambush = number % 2 == 1
+        run = Run(draw_script(rng, protocol, ambush=ambush))
+        scheduler = (Ambush if ambush else Scheduler)(run, rng)
         with no_collection():
             trial = run.play(scheduler)
         results.add(StepResults(1, trial.deliveries, Counter(trial.features)))
@@ -73,13 +79,13 @@ def play_steps(protocol: str, seed: int, begin: int, end: int) -> StepResults:
     return results
 
 
-def draw_script(rng: random.Random, protocol: str) -> Script:
+def draw_script(rng: random.Random, protocol: str, *, ambush: bool = False) -> Script:
     """Draw all of a script but its steps."""
     replica = load_protocol(protocol)
     facts, mined = replica.facts, isinstance(replica.facts.shape, Lottery)
     parameters = {} if mined or rng.random() < 0.5 else draw_parameters(rng, replica, DELTA_NS / 1e6)
     n = facts.resilience + rng.choice([1, 1, 1, 1, 1, 1, 1, 2, 3 if facts.crashes_only else 1])
-    if isinstance(facts.shape, Chained) and rng.random() < 0.4:
+    if isinstance(facts.shape, Chained) and rng.random() < (0.8 if ambush else 0.4):
         n = max(n, facts.shape.chain + 2)  # enough honest leaders in a row to commit beside a faulty one
     if facts.by_plane:
         parameters["plane_size"], n = rng.choice(PLANES)
@@ -92,8 +98,11 @@ def draw_script(rng: random.Random, protocol: str) -> Script:
         commits=rng.choice([2, 3, 3, 3, 2 * n]),
     )
     # A block of a longest chain stands for work, which cannot be forged.
-    if facts.crashes_only or mined or rng.random() < 0.35:
+    if facts.crashes_only or mined or (not ambush and rng.random() < 0.35):
         return script
+    if ambush:
+        forking = rng.sample(FORKING, rng.choice([0, 0, 1, 1, 2, 3]))
+        return replace(script, byzantine=rng.randrange(n), behaviours=tuple(forking), commits=2)
     behaviours = rng.choice([[], [], [], ["twins"], rng.sample(ADVERSARIES, 1), rng.sample(ADVERSARIES, 2)])
     # The first leaders have the most to say in a short run.
     byzantine = rng.choice([0, 1, rng.randrange(n), rng.randrange(n)])
@@ -112,7 +121,7 @@ class Scheduler:
         self._round = min(run.n, 8) ** 2 * (3 if isinstance(run.facts.shape, Dag) else 1)
         """The unit of periods: about as many steps as one round of messages from all to all. Where all replicas propose
         at once, a decision takes more messages."""
-        self._periods = rng.choice([1, 2, 3, 4, 6, 8])
+        self._count = rng.choice([1, 2, 3, 4, 6, 8])
         self._liar = None if run.script.byzantine is None else Liar(run, rng)
         # Probabilities for each step.
         self._early = rng.choice([0, 0.01, 0.03, 0.1])
@@ -129,6 +138,12 @@ class Scheduler:
         """True if what is held back is lost, and false if it comes in a later period."""
         self._victim = rng.choice([None, rng.randrange(run.n)])
         """The only replica that restarts, and the one that is cut off most; None for any."""
+        self._by_view = False
+        """True if other classes are held back in each view, and a link's first messages in a view overtake the rest."""
+        self._carried: Counter[Link] = Counter()
+        """The messages that each link has carried since the last new view, if `_by_view`."""
+        self._rewinds = 0.0
+        """Probability that the Byzantine replica rewinds after it has sent something."""
         self._free: list[tuple[Link, Envelope]] = []
         self._held: list[tuple[Link, Envelope]] = []
 
@@ -139,11 +154,21 @@ class Scheduler:
 
     def _choose(self) -> Iterator[Step]:
         run, rng = self._run, self._rng
-        for _ in range(self._periods):
+        yield from self._periods()
+        if self._liar is not None:
+            yield from self._liar.lie_last(self._victim)
+            yield from self._restart_several(0.3)
+        # Without one replica, all others are needed for a quorum.
+        if rng.random() < 0.5 and not isinstance(run.facts.shape, Lottery):
+            yield Step("stop", rng.randrange(run.n) if run.script.byzantine is None else run.script.byzantine)
+
+    def _periods(self) -> Iterator[Step]:
+        run, rng = self._run, self._rng
+        for _ in range(self._count):
             one = rng.randrange(run.n)
             victim = one if self._victim is None else self._victim
             apart = rng.choice([set(), set(), {one}, {victim}, {victim}, set(rng.sample(range(run.n), run.n // 2))])
-            share, rounds = rng.choice([0, 0, 0.15, 0.3, 0.5]), rng.choice([0.5, 1, 2, 4, 4, 16 / self._periods])
+            share, rounds = rng.choice([0, 0, 0.15, 0.3, 0.5]), rng.choice([0.5, 1, 2, 4, 4, 16 / self._count])
             struck = yield from self._period(apart, share, rounds, self._strikes)
             if struck is not None:
                 # What the others have seen, but not the decision, stays that way.
@@ -151,12 +176,6 @@ class Scheduler:
                 yield from self._restart_several(0.3)
                 yield from self._period({struck}, rng.choice([0, 0, 0.15]), rng.choice([3, 6]), 0)
             yield from self._restart_several(0.1)
-        if self._liar is not None:
-            yield from self._liar.lie_last(self._victim)
-            yield from self._restart_several(0.3)
-        # Without one replica, all others are needed for a quorum.
-        if rng.random() < 0.5 and not isinstance(run.facts.shape, Lottery):
-            yield Step("stop", rng.randrange(run.n) if run.script.byzantine is None else run.script.byzantine)
 
     def _period(
         self, apart: set[int], share: float, rounds: float, strikes: float
@@ -176,8 +195,14 @@ class Scheduler:
                 held = (link[0] in apart) != (link[1] in apart) or is_held[classify(link, favoured)]
                 (self._held if held else self._free).append(each)
             run.fresh.clear()
-            height, step = run.progress.height, self._next_step()
+            height, views, step = run.progress.height, len(run.progress.views), self._next_step()
             yield step
+            if self._by_view and len(run.progress.views) > views:
+                favoured = rng.randrange(run.n)
+                is_held.clear()
+                self._carried.clear()
+            if self._rewinds and step.replica == run.script.byzantine and run.fresh and rng.random() < self._rewinds:
+                yield Step("rewind", step.replica, age=rng.choice([1, 1, 2, 4]))
             if run.progress.height > height and rng.random() < strikes:
                 return step.replica
             if self._victim in (None, step.replica) and rng.random() < self._restart_probability(step):
@@ -207,14 +232,55 @@ class Scheduler:
         due_ns, owner = run.first_timer() or (0, 0)
         if due_ns <= run.now_ns and rng.random() < 0.5:
             return Step("fire", owner)
-        if not self._free or rng.random() < self._early:
+        # Without a clock, messages that answer each other for ever would crowd out all others, and all timers.
+        carried, every = self._carried, range(len(self._free))
+        first = [index for index in every if carried.get(self._free[index][0], 0) < 2] if carried else every
+        if not self._free or rng.random() < (self._early if first else 0.3):
             return Step("fire", owner if rng.random() < 0.7 else rng.randrange(run.n))
-        link, envelope = self._free.pop(rng.randrange(len(self._free)) if rng.random() < self._reorders else 0)
+        indices = first or every
+        link, envelope = self._free.pop(rng.choice(indices) if rng.random() < self._reorders else indices[0])
+        if self._by_view:
+            carried[link] += 1
         age = next(age for age, each in enumerate(reversed(run.in_transit[link])) if each is envelope)
         if rng.random() < self._duplicates:
             self._held.append((link, envelope))
             return Step("duplicate", link[1], link[2], link[0], age)
         return Step("deliver", link[1], link[2], link[0], age)
+
+
+class Ambush(Scheduler):
+    """Aims at agreement: one replica commits alone and is cut off, and the others go on with as little as they know.
+
+    One of them may have missed the block, others restart, and the Byzantine replica forgets that it voted for it.
+    """
+
+    def __init__(self, run: Run, rng: random.Random) -> None:
+        super().__init__(run, rng)
+        self._by_view, self._loses = True, rng.random() < 0.6
+        self._lies, self._early = min(self._lies, 0.01), min(self._early, 0.03)
+        self._restarts, self._triggers = min(self._restarts, 0.005), rng.choice([0, 0, 0, 0.15])
+        self._rewinds = rng.choice([0, 0, 0, 0.15])
+
+    def _periods(self) -> Iterator[Step]:
+        run, rng, byzantine = self._run, self._rng, self._run.script.byzantine
+        honest = [me for me in range(run.n) if me != byzantine]
+        writes = [] if byzantine is None else run.nodes[byzantine].writes
+        for _ in range(rng.choice([1, 2, 4])):
+            written = len(writes)
+            if rng.random() < 0.4:
+                yield from self._period(set(), rng.choice([0, 0.3, 0.5]), rng.choice([1, 2, 4]), 0)
+            ignorant = set(rng.sample(honest, rng.choice([0, 1, 1])))
+            struck = yield from self._period(ignorant, rng.choice([0, 0, 0.15, 0.3]), 8, 1)
+            if struck is None:
+                return
+            self._free.clear()
+            if byzantine is not None and rng.random() < 0.8:
+                yield Step("rewind", byzantine, age=rng.choice([max(0, len(writes) - written)] * 2 + [1, 2, 4]))
+            yield from self._restart_several(0.4)
+            # After a short period, the fair phase begins with replicas that are locked on different blocks.
+            rounds = rng.choice([8, 8, 8, rng.uniform(1, 4)])
+            if (yield from self._period({struck}, rng.choice([0, 0, 0.15, 0.3]), rounds, 1)) is None:
+                return
 
 
 class Liar:

@@ -13,6 +13,7 @@ from quorbit.fuzz.steps.mutations import CHANGE
 
 _STEP: Final = re.compile(
     r"(?P<verb>fire|restart|crash|stop) (?P<replica>\d{1,6})"
+    r"|rewind (?P<rewound>\d{1,6}) by (?P<writes>\d{1,6})"
     r"|(?P<carry>deliver|duplicate|forge|corrupt) (?P<kind>.+?) from (?P<sender>\d{1,6}) to (?P<to>\d{1,6})"
     rf"(?: age (?P<age>\d{{1,6}}))?(?: with (?P<field>\S+) (?P<change>{CHANGE}))?"
 )
@@ -27,6 +28,7 @@ class Step(NamedTuple):
     - `fire`: the replica's earliest timer fires.
     - `restart`: the replica starts again from its store. `crash`: the same, but in the middle of its next event that
       sends a message, right after that message. `stop`: the replica is down for good.
+    - `rewind`: the Byzantine replica restarts without its last writes, so that it may vote and propose differently.
     """
 
     verb: str
@@ -35,14 +37,14 @@ class Step(NamedTuple):
     kind: str = ""
     sender: int = 0
     age: int = 0
-    """Which of several such messages is meant: 0 is the newest."""
+    """Which of several such messages is meant: 0 is the newest. For `rewind`, the number of writes."""
     field: str = ""
     change: str = ""
     """The field's path and its change: see `mutations.mutate`."""
 
     def __str__(self) -> str:
         if not self.kind:
-            return f"{self.verb} {self.replica}"
+            return f"{self.verb} {self.replica}" + f" by {self.age}" * (self.verb == "rewind")
         age, change = f" age {self.age}" * bool(self.age), f" with {self.field} {self.change}" * bool(self.change)
         return f"{self.verb} {self.kind} from {self.sender} to {self.replica}{age}{change}"
 
@@ -54,6 +56,8 @@ class Step(NamedTuple):
             raise ValueError(f'steps: "{text}" is no step; write e.g. "deliver vote from 0 to 1" or "fire 2"')
         if found["verb"]:
             return cls(found["verb"], int(found["replica"]))
+        if found["rewound"]:
+            return cls("rewind", int(found["rewound"]), age=int(found["writes"]))
         message = found["kind"], int(found["sender"]), int(found["age"] or 0)
         return cls(found["carry"], int(found["to"]), *message, found["field"] or "", found["change"] or "")
 

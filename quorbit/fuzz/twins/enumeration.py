@@ -62,11 +62,6 @@ class Enumeration:
         self.features.update(other.features)
         self.failures |= other.failures
 
-    @property
-    def first_failure(self) -> int | None:
-        """The lowest number of a schedule that failed."""
-        return min(self.failures, default=None)
-
 
 def has_schedules(protocol: type[Replica]) -> bool:
     """True if a protocol has views, and so rounds to schedule, and bears a Byzantine replica, as a twin is one."""
