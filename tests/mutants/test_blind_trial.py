@@ -1,12 +1,14 @@
-"""The mistakes of the blind trial do not show in a run without faults."""
+"""The mistakes of the blind trials do not show in a run without faults."""
 
 import pytest
 
 from quorbit import load_scenario, simulate
-from tests.mutants.blind_trial import LIVENESS, SAFETY
+from tests.mutants import blind_trial, second_blind_trial
+
+MUTANTS = [mutant for trial in (blind_trial, second_blind_trial) for mutant in trial.SAFETY + trial.LIVENESS]
 
 
-@pytest.mark.parametrize("mutant", SAFETY + LIVENESS)
+@pytest.mark.parametrize("mutant", MUTANTS)
 def test_mutant_commits_blocks_without_faults(mutant):
     changes = {"consensus.protocol": f"{mutant.__module__}:{mutant.__name__}", "duration_s": 2}
     result = simulate(load_scenario("smoke", set=changes))
