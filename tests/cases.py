@@ -26,5 +26,7 @@ def quickly(cases: Iterable[Any], quick: Callable[[Any], bool]) -> list[Any]:
 
 def drawn(few: int, many: int, **how: Any) -> Callable[[Any], Any]:
     """Configure an expensive property: `make test` draws a few examples, and `make validate` many."""
-    count = many if os.environ.get(EXAMPLES) == "all" else few
+    # A short campaign, as in CI, has fewer examples too: all of them from 100 fuzzed scenarios on.
+    share = min(1.0, int(os.environ.get("FUZZ_RUNS", "300")) / 100)
+    count = max(few, round(many * share)) if os.environ.get(EXAMPLES) == "all" else few
     return lambda test: pytest.mark.drawn(settings(max_examples=count, **how)(test))
