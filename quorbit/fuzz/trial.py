@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from dataclasses import dataclass, field
 
-from quorbit.consensus.messages import Block, Message, Vote
+from quorbit.consensus.messages import Block, Message, Vote, votes_in
 from quorbit.consensus.replica import Replica
 from quorbit.consensus.types import ReplicaId, View
 from quorbit.fuzz.draw import Tables, given_up, size
@@ -51,11 +51,10 @@ class RunFeatures(Observer):
         self.equivocations |= self._proposed.setdefault(place, block.id) != block.id
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
-        vote = envelope.message
-        if type(vote) is Vote:
-            self._voted[envelope.sender] = vote.view
-            place = (envelope.sender, vote.phase, vote.view, vote.height)
-            self.equivocations |= self._votes.setdefault(place, vote.block) != vote.block
+        if isinstance(envelope.message, Vote):
+            self._voted[envelope.sender] = envelope.message.view
+        for phase, view, height, block in votes_in(envelope.message):
+            self.equivocations |= self._votes.setdefault((envelope.sender, phase, view, height), block) != block
 
     def restarted(self, now_ns: int, replica: ReplicaId) -> None:
         self.restarts = True

@@ -40,6 +40,7 @@ MUTANTS = "tests.fuzz.mutants"
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_nothing_drawn_breaks_a_protocol_and_much_is_tried(protocol: str) -> None:
     seed, runs = int(os.environ.get("FUZZ_SEED", "2026")), int(os.environ.get("FUZZ_RUNS", "300"))
+    runs = max(runs, 40)  # fewer scenarios do not show every feature twice
     campaign = run_campaign(protocol, seed=seed, runs=runs, processes=1)
     assert not campaign.failures, f"repeat with: quorbit fuzz {protocol} --seed {seed} --runs {runs} --twins 0"
     assert campaign.runs == runs
@@ -64,7 +65,7 @@ def test_nothing_drawn_breaks_a_protocol_and_much_is_tried(protocol: str) -> Non
         ("SurprisedTendermint", "error: ProtocolError", 4),
         ("FickleRaft", "elections", 7),
         ("WaveringRaft", "elections", 7),
-        *validated([("CredulousRaft", "elections", 1), ("ForgetfulRaft", "elections", 7)]),
+        *validated([("CredulousRaft", "elections", 2), ("ForgetfulRaft", "elections", 7)]),
     ],
 )
 def test_a_broken_rule_is_found_and_repeats_with_one_command(
