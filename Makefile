@@ -32,13 +32,15 @@ quick: .venv/ready
 # Every test that is too slow for `make test`, and the long statistical evidence. `make evidence` is the part that does not
 # depend on real time.
 # Fuzzing draws other scenarios each time, FUZZ_RUNS for each protocol; `make validate FUZZ_SEED=N` repeats them.
+# LEFT_OUT=FILE skips the tests that a file lists, as CI does.
 # Expensive properties (`drawn`) get many examples here, and a few in `make test`: see tests/cases.py.
 evidence validate: export FUZZ_SEED ?= $(SEED_OF_NOW)
 evidence validate: export FUZZ_RUNS ?= 300
 evidence validate: export QUORBIT_EXAMPLES = all
 evidence: .venv/ready
 	@echo "fuzzing with FUZZ_SEED=$(FUZZ_SEED)"
-	$(BIN)/python -m pytest -n 2 --dist worksteal --cpu-report -m "(validate or drawn) and not realtime"
+	$(BIN)/python -m pytest -n 2 --dist worksteal --cpu-report -m "(validate or drawn) and not realtime" \
+		$(if $(LEFT_OUT),$(patsubst %,'--deselect=%',$(shell cat $(LEFT_OUT))))
 
 validate: evidence
 	$(BIN)/python $(IN_REAL_TIME) -m "validate and realtime"
