@@ -365,7 +365,7 @@ class LaneReplica(Replica):
             self.emit(Send(block.proposer, Acknowledge(block.proposer, tip)))
 
     def _want(self, lane: ReplicaId, tip: Tip, source: ReplicaId, ask_ns: int, *, can_be_had: bool = True) -> None:
-        """Note that a batch is missing. Unless it comes by itself, ask for it at that time, first whoever named it."""
+        """Note that a batch is missing. Unless it comes by itself, request it at `ask_ns`, first from `source`."""
         if self.lanes.get(tip.block) is not None:
             return
         missing = self.lanes.missing.get((lane, tip))

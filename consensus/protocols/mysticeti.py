@@ -20,7 +20,7 @@ github.com/asonnino/mysticeti (August 2026), and so are the numbers in `FAMILIES
   `threshold_clock.rs`, messages that are late within Δ are enough: `scenarios/attacks/round_jumping.toml`.
 
 - What is missing: all of it is asked for, as the authors' synchronizer does. Made-up names can be older than those of
-  vertices that somebody has, so to ask for the oldest first would never get to these. A member that is several rounds
+  vertices that some peer has, so to ask for the oldest first would never get to these. A member that is several rounds
   behind asks one peer at a time for the rounds that it lacks of each author, earliest first (`consensus/fetching.py`).
 - Of several vertices of one place, a member stands on the first that has come. It holds another one only if somebody
   stands on that; so a Byzantine member's other histories cost one fetch, not thousands, and take no memory for good.
