@@ -10,7 +10,7 @@ from __future__ import annotations
 import ast
 import inspect
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import MISSING, dataclass, fields, replace
+from dataclasses import MISSING, dataclass, field, fields, replace
 from functools import cache
 from itertools import pairwise
 from pathlib import Path
@@ -20,7 +20,8 @@ from typing import Annotated, Literal, TypeVar, get_type_hints
 Values = Literal["count", "count or 0", "ms", "ms or 0", "positive share", "file"]
 """Values that a key can hold: whole numbers from 1 or 0, times, a share of 1 above 0, or the path of a file."""
 
-# Types for the fields of rules, each with what its key can hold.
+# Types for the fields of rules, each with what its key can hold. A field adds its label:
+# `peers: Annotated[FromOne, "Gossip peers"]`.
 FromOne = Annotated[int, "count"]
 FromZero = Annotated[int, "count or 0"]
 TimeNs = Annotated[int, "ms or 0"]
@@ -43,6 +44,8 @@ class Key:
     """Value that holds when the key is left out, if any does."""
     needed: bool = True
     """True if a scenario that chooses the thing must give the key."""
+    label: str = field(kw_only=True)
+    """Its name in tables and figures, without the unit."""
 
 
 def described(does: Mapping[str, str]) -> str:
@@ -57,10 +60,10 @@ def keys_of(rules: type) -> Iterator[Key]:
     """
     hints, meanings = get_type_hints(rules, include_extras=True), field_docstrings(rules)
     for each in fields(rules):
-        (values,) = hints[each.name].__metadata__
+        values, label = hints[each.name].__metadata__
         assert each.default is not MISSING, "a rule that a scenario leaves out has a default"
         default = each.default / _NS_PER_MS if each.name.endswith("_ns") else each.default
-        yield Key(_written(each.name), values, meanings[each.name], default, needed=False)
+        yield Key(_written(each.name), values, meanings[each.name], default, needed=False, label=label)
 
 
 def optional(key: Key) -> Key:

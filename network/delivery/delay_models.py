@@ -58,8 +58,8 @@ def _middle(low_ms: float, high_ms: float) -> float:
 
 
 _INTERVAL = (
-    Key("delay_low_ms", "ms or 0", "Least one-way delay in ms."),
-    Key("delay_high_ms", "ms or 0", "Greatest one-way delay in ms."),
+    Key("delay_low_ms", "ms or 0", "Least one-way delay in ms.", label="Minimum delay"),
+    Key("delay_high_ms", "ms or 0", "Greatest one-way delay in ms.", label="Maximum delay"),
 )
 
 MODELS: dict[str, ModelEntry] = {
@@ -72,15 +72,20 @@ MODELS: dict[str, ModelEntry] = {
         ModelEntry(
             "fixed",
             "one delay for all pairs",
-            keys=(Key("delay_ms", "ms or 0", "One-way delay in ms of every message."),),
+            keys=(Key("delay_ms", "ms or 0", "One-way delay in ms of every message.", label="One-way delay"),),
             typical_ms=lambda delay_ms: delay_ms,
         ),
         ModelEntry(
             "normal",
             "each message draws its delay from a normal distribution",
             keys=(
-                Key("delay_mean_ms", "ms", "Mean one-way delay in ms; a draw below 0 counts as 0."),
-                Key("delay_std_ms", "ms or 0", "Standard deviation in ms of the one-way delay."),
+                Key("delay_mean_ms", "ms", "Mean one-way delay in ms; a draw below 0 counts as 0.", label="Mean delay"),
+                Key(
+                    "delay_std_ms",
+                    "ms or 0",
+                    "Standard deviation in ms of the one-way delay.",
+                    label="Standard deviation of the delay",
+                ),
             ),
             typical_ms=lambda mean_ms, std_ms: mean_ms,
             mean_ms=_mean_above_zero,

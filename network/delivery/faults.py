@@ -296,7 +296,14 @@ class Losing(Chancy):
 
     name = "loss"
     does = "messages vanish"
-    keys = (Key("rate", "positive share", "Share of the messages to and from the target that are lost."),)
+    keys = (
+        Key(
+            "rate",
+            "positive share",
+            "Share of the messages to and from the target that are lost.",
+            label="Messages affected",
+        ),
+    )
     on_links = True
     drawn: ClassVar[Dice] = "with the others"
 
@@ -311,7 +318,11 @@ class LosingSent(Losing):
 
     name = "outgoing_loss"
     does = "messages that the target sends vanish"
-    keys = (Key("rate", "positive share", "Share of the messages from the target that are lost."),)
+    keys = (
+        Key(
+            "rate", "positive share", "Share of the messages from the target that are lost.", label="Messages affected"
+        ),
+    )
     on_links = False
     drawn = "alone"
 
@@ -326,7 +337,9 @@ class LosingReceived(Losing):
 
     name = "incoming_loss"
     does = "messages to the target vanish"
-    keys = (Key("rate", "positive share", "Share of the messages to the target that are lost."),)
+    keys = (
+        Key("rate", "positive share", "Share of the messages to the target that are lost.", label="Messages affected"),
+    )
     on_links = False
     drawn = "alone"
 
@@ -341,7 +354,7 @@ class Slow(NetworkFault):
 
     name = "slow"
     does = "messages are late"
-    keys = (Key("delay_ms", "ms", "Time in ms added to each message to or from the target."),)
+    keys = (Key("delay_ms", "ms", "Time in ms added to each message to or from the target.", label="Added delay"),)
     on_links = True
     drawn = "with the others"
 
@@ -379,6 +392,7 @@ class Duplicate(Chancy):
             "positive share",
             "Share of the messages to and from the target that are sent twice, the second time on a way of their own."
             " Copies that nodes make in a multicast or a flood are not doubled.",
+            label="Messages affected",
         ),
     )
     on_links = True

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar, Final
+from typing import TYPE_CHECKING, Annotated, ClassVar, Final
 
 import numpy as np
 
@@ -72,7 +72,7 @@ class Belt(Condition):
     name = "belt"
     does = "it is in strong radiation, as over the South Atlantic"
 
-    protons_per_cm2_s: FromOne = 100
+    protons_per_cm2_s: Annotated[FromOne, "Proton flux threshold"] = 100
     """Flux of trapped protons over 30 MeV, per cm² and second, from which on radiation counts as strong."""
 
     def excess(self, constellation: Flying, satellites: IntArray, at_s: float) -> FloatArray:

@@ -15,6 +15,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from functools import lru_cache, partial
+from typing import Annotated
 
 import numpy as np
 
@@ -29,27 +30,27 @@ class GossipRules:
     """The rules of gossip: `[network.gossip]`. The first two say who has whom as a peer; `Medium.peers` is made of
     them."""
 
-    peers: FromOne = 16
+    peers: Annotated[FromOne, "Gossip peers"] = 16
     """Number of peers of each member, in a random graph. If there are fewer members, all others are peers."""
-    peers_file: TableFile = None
+    peers_file: Annotated[TableFile, "Peer table"] = None
     """CSV of pairs of peers to use instead: two replica numbers on each line, and each pair once."""
-    push: FromZero = 8
+    push: Annotated[FromZero, "Push fanout"] = 8
     """Number of peers to which a member sends the whole message at once, drawn anew for each message."""
-    lazy: FromZero = 6
+    lazy: Annotated[FromZero, "Announcement fanout"] = 6
     """Number of other peers that get only an announcement; a peer that lacks the message requests it. Values above the
     peer count mean all peers."""
-    announcement_bytes: FromZero = 64
+    announcement_bytes: Annotated[FromZero, "Announcement size"] = 64
     """Size in bytes of an announcement."""
-    request_bytes: FromZero = 64
+    request_bytes: Annotated[FromZero, "Request size"] = 64
     """Size in bytes of a request for an announced message."""
-    heartbeat_ns: TimeNs = 0
+    heartbeat_ns: Annotated[TimeNs, "Heartbeat interval"] = 0
     """Interval in ms at whose multiples announcements are sent; 0 sends them at once. gossipsub has 1,000 ms."""
-    retry_ns: TimeNs = 1_000_000_000
+    retry_ns: Annotated[TimeNs, "Retry timeout"] = 1_000_000_000
     """Time in ms after which a member whose request has brought nothing asks the next peer that announced the message;
     0 means that it never asks again."""
-    rounds: FromOne = 1
+    rounds: Annotated[FromOne, "Gossip rounds"] = 1
     """Number of times that a member pushes each message, each time to peers drawn anew."""
-    round_ns: TimeNs = 0
+    round_ns: Annotated[TimeNs, "Gossip round interval"] = 0
     """Time in ms between two of these pushes."""
 
     def mistakes(self) -> dict[str, str]:

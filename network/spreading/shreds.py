@@ -11,6 +11,7 @@ from __future__ import annotations
 import random
 from dataclasses import dataclass
 from functools import partial
+from typing import Annotated
 
 import numpy as np
 
@@ -24,15 +25,15 @@ from quorbit.network.spreading.dissemination import Dissemination, Medium
 class ShredRules:
     """The rules by which messages are cut and shreds spread: `[network.shreds]`."""
 
-    data: FromOne = 32
+    data: Annotated[FromOne, "Data shreds"] = 32
     """Number of shreds that are enough to rebuild a message, whichever they are."""
-    parity: FromZero = 32
+    parity: Annotated[FromZero, "Parity shreds"] = 32
     """Number of additional shreds, which make up for lost ones."""
-    fanout: FromOne = 200
+    fanout: Annotated[FromOne, "Shred fanout"] = 200
     """Number of others to which each member passes a shred on."""
-    header_bytes: FromZero = 88
+    header_bytes: Annotated[FromZero, "Shred header size"] = 88
     """Size in bytes of each shred's header: its place, and the proof that it belongs there."""
-    whole_below_bytes: FromZero = 4096
+    whole_below_bytes: Annotated[FromZero, "Shredding threshold"] = 4096
     """Messages smaller than this many bytes are not cut: the source sends a copy to each member."""
 
 

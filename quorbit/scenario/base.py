@@ -1,13 +1,14 @@
 """The base of all tables of a scenario, and tables made from what the network's menus declare."""
 
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Annotated
 
 from pydantic import BaseModel, ConfigDict, Field, GetJsonSchemaHandler, create_model
 from pydantic.json_schema import JsonSchemaValue
 from pydantic_core import CoreSchema
 
 from quorbit.network.menu import Key, field_docstring
+from quorbit.scenario.labels import label_of_key
 from quorbit.scenario.quantities import VALUES
 
 
@@ -62,7 +63,8 @@ def key_fields(declared: Mapping[str, Iterable[Key]], choice: str = "") -> Field
 
 def _field(key: Key, meaning: str) -> tuple[object, object]:
     kind = VALUES[key.values]
-    return kind if key.default is not None else kind | None, Field(default=key.default, description=meaning)
+    kind = kind if key.default is not None else kind | None
+    return Annotated[kind, label_of_key(key)], Field(default=key.default, description=meaning)
 
 
 def with_fields(base: type[Table], fields: Fields, name: str, module: str, does: str) -> type[Table]:

@@ -1,11 +1,12 @@
 """Details of how broadcasts spread: `[network.gossip]` and the like, made from what each way declares, and
 `[network.compact]`."""
 
-from typing import Final
+from typing import Annotated, Final
 
 from quorbit.network.menu import keys_of
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.scenario.base import Table, key_fields, with_fields
+from quorbit.scenario.labels import Label
 from quorbit.scenario.quantities import Flag, Name, Share, Shares, WholeOrZero
 
 WHOLE: Final = "whole"
@@ -37,26 +38,26 @@ def __getattr__(name: str) -> object:
 class Receiver(Table):
     """A kind of replica that lacks more or less of a compact block than others."""
 
-    name: Name
+    name: Annotated[Name, Label("Receiver type")]
     """Name by which committees choose this kind."""
-    misses: Share = 0.0
+    misses: Annotated[Share, Label("Blocks with missing transactions", "%")] = 0.0
     """Share of compact blocks of which such a replica lacks some transactions."""
-    missing: Shares = (0.1,)
+    missing: Annotated[Shares, Label("Missing share of a block", "%")] = (0.1,)
     """Share of the block's bytes that it then lacks. Out of a list, one share is drawn each time."""
 
 
 class CompactTable(Table):
     """Blocks carry references in place of transactions, and receivers request the transactions that they lack."""
 
-    enabled: Flag = False
+    enabled: Annotated[Flag, Label("Compact blocks")] = False
     """If true, blocks travel compactly; this needs dissemination = "unicast" or "gossip"."""
-    reference_bytes: WholeOrZero = 6
+    reference_bytes: Annotated[WholeOrZero, Label("Reference size")] = 6
     """Size in bytes of the reference to one transaction."""
-    misses: Share = 0.0
+    misses: Annotated[Share, Label("Receivers with missing transactions", "%")] = 0.0
     """Share of receivers that lack some transactions of a block."""
-    missing: Shares = (0.1,)
+    missing: Annotated[Shares, Label("Missing share of a block", "%")] = (0.1,)
     """Share of the block's bytes that such a receiver lacks. Out of a list, one share is drawn each time."""
-    request_bytes: WholeOrZero = 64
+    request_bytes: Annotated[WholeOrZero, Label("Request size")] = 64
     """Size in bytes of a request for missing transactions."""
     receiver: tuple[Receiver, ...] = ()
     """Kinds of replicas that have a `misses` and a `missing` of their own."""

@@ -6,41 +6,46 @@ from typing import Annotated, Final, Literal
 
 from quorbit.consensus.replica import ProtocolFacts
 from quorbit.scenario.base import Table
+from quorbit.scenario.labels import Label
 from quorbit.scenario.quantities import Choice, MicrosecondsOrZero
 
 
 class Compute(Table):
     """Processor time, charged in virtual time: each replica's CPU takes one message at a time."""
 
-    signatures: Annotated[Literal["ed25519", "modelled"], Choice()] = "ed25519"
+    signatures: Annotated[
+        Literal["ed25519", "modelled"], Choice(), Label("Signatures", values={"ed25519": "Ed25519"})
+    ] = "ed25519"
     """Kind of signatures. ed25519: real ones are made and verified. modelled: only their size and time are real."""
-    preset: Annotated[Literal["server", "radiation_hardened"], Choice()] | None = None
+    preset: Annotated[Annotated[Literal["server", "radiation_hardened"], Choice()] | None, Label("Processor")] = None
     """Machine from which all keys below take their values when left out. The times are for Ed25519, and for BLS12-381
     where verification is aggregate. The times of a server are measured. The times of a radiation-hardened processor are
     scaled from published figures."""
-    sign_us: MicrosecondsOrZero = 50.0
+    sign_us: Annotated[MicrosecondsOrZero, Label("Signing time")] = 50.0
     """Time in µs to make one signature."""
-    verify_us: MicrosecondsOrZero = 130.0
+    verify_us: Annotated[MicrosecondsOrZero, Label("Verification time")] = 130.0
     """Time in µs to check one signature alone."""
-    verification: Annotated[Literal["single", "batch", "aggregate", "published"], Choice()] = "single"
+    verification: Annotated[
+        Literal["single", "batch", "aggregate", "published"], Choice(), Label("Verification method")
+    ] = "single"
     """Way to verify several signatures in one message. single: one by one. batch: all in one batch. aggregate: each
     certificate as one signature, and it is sent as one: 96 bytes, and a bit for each replica. published: the one of
     these three that the protocol's authors use, at the times of a preset. Signatures that were verified lately take no
     time. When left out, it is aggregate for a protocol whose authors aggregate certificates (alpenglow, monadbft)."""
-    batch_base_us: MicrosecondsOrZero | None = None
+    batch_base_us: Annotated[MicrosecondsOrZero | None, Label("Time per batch")] = None
     """verification = "batch": Fixed time in µs for each batch of two signatures or more."""
-    batch_us: MicrosecondsOrZero | None = None
+    batch_us: Annotated[MicrosecondsOrZero | None, Label("Time per batched signature")] = None
     """verification = "batch": Additional time in µs for each signature in a batch."""
-    aggregate_base_us: MicrosecondsOrZero | None = None
+    aggregate_base_us: Annotated[MicrosecondsOrZero | None, Label("Time per certificate")] = None
     """verification = "aggregate": Fixed time in µs for each certificate. When left out, it is verify_us."""
-    aggregate_us: MicrosecondsOrZero | None = None
+    aggregate_us: Annotated[MicrosecondsOrZero | None, Label("Time per signer")] = None
     """verification = "aggregate": Additional time in µs for each signer of a certificate. When left out, it is a
     thousandth of verify_us, the ratio of preset = "server"."""
-    hash_us_per_mb: MicrosecondsOrZero = 0.0
+    hash_us_per_mb: Annotated[MicrosecondsOrZero, Label("Hashing time")] = 0.0
     """Time in µs to hash 10⁶ bytes. A message and its transactions are hashed once by its signer and once by each
     replica that verifies it. Transactions that clients send and replicas pass on are hashed by each replica that
     receives them, before they enter its mempool."""
-    execute_us: MicrosecondsOrZero = 0.0
+    execute_us: Annotated[MicrosecondsOrZero, Label("Execution time per transaction")] = 0.0
     """Time in µs to execute one transaction, once its block is committed. The commit itself does not wait for it."""
 
 

@@ -38,7 +38,13 @@ class Misbehaviour(FaultKind):
     does = "replicas do what they should not"
     harms = "replicas"
     keys = (
-        Key("delay_ms", "ms", "Time in ms by which the target is late, or ahead, under some behaviours.", needed=False),
+        Key(
+            "delay_ms",
+            "ms",
+            "Time in ms by which the target is late, or ahead, under some behaviours.",
+            needed=False,
+            label="Added delay",
+        ),
     )
     counted = "misbehaviours"
     drawn = "never"

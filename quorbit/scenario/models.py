@@ -16,9 +16,11 @@ from pydantic import AfterValidator, Field, PrivateAttr, Strict
 
 from quorbit.network.menu import described, keys_of, optional, rules_from
 from quorbit.network.space.conditions import CONDITIONS, Condition
+from quorbit.node.protocol_menu import PROTOCOLS
 from quorbit.scenario.base import Table, key_fields, with_fields
 from quorbit.scenario.compute import Compute
 from quorbit.scenario.fault_menu import FAULTS
+from quorbit.scenario.labels import Label, find_label
 from quorbit.scenario.mistakes import Mistake, ScenarioError, Sources
 from quorbit.scenario.programs import Program
 from quorbit.scenario.quantities import (
@@ -59,6 +61,17 @@ Window = Annotated[
 ]
 
 
+_PROTOCOL_NAMES: Final = {name: name.replace("_", " ").capitalize() for name in PROTOCOLS} | {
+    "pbft": "PBFT",
+    "hotstuff": "HotStuff",
+    "hotstuff2": "HotStuff-2",
+    "monadbft": "MonadBFT",
+    "orbitbft": "OrbitBFT",
+}
+_LOCATIONS: Final = {"ground": "via satellites", "terrestrial": "over fibre"}
+_CONDITIONS: Final = {"shadow": "in eclipse", "belt": "in the radiation belt"}
+
+
 def _listed(names: str | tuple[str, ...]) -> tuple[str, ...]:
     return (names,) if isinstance(names, str) else names
 
@@ -66,27 +79,31 @@ def _listed(names: str | tuple[str, ...]) -> tuple[str, ...]:
 class Consensus(Table):
     """The protocol and its assumptions about the network."""
 
-    protocol: Text = "hotstuff"
+    protocol: Annotated[Text, Label("Protocol", values=_PROTOCOL_NAMES)] = "hotstuff"
     """Protocol that orders the blocks: a name from `quorbit protocols`, or "package.module:Class"."""
-    protocol_folder: Folder | None = None
+    protocol_folder: Annotated[Folder | None, Label("Protocol folder")] = None
     """Folder that holds the module of "package.module:Class", for a module that Python does not find itself. When left
     out, it is the scenario's own folder."""
-    delta_ms: Patience = 500.0
+    delta_ms: Annotated[Patience, Label("Assumed delay bound Δ")] = 500.0
     """Δ, the longest message delay in ms that the protocol assumes."""
-    timeout_ms: Patience | None = None
+    timeout_ms: Annotated[Patience | None, Label("View timeout")] = None
     """Time in ms after which the first view is given up. When left out, it is the protocol's own multiple of Δ."""
-    first_leader: WholeOrZero = 0
+    first_leader: Annotated[WholeOrZero, Label("First leader")] = 0
     """Number of replicas by which the order of leaders is moved on: with 3, replica 3 leads where replica 0 would."""
-    leaders: Annotated[Literal["in_turn", "recent_voters"], Choice()] = "in_turn"
+    leaders: Annotated[
+        Literal["in_turn", "recent_voters"], Choice(), Label("Leader rotation", values={"in_turn": "round robin"})
+    ] = "in_turn"
     """Order of leaders. in_turn: replicas take turns. recent_voters: each leader is drawn from the replicas whose votes
     are in the newest certificate, except those that made the last blocks. So a replica that is down does not lead.
     `quorbit protocols NAME` says whether a protocol can do that."""
-    quorum: Count | None = None
+    quorum: Annotated[Count | None, Label("Quorum", counts="votes")] = None
     """Number of votes that make a quorum. When left out, it is the smallest that is safe; other sizes serve to repeat
     published results."""
-    parameters: Annotated[dict[str, object], Allowed("", kind="a table, such as { block_interval_ms = 100 }")] = Field(
-        default_factory=dict
-    )
+    parameters: Annotated[
+        dict[str, object],
+        Allowed("", kind="a table, such as { block_interval_ms = 100 }"),
+        Label("Protocol parameters"),
+    ] = Field(default_factory=dict)
     """The protocol's own parameters, which the protocol checks; `quorbit protocols NAME` lists them."""
 
 
@@ -94,25 +111,25 @@ class CommitteeTable(Table):
     """A group of replicas. Replicas are numbered from 0 in the order of these tables, and within a group in the order
     of their endpoints."""
 
-    on: Names
+    on: Annotated[Names, Label("Replica location", values=_LOCATIONS)]
     """Place of the replicas: the name of a shell, "ground" for stations that speak through satellites, "terrestrial"
     for stations that speak over fibre, or "laboratory" for a network without geometry. A list of shells, such as ["s1",
     "s2"], counts as one place, with the satellites of the first before those of the next."""
-    select: Names = "spread"
+    select: Annotated[Names, Label("Replica placement")] = "spread"
     """Endpoints at that place that get a replica. all: every one. spread: `count` of them at equal distances in their
     order. random: `count` drawn from the seed. first: the first `count`. plane:N: all of orbital plane N. Or a list of
     endpoints."""
-    count: Count | None = None
+    count: Annotated[Count | None, Label("Committee size", counts="replicas")] = None
     """Number of replicas. When left out, every endpoint at the place has one; a laboratory needs the number."""
-    offset: WholeOrZero | None = None
+    offset: Annotated[WholeOrZero | None, Label("Placement offset")] = None
     """select = "spread": Number of endpoints by which all places are moved on in their order, past the last to the
     first. select = "random": Seed of the draw, instead of the scenario's."""
-    weight: Positive = 1.0
+    weight: Annotated[Positive, Label("Stake")] = 1.0
     """Stake of each replica of the group, in any unit: its number of votes, and its share of the views to lead. Under
     longest_chain it is hash power, relative to that of the others."""
-    region: Text | None = None
+    region: Annotated[Text | None, Label("Region")] = None
     """model = "internet": Region of the replicas, one of those in `network.regions_file`."""
-    receiver: Text | None = None
+    receiver: Annotated[Text | None, Label("Receiver type")] = None
     """Kind of these replicas as receivers of compact blocks: a name from `network.compact.receiver`, or "whole" for
     replicas that neither send nor take compact blocks. When left out, the shares in `network.compact` itself hold."""
 
@@ -142,32 +159,34 @@ _ON_CLIENTS = ", ".join(name for name, kind in FAULTS.items() if kind.on_clients
 class FaultChoice(Table):
     """The keys that every kind of fault has."""
 
-    kind: Annotated[str, Choice(tuple(FAULTS), instead=_INSTEAD)] = Field(
+    kind: Annotated[str, Choice(tuple(FAULTS), instead=_INSTEAD), Label("Fault")] = Field(
         description=f"Kind of fault. {described({name: kind.does for name, kind in FAULTS.items()})}"
         f" These also affect clients at the target's places: {_ON_CLIENTS}."
     )
-    target: Names
+    target: Annotated[Names, Label("Fault target")]
     """Target of the fault: replica/3, an endpoint such as gs/tokyo, plane/s1/4, shell/s1, operator/NAME, link/A~B,
     ground for all ground stations, all, or a list of these. Each end of a link is an endpoint, or a plane for all links
     that lead there."""
-    count: Count | None = None
+    count: Annotated[Count | None, Label("Faulty replicas", counts="faulty replicas")] = None
     """Number of replicas that the fault strikes, drawn from those of its target. When left out, it strikes them all."""
-    window_s: Window = (0.0,)
+    window_s: Annotated[Window, Label("Fault window")] = (0.0,)
     """Begin and end of the fault in seconds after the start. [begin] alone lasts until the end of the run."""
-    during: Annotated[str, Choice(tuple(CONDITIONS))] | None = Field(
+    during: Annotated[
+        Annotated[str, Choice(tuple(CONDITIONS))] | None, Label("Fault condition", values=_CONDITIONS)
+    ] = Field(
         default=None,
         description="Condition under which the fault strikes a satellite of its target. The fault begins and ends with"
         " the condition, each time inside `window_s`."
         f" {described({name: condition.does for name, condition in CONDITIONS.items()})}",
     )
-    after_s: Instant | None = None
+    after_s: Annotated[Instant | None, Label("Time until failure")] = None
     """Time in seconds that the condition has to hold before the fault strikes: what a battery lasts in the dark."""
-    crashes_per_day: Positive | None = None
+    crashes_per_day: Annotated[Positive | None, Label("Crashes per day", counts="crashes per day")] = None
     """kind = "crash": Mean number of crashes of each replica of the target in a day. They are drawn from the seed for
     each replica. Without this key, a replica crashes once, for the whole of `window_s`. during = "belt": Mean number
     for a satellite's computer on a sun-synchronous orbit at 680 km; crashes are drawn in proportion to the radiation
     where each satellite is."""
-    reboot_s: Duration | None = None
+    reboot_s: Annotated[Duration | None, Label("Reboot time")] = None
     """Time in seconds from such a crash until the replica is back. When left out, it is 60."""
 
 
@@ -189,22 +208,22 @@ else:
 class Fault(_WithDeclared):
     """A fault or an attack, and whom it strikes."""
 
-    behaviour: Text | None = None
+    behaviour: Annotated[Text | None, Label("Byzantine behaviour")] = None
     """kind = "byzantine": Behaviour of the target; `quorbit protocols --adversaries` lists them all."""
-    victims: Names | None = None
+    victims: Annotated[Names | None, Label("Victims")] = None
     """kind = "byzantine": Replicas at which the behaviour is aimed, named as targets are. When left out, some
     behaviours choose for themselves. behaviour = "censor": Places of clients, such as gs/tokyo."""
-    habits: Habits | None = None
+    habits: Annotated[Habits | None, Label("Message rules")] = None
     """behaviour = "assembler": Habits, as `quorbit fuzz` writes them: a type of the protocol's messages, then how the
     replica sends it, such as "Timeout to=leader late=0.5 copies=100". When left out, one or two are drawn."""
-    leaders: Replicas | None = None
+    leaders: Annotated[Replicas | None, Label("Twins leaders")] = None
     """behaviour = "twins": Leaders of rounds 1, 2 and so on of a schedule, as replica numbers. A round is a view; in
     tendermint it is height plus round. In pbft, whose views outlast blocks, it is view plus height, and these are the
     leaders of views 0, 1 and so on."""
-    partitions: Partitions | None = None
+    partitions: Annotated[Partitions | None, Label("Twins partitions")] = None
     """behaviour = "twins": For each of these rounds, the groups of nodes that can reach each other. Nodes 0 to n-1 are
     the replicas, and node n is the second copy of the target. After the last round everybody reaches everybody."""
-    votes_reach: Partitions | None = None
+    votes_reach: Annotated[Partitions | None, Label("Twins vote partitions")] = None
     """behaviour = "twins": For each of these rounds, the groups of nodes that can hear each other's votes, or [] if
     they are those of `partitions`. The first group hears all votes, so that it may see a certificate that nobody else
     has."""
@@ -251,13 +270,13 @@ class Fault(_WithDeclared):
 class Expect(Table):
     """Outcome that a run must have for exit code 0."""
 
-    progress: Flag = True
+    progress: Annotated[Flag, Label("Expected progress")] = True
     """If true, at least one block must be committed; if false, none may be."""
-    progress_after_s: Instant | None = None
+    progress_after_s: Annotated[Instant | None, Label("Progress deadline")] = None
     """Time in seconds after which every honest replica that is up at the end must have committed a block."""
-    safety: Flag = True
+    safety: Annotated[Flag, Label("Expected safety")] = True
     """If true, all safety checks must pass; if false, at least one must fail."""
-    reversals_at_most: WholeOrZero | None = None
+    reversals_at_most: Annotated[WholeOrZero | None, Label("Reversals allowed")] = None
     """protocol = "longest_chain": Number of blocks that may be reversed after somebody has committed them. When left
     out, there is no limit, because such a chain only promises that reversals get rarer with depth."""
 
@@ -265,13 +284,13 @@ class Expect(Table):
 class Mqtt(Table):
     """Settings for real processes that speak over a broker: `quorbit run --bus mqtt`."""
 
-    broker: Text | None = None
+    broker: Annotated[Text | None, Label("Broker")] = None
     """Broker to use: a URL such as "mqtt://localhost:1883" or "mqtts://user@host", or "mosquitto", "nats" or "amqtt" to
     start one. When left out, the first of these three that is installed is started. Passwords come from the
     environment, never from here."""
-    time_scale: TimeScale = 1.0
+    time_scale: Annotated[TimeScale, Label("Time scale")] = 1.0
     """Wall seconds for each emulated second. More than 1 keeps runs with many replicas valid on small machines."""
-    lateness_budget_ms: Milliseconds = 5.0
+    lateness_budget_ms: Annotated[Milliseconds, Label("Lateness limit")] = 5.0
     """Lateness in emulated ms that 99 % of the messages must not exceed; otherwise the run is invalid. It holds for the
     packets of `quorbit emulate` as well."""
 
@@ -282,20 +301,20 @@ _WHERE_THEY_ARE: Final[Mapping[Path, str]] = MappingProxyType({})
 class Scenario(Table):
     """A whole scenario file."""
 
-    title: Text = ""
+    title: Annotated[Text, Label("Title")] = ""
     """Title that is printed above the results."""
-    question: Sentences = ""
+    question: Annotated[Sentences, Label("Question")] = ""
     """Question that the run is to answer."""
-    expectation: Sentences = ""
+    expectation: Annotated[Sentences, Label("Expectation")] = ""
     """Answer that was expected when the scenario was written, and the reason."""
-    seed: Seed = 1
+    seed: Annotated[Seed, Label("Seed")] = 1
     """Seed of all random numbers: the same scenario with the same seed gives the same run."""
-    start: DateTime | None = None
+    start: Annotated[DateTime | None, Label("Start date")] = None
     """Start of the run, as a TOML date-time without quotes such as 2026-11-22T00:00:00Z; without an offset it is UTC.
     When left out, it is the median epoch of the element sets or, without any, 2026-01-01."""
-    duration_s: Duration = 60.0
+    duration_s: Annotated[Duration, Label("Run length")] = 60.0
     """Virtual time in seconds from start to end."""
-    times_from: Annotated[Literal["start", "ready"], Choice()] = "start"
+    times_from: Annotated[Literal["start", "ready"], Choice(), Label("Time origin")] = "start"
     """Moment from which `duration_s` and the windows of faults count. start: the start of the run. ready: the moment at
     which all programs of `quorbit emulate` are ready; until then satellites stand still and no fault strikes. Nothing
     has to get ready in virtual time."""
@@ -307,7 +326,7 @@ class Scenario(Table):
     """The satellites, one table for each shell."""
     ground_station: tuple[GroundStationTable, ...] = ()
     """The ground stations, one table for each."""
-    ground_stations: DataFile | None = None
+    ground_stations: Annotated[DataFile | None, Label("Ground stations")] = None
     """CSV of further ground stations, with the columns name, latitude_deg, longitude_deg and, if wanted, altitude_m,
     elevation_mask_deg, access_delay_ms, access_jitter_ms, up_mbps, down_mbps, weight, operator and id. Loading reads it
     into `ground_station` and leaves this key empty."""
@@ -373,6 +392,11 @@ class Scenario(Table):
 
         tables = self.model_dump(exclude_none=True)
         return tomli_w.dumps({key: _each(value, writable) for key, value in tables.items()})
+
+
+def label_of(key: str) -> Label:
+    """Return the label of a scenario key, written as `--set` takes it."""
+    return find_label(Scenario, key)
 
 
 def _finite(leaf: object) -> object:

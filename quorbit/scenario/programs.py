@@ -9,6 +9,7 @@ from pydantic import AfterValidator, Field
 
 from quorbit.scenario.base import Table
 from quorbit.scenario.formulas import Formula
+from quorbit.scenario.labels import Label
 from quorbit.scenario.quantities import Allowed, Flag, Text, Verbatim, mistake, unfit
 
 OF_ONE: Final = re.compile(r"(?<!\$)\{(number|address|place|folder)(?::(\d+))?\}")
@@ -53,17 +54,17 @@ class LogEvent(Table):
     `*`, `/`, `//`, `%` and names: the named groups of the pattern, such as `(?P<slot>[0-9]+)`; `start`, which is
     {start}; and `printed`, the Unix time at which the line was printed."""
 
-    name: Text
+    name: Annotated[Text, Label("Event")]
     """What has happened then, in a word or two that go before "after 118 ms", such as "received" or "final"."""
-    pattern: Pattern
+    pattern: Annotated[Pattern, Label("Log pattern")]
     """Regular expression, as Python has them, that is looked for in each line of the log; colours are left out."""
-    key: FormulaText
+    key: Annotated[FormulaText, Label("Event key")]
     """What it is about: a name or a formula, such as a block's number, hash or slot. Events with the same key are about
     the same thing, whichever member or program tells them. Numbers may be hexadecimal (0x1c) or grouped (1,234)."""
-    time_s: FormulaText = "printed"
+    time_s: Annotated[FormulaText, Label("Event time")] = "printed"
     """Formula for when it happened, in seconds of Unix time, such as "start + 75 + slot * 12 + delay". A name may also
     stand for a timestamp: in ISO 8601, or as CometBFT, geth, Fabric and Go's log package write it."""
-    up_to: Flag = False
+    up_to: Annotated[Flag, Label("Cumulative event")] = False
     """If true, it also happens to everything with a smaller number as its key, unless it has before. Such are
     checkpoints, which make all blocks before them final."""
 
@@ -76,18 +77,18 @@ class Program(Table):
     the run's first program starts, and {start+75} is 75 s later, the same for all. {scenario} is the folder of the
     scenario's file. ${start} is left to shells."""
 
-    command: Words
+    command: Annotated[Words, Label("Command")]
     """The program and its arguments."""
-    at: Members = "all"
+    at: Annotated[Members, Label("Program location")] = "all"
     """Members at which it runs: "all", or targets as in `fault.target`."""
-    name: Text | None = None
+    name: Annotated[Text | None, Label("Program")] = None
     """Name of the program in results and of its logs. When left out, it is that of the command."""
-    environment: Variables = Field(default_factory=dict)
+    environment: Annotated[Variables, Label("Environment")] = Field(default_factory=dict)
     """Variables of its environment, beside those of `quorbit emulate`, of which it does not get the proxies."""
-    ready: Text | None = None
+    ready: Annotated[Text | None, Label("Ready text")] = None
     """Text in its log that says that it is ready. Programs of later tables start when it is, at all of its members."""
 
-    install: Remedies = Field(default_factory=dict)
+    install: Annotated[Remedies, Label("Required commands")] = Field(default_factory=dict)
     """Commands that it needs, each with how to get it, such as { curl = "apt install curl" }. Where one is missing,
     nothing starts, and the sentence says so."""
     event: tuple[LogEvent, ...] = ()

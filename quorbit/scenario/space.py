@@ -18,6 +18,7 @@ from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.scenario.access_presets import ACCESS_PRESETS
 from quorbit.scenario.base import Table, key_fields, with_fields
 from quorbit.scenario.broadcast_keys import RULES_TABLES, CompactTable
+from quorbit.scenario.labels import Label
 from quorbit.scenario.quantities import (
     ENDING,
     TABLE_ENDINGS,
@@ -80,31 +81,36 @@ def _isl(names: Iterable[str]) -> str:
     return f"Inter-satellite links. {described({name: ISL_RULES[name].does for name in names})} Or a CSV of pairs."
 
 
+_ISL = Label("Inter-satellite links", values={"plus_grid": "+Grid", "none": "no ISLs"})
+_PATTERN = Label("Constellation type", values={"walker_delta": "Walker delta", "walker_star": "Walker star"})
+_SEAM = Label("Seam", values={"closed": "closed seam", "open": "open seam"})
+_SERVICES = {name: name.replace("_", " ").capitalize() for name in ACCESS_PRESETS}
+
 ShellNames = Annotated[tuple[Name, ...], Allowed("", kind='a list of shell names, such as ["s1"]')]
 
 
 class ShellKeys(Table):
     """Keys that every kind of shell has."""
 
-    name: Name = "s1"
+    name: Annotated[Name, Label("Shell")] = "s1"
     """Name by which committees, links and faults refer to this shell. When left out, shells are called s1, s2 and so
     on."""
-    pattern: str
+    pattern: Annotated[str, _PATTERN]
     """Arrangement of the satellites: walker_delta, walker_star, or elements."""
-    isl: IslPolicy = Field(description=_isl(_OF_WALKERS))
-    isl_per_satellite: Count = 4
+    isl: Annotated[IslPolicy, _ISL] = Field(description=_isl(_OF_WALKERS))
+    isl_per_satellite: Annotated[Count, Label("ISLs per satellite", counts="ISLs")] = 4
     """Number of links that a satellite chooses under isl = "nearest"."""
-    operator: PlaceName | None = None
+    operator: Annotated[PlaceName | None, Label("Operator")] = None
     """Name of the shell's operator. A fault with the target operator/NAME strikes everything of that operator."""
-    polar_cutoff_deg: PolarCutoff | None = None
+    polar_cutoff_deg: Annotated[PolarCutoff | None, Label("Polar cut-off")] = None
     """Latitude in degrees, north or south, beyond which a satellite has no cross-plane links."""
-    links_to: ShellNames = ()
+    links_to: Annotated[ShellNames, Label("Linked shells")] = ()
     """Names of other shells. Each satellite of this shell links to the nearest satellite of each of them. Under isl =
     "strides" only some satellites of both shells have a laser for that. If the shell names itself, its satellites that
     fly northwards link to its satellites that fly southwards."""
-    ground_links: Flag = True
+    ground_links: Annotated[Flag, Label("Ground links")] = True
     """If false, ground stations do not link to these satellites."""
-    isl_rate_gbps: Gigabits | None = None
+    isl_rate_gbps: Annotated[Gigabits | None, Label("ISL rate")] = None
     """Bit rate in Gbit/s of these satellites' lasers, each way; inf means no limit. When left out, it is
     `network.isl_rate_gbps`. A laser between two shells has the lower rate of both."""
 
@@ -112,41 +118,41 @@ class ShellKeys(Table):
 class Walker(ShellKeys):
     """A shell in Walker notation i:T/P/F, as mean elements at its `epoch`."""
 
-    planes: Count
+    planes: Annotated[Count, Label("Orbital planes", counts="planes")]
     """Number of orbital planes at each altitude, P in Walker notation i:T/P/F."""
-    satellites_per_plane: Count
+    satellites_per_plane: Annotated[Count, Label("Satellites per plane", counts="satellites per plane")]
     """Number of satellites in each plane, T / P in Walker notation."""
-    phasing: WholeOrZero = 0
+    phasing: Annotated[WholeOrZero, Label("Phasing")] = 0
     """F in Walker notation, from 0 to P - 1: satellites of neighbouring planes are F * 360 / T degrees apart."""
-    altitude_km: Altitudes
+    altitude_km: Annotated[Altitudes, Label("Altitude")]
     """Altitude in km: the mean semi-major axis less the Earth's equatorial radius of 6,378.137 km. A list, such as
     [500, 550], or a range, such as "500..2000:50", puts all planes at each of these altitudes; they are numbered from
     the first altitude on."""
-    inclination_deg: Inclination
+    inclination_deg: Annotated[Inclination, Label("Inclination")]
     """Angle in degrees between the planes and the equator; more than 90 is retrograde. "sun_synchronous" is the
     inclination at which planes turn with the Sun."""
-    epoch: DateTime | None = None
+    epoch: Annotated[DateTime | None, Label("Epoch")] = None
     """Time at which satellite 0 of plane 0 crosses the equator northwards and the nodes are as given, as a TOML
     date-time. From then to `start`, satellites move along their orbits and planes precess. When left out, it is
     `start`: another start then only turns the Earth and the Sun under the same arrangement."""
-    first_raan_deg: Angle = 0.0
+    first_raan_deg: Annotated[Angle, Label("First ascending node")] = 0.0
     """Right ascension in degrees of the ascending node of plane 0."""
-    node_local_time: LocalTime | None = None
+    node_local_time: Annotated[LocalTime | None, Label("Local time of the node")] = None
     """Mean solar time at which plane 0 crosses the equator northwards at `epoch`, such as "18:00", in place of
     `first_raan_deg`. A sun-synchronous plane keeps it."""
-    plane_spacing_deg: Spacing | None = None
+    plane_spacing_deg: Annotated[Spacing | None, Label("Plane spacing")] = None
     """Angle in degrees from the node of each plane to that of the next. When left out, planes go all the way round, or
     half of it in a walker_star."""
-    isl: IslPolicy = Field(default="plus_grid", description=_isl(_OF_WALKERS))
-    cross_plane_shift: Whole = 0
+    isl: Annotated[IslPolicy, _ISL] = Field(default="plus_grid", description=_isl(_OF_WALKERS))
+    cross_plane_shift: Annotated[Whole, Label("Cross-plane shift")] = 0
     """Shift of cross-plane links: satellite j of a plane links to satellite j + shift of the next. From the last plane
     back to the first of a closed delta the link goes F (phasing) places further, to j + shift + F."""
-    in_plane_stride: Count = 1
+    in_plane_stride: Annotated[Count, Label("In-plane stride")] = 1
     """isl = "strides": Number of places from a satellite to the one that it links to ahead in its plane."""
-    cross_plane_strides: Strides = (1,)
+    cross_plane_strides: Annotated[Strides, Label("Cross-plane strides")] = (1,)
     """isl = "strides": Numbers of planes from a satellite to the one that it links to at its altitude. Satellites take
     these in turn."""
-    altitude_strides: Strides = ()
+    altitude_strides: Annotated[Strides, Label("Altitude strides")] = ()
     """isl = "strides": Numbers of altitudes from a satellite to the satellite that it links to at another altitude.
     Satellites take these in turn, after `cross_plane_strides`."""
 
@@ -164,9 +170,9 @@ class Walker(ShellKeys):
 class WalkerDelta(Walker):
     """Planes spread over 360 degrees."""
 
-    pattern: Literal["walker_delta"] = "walker_delta"
+    pattern: Annotated[Literal["walker_delta"], _PATTERN] = "walker_delta"
     """Planes spread over 360 degrees."""
-    seam: Annotated[Literal["closed", "open"], Choice()] = "closed"
+    seam: Annotated[Literal["closed", "open"], Choice(), _SEAM] = "closed"
     """Links between the last plane and the first: closed has them, open has none. The default is closed for
     walker_delta and open for walker_star."""
 
@@ -174,9 +180,9 @@ class WalkerDelta(Walker):
 class WalkerStar(Walker):
     """Planes spread over 180 degrees: the first and the last fly in opposite directions along the seam."""
 
-    pattern: Literal["walker_star"] = "walker_star"
+    pattern: Annotated[Literal["walker_star"], _PATTERN] = "walker_star"
     """Planes spread over 180 degrees."""
-    seam: Annotated[Literal["closed", "open"], Choice()] = "open"
+    seam: Annotated[Literal["closed", "open"], Choice(), _SEAM] = "open"
     """Links between the last plane and the first: closed has them, open has none. The default is closed for
     walker_delta and open for walker_star."""
 
@@ -192,12 +198,12 @@ class Elements(ShellKeys):
     prints 0.04 per satellite and hour. SpaceX reports 1.2 per laser and hour (266,141 a day on 9,000 lasers, January
     2024). That is a hundred times more, and geometry does not explain it."""
 
-    pattern: Literal["elements"] = "elements"
+    pattern: Annotated[Literal["elements"], _PATTERN] = "elements"
     """Satellites come from published element sets."""
-    file: DataFile
+    file: Annotated[DataFile, Label("Element sets")]
     """File with the satellites' element sets: TLE, or OMM as CSV, JSON, XML or KVN, whatever the file is called. If it
     has several sets of one satellite, Quorbit takes the set whose epoch is nearest to the start."""
-    isl: ElementIslPolicy = Field(default="planes", description=_isl(_OF_ELEMENTS))
+    isl: Annotated[ElementIslPolicy, _ISL] = Field(default="planes", description=_isl(_OF_ELEMENTS))
 
 
 def pattern_of(shell: object) -> str | None:
@@ -219,10 +225,10 @@ Shell = Annotated[
 class StationGslRate(Table):
     """Bit rates of one station's links to satellites, in place of those in `[network.gsl_rate_mbps]`."""
 
-    up: Megabits | None = None
+    up: Annotated[Megabits | None, Label("Uplink rate", "Mbit/s")] = None
     """Bit rate from the station to a satellite, in Mbit/s; inf means no limit. When left out, it is
     `network.gsl_rate_mbps.up`."""
-    down: Megabits | None = None
+    down: Annotated[Megabits | None, Label("Downlink rate", "Mbit/s")] = None
     """Bit rate from a satellite to the station, in Mbit/s; inf means no limit. When left out, it is
     `network.gsl_rate_mbps.down`."""
 
@@ -230,38 +236,38 @@ class StationGslRate(Table):
 class GroundStationTable(Table):
     """A ground station, as a place on the WGS84 ellipsoid."""
 
-    name: PlaceName
+    name: Annotated[PlaceName, Label("Station")]
     """Name of the station. Its endpoint is gs/NAME when it speaks through satellites, net/NAME when over fibre, such as
     gs/New York. In references to a station, letter case does not matter, and - or _ can replace a space:
     gs/new-york."""
-    id: Text | None = None
+    id: Annotated[Text | None, Label("Station ID")] = None
     """Another name of the station in a CSV of round-trip times, such as the number of a server."""
-    latitude_deg: Latitude
+    latitude_deg: Annotated[Latitude, Label("Latitude")]
     """Geodetic latitude in degrees, north positive."""
-    longitude_deg: Longitude
+    longitude_deg: Annotated[Longitude, Label("Longitude")]
     """Longitude in degrees, east positive; 243 is the same as -117."""
-    altitude_m: StationAltitude = 0.0
+    altitude_m: Annotated[StationAltitude, Label("Station altitude")] = 0.0
     """Height in metres above the ellipsoid."""
-    elevation_mask_deg: Elevation = 25.0
+    elevation_mask_deg: Annotated[Elevation, Label("Elevation mask")] = 25.0
     """Least elevation in degrees above the horizon at which the station uses a satellite."""
-    access_delay_ms: AccessTime | None = None
+    access_delay_ms: Annotated[AccessTime | None, Label("Access delay")] = None
     """Access delay in ms of this station's links to satellites. When left out, it is `network.access_delay_ms`."""
-    access_jitter_ms: AccessTime | None = None
+    access_jitter_ms: Annotated[AccessTime | None, Label("Access jitter")] = None
     """Access jitter in ms of this station's links to satellites. When left out, it is `network.access_jitter_ms`."""
     gsl_rate_mbps: StationGslRate | None = None
     """Bit rates of this station's links to satellites, up and down, such as { up = 20, down = 200 }."""
-    weight: Positive | None = None
+    weight: Annotated[Positive | None, Label("Stake")] = None
     """Weight of the replica at this station, in place of `committee.weight`."""
-    operator: PlaceName | None = None
+    operator: Annotated[PlaceName | None, Label("Operator")] = None
     """Name of the station's operator, as in `shell.operator`."""
 
 
 class GslRate(Table):
     """Bit rates of ground-satellite links."""
 
-    up: Megabits = 160.0
+    up: Annotated[Megabits, Label("Uplink rate", "Mbit/s")] = 160.0
     """Bit rate from the ground to a satellite, in Mbit/s; inf means no limit."""
-    down: Megabits = 1000.0
+    down: Annotated[Megabits, Label("Downlink rate", "Mbit/s")] = 1000.0
     """Bit rate from a satellite to the ground, in Mbit/s; inf means no limit."""
 
 
@@ -271,11 +277,11 @@ _OVER_LINKS = " and ".join(name for name, way in DISSEMINATIONS.items() if way.o
 class NetworkChoices(Table):
     """The choices of `[network]` from which its other keys follow."""
 
-    model: Annotated[str, Choice(tuple(MODELS))] = Field(
+    model: Annotated[str, Choice(tuple(MODELS)), Label("Network model")] = Field(
         default="latency",
         description=f"Source of the delays. {described({name: model.does for name, model in MODELS.items()})}",
     )
-    dissemination: Annotated[str, Choice(tuple(DISSEMINATIONS))] = Field(
+    dissemination: Annotated[str, Choice(tuple(DISSEMINATIONS)), Label("Dissemination")] = Field(
         default="unicast",
         description="Way in which broadcasts spread."
         f" {described({name: way.does for name, way in DISSEMINATIONS.items()})}"
@@ -324,121 +330,123 @@ class Network(_WithDeclared):
 
     compact: CompactTable = Field(default_factory=CompactTable.model_construct)
     """Blocks that carry references in place of transactions."""
-    validation_us: MicrosecondsOrZero = 0.0
+    validation_us: Annotated[MicrosecondsOrZero, Label("Validation time per hop")] = 0.0
     """Time in µs that a flooded or gossiped message stays at each node that passes it on, on top of what processors are
     charged."""
-    update_interval_s: Interval = 1.0
+    update_interval_s: Annotated[Interval, Label("Delay update interval")] = 1.0
     """Time in seconds between two updates of the delays along routes; inf keeps the first ones."""
-    reconfiguration_interval_s: Interval = 15.0
+    reconfiguration_interval_s: Annotated[Interval, Label("Rerouting interval")] = 15.0
     """Time in seconds between two choices of links and routes; inf keeps the first ones."""
-    reconfiguration_offset_s: Instant = 0.0
+    reconfiguration_offset_s: Annotated[Instant, Label("Rerouting offset")] = 0.0
     """Time in seconds from the start to the first new choice of links and routes; 0 puts it on multiples of the
     interval. Starlink chooses at seconds 12, 27, 42 and 57 of each minute, which is 12 for a start at a full minute."""
-    isl_rate_gbps: Gigabits = 100.0
+    isl_rate_gbps: Annotated[Gigabits, Label("ISL rate")] = 100.0
     """Bit rate in Gbit/s of inter-satellite links, each way, where their shell has no `isl_rate_gbps` of its own; inf
     means no limit."""
-    isl_busy: Share = 0.0
+    isl_busy: Annotated[Share, Label("ISL background load", "%")] = 0.0
     """Share of the time in which every inter-satellite link carries something else, such as the training of a model. No
     packet of that traffic is simulated: each message waits at each such link for as long as it does on average. Routes
     are chosen with it."""
-    isl_burst_mb: Burst = 10.0
+    isl_burst_mb: Annotated[Burst, Label("Background burst size")] = 10.0
     """Size in MB of the other traffic that a message finds before it at a busy link."""
-    isl_priority: Flag = False
+    isl_priority: Annotated[Flag, Label("Priority on ISLs")] = False
     """If true, messages go ahead of other traffic: they only wait for the rest of the packet of 9,000 bytes that is
     being sent."""
-    isl_max_range_km: Range = 5016.0
+    isl_max_range_km: Annotated[Range, Label("ISL range")] = 5016.0
     """Greatest length in km of an inter-satellite link. 5,016 km is where a link at an altitude of 550 km grazes 80
     km."""
-    isl_grazing_altitude_km: Grazing = 80.0
+    isl_grazing_altitude_km: Annotated[Grazing, Label("Grazing altitude")] = 80.0
     """Least height in km that a link's line of sight keeps above a sphere of the equatorial radius, 6,378.137 km; a
     link that dips below it is down."""
-    isl_terminals: Count | None = None
+    isl_terminals: Annotated[Count | None, Label("ISL terminals", counts="terminals")] = None
     """Number of lasers per satellite; when left out, four under isl = "planes", else as many as its links need.
     Permanent links within a plane get lasers first, then links that exist already, then the shortest links."""
-    isl_acquisition_s: Acquisition = 12.0
+    isl_acquisition_s: Annotated[Acquisition, Label("ISL acquisition time")] = 12.0
     """Time in seconds that a newly chosen inter-satellite link takes before it carries anything; Starlink's fastest is
     about 12 s. Links at the start need no such time, and neither do permanent links within a plane, unless an outage
     struck them."""
     gsl_rate_mbps: GslRate = Field(default_factory=GslRate.model_construct)
     """Bit rates of ground-satellite links, up and down, where their station has none of its own."""
-    gsl_policy: Annotated[str, Choice(tuple(GSL_RULES))] = Field(
+    gsl_policy: Annotated[str, Choice(tuple(GSL_RULES)), Label("Ground link policy")] = Field(
         default="all",
         description="Satellites that a station links to, chosen anew at every reconfiguration."
         f" {described({name: rule.does for name, rule in GSL_RULES.items()})}",
     )
-    gsl_best: Count = 1
+    gsl_best: Annotated[Count, Label("Satellites per station")] = 1
     """Number of satellites that a station links to, unless gsl_policy = "all"."""
-    gsl_terminals: Count | None = None
+    gsl_terminals: Annotated[Count | None, Label("Stations per satellite")] = None
     """Number of stations that a satellite serves at once. When left out, it serves all. If too many ask, the stations
     that are best by `gsl_policy` come first, and under "all" the nearest."""
-    gsl_max_range_km: Range | None = None
+    gsl_max_range_km: Annotated[Range | None, Label("Ground link range")] = None
     """Greatest length in km of a ground-satellite link; when given, it replaces the elevation masks."""
-    access_preset: Annotated[str, Choice(ACCESS_PRESETS)] | None = None
+    access_preset: Annotated[
+        Annotated[str, Choice(ACCESS_PRESETS)] | None, Label("Access service", values=_SERVICES)
+    ] = None
     """Service from which `access_delay_ms` and `access_jitter_ms` take their values when left out. They follow from
     Starlink's published round trips between users and their gateways' exchanges, with a median of 25.7 ms in 2025.
     Light takes 7 to 15 ms of that, and a round trip crosses a ground link four times, so 2.7 to 4.6 ms are left for
     each crossing."""
-    access_delay_ms: AccessTime = 0.0
+    access_delay_ms: Annotated[AccessTime, Label("Access delay")] = 0.0
     """Time in ms that a message takes on top of light whenever it crosses a ground-satellite link, up or down, for
     scheduling, frames and gateways. A message between two cities pays it twice."""
-    access_jitter_ms: AccessTime = 0.0
+    access_jitter_ms: Annotated[AccessTime, Label("Access jitter")] = 0.0
     """Mean in ms of an additional time, which each message draws there from an exponential distribution."""
-    ground_relay: Flag = False
+    ground_relay: Annotated[Flag, Label("Ground relays")] = False
     """If true, ground stations pass on the traffic of others."""
-    hybrid: Flag = False
+    hybrid: Annotated[Flag, Label("Fibre between stations")] = False
     """If true, satellites and the fibre between stations form one network, and stations pass on the traffic of
     others."""
-    store_and_forward: Flag = False
+    store_and_forward: Annotated[Flag, Label("Store and forward")] = False
     """If true, a message without a route waits at a satellite or a station, and travels on at the next contact. The
     longest wait is then the default of `consensus.delta_ms`. The first view lasts a little longer than the slowest
     decision, and there is one block a pass."""
-    storage_mb: Megabytes = inf
+    storage_mb: Annotated[Megabytes, Label("Relay storage")] = inf
     """Room in MB that each place has for messages that wait under `store_and_forward`. A message that finds no room is
     lost. inf means no limit."""
-    message_lifetime_s: Interval = inf
+    message_lifetime_s: Annotated[Interval, Label("Message lifetime")] = inf
     """Time in seconds after which a message that is still under way is given up under `store_and_forward`; inf means
     never."""
-    processing_us_per_hop: HopTime = 0.0
+    processing_us_per_hop: Annotated[HopTime, Label("Processing time per hop")] = 0.0
     """Time in µs added to a message's delay for every link on its route. Routes are chosen with it."""
-    mtu_bytes: Count = 9000
+    mtu_bytes: Annotated[Count, Label("Packet size")] = 9000
     """model = "links": Size in bytes of the packets in which messages are switched; smaller ones take longer to
     simulate."""
-    isl_buffer_mb: Megabytes = 1000.0
+    isl_buffer_mb: Annotated[Megabytes, Label("ISL buffer")] = 1000.0
     """model = "links": Size in MB of the queue before each inter-satellite or terrestrial link; messages that arrive
     when it is full are dropped. inf means no limit."""
-    gsl_buffer_mb: Megabytes = 1000.0
+    gsl_buffer_mb: Annotated[Megabytes, Label("Ground link buffer")] = 1000.0
     """model = "links": Size in MB of the queue before each ground-satellite link; messages that arrive when it is full
     are dropped. inf means no limit."""
-    vanished_links: Annotated[Literal["lose", "reroute"], Choice()] = "lose"
+    vanished_links: Annotated[Literal["lose", "reroute"], Choice(), Label("Messages on a broken link")] = "lose"
     """model = "links": Fate of messages on a link that goes away. lose: they are lost. reroute: the node before the
     link sends them another way, except messages of a flood."""
-    loss: Share = 0.0
+    loss: Annotated[Share, Label("Message loss", "%")] = 0.0
     """Share of all messages that are lost, each independently."""
-    terrestrial: Terrestrial = "fibre"
+    terrestrial: Annotated[Terrestrial, Label("Terrestrial links")] = "fibre"
     """Links between stations that need no satellites. none: there are none. fibre: modelled optical fibre. Or a CSV of
     round-trip times."""
-    terrestrial_rate_gbps: Gigabits = 100.0
+    terrestrial_rate_gbps: Annotated[Gigabits, Label("Terrestrial link rate")] = 100.0
     """Bit rate in Gbit/s of every terrestrial link, each way; inf means no limit."""
-    file: DataFile | None = None
+    file: Annotated[DataFile | None, Label("Delay table")] = None
     """model = "matrix": CSV of delays in ms, either with the columns source, target (or from, to) and one_way_ms, or as
     a matrix with a label on each row and column. In place of one_way_ms there can be one_way_p50_ms, a median, or for
     round trips, which are halved, rtt_ms or rtt_p50_ms. With a column of their spread, such as one_way_std_ms or
     rtt_p90_ms (std, p90, p95 or p99), each message draws its delay: the least one, and an exponentially distributed
     time on top."""
-    round_trips: Flag = False
+    round_trips: Annotated[Flag, Label("Round-trip times")] = False
     """model = "matrix": If true, the numbers of a matrix with labels are round-trip times, which are halved, and a pair
     given one way holds both ways. A corner label such as "RTT (ms)" or "one way (ms)" counts more than this key."""
-    regions_file: DataFile | None = None
+    regions_file: Annotated[DataFile | None, Label("Region table")] = None
     """model = "internet": CSV of regions, with the columns region, up_mbps, down_mbps, and a column for each region
     with the mean latency to it in ms. Every message draws its own latency from a Pareto distribution with that mean.
     Each committee names its region."""
-    uplink: Annotated[Literal["until_sent", "until_arrival"], Choice()] = "until_sent"
+    uplink: Annotated[Literal["until_sent", "until_arrival"], Choice(), Label("Uplink occupancy")] = "until_sent"
     """model = "internet": Time for which a large message keeps its sender's uplink from the next one. until_sent: until
     it is sent. until_arrival: until it has arrived, as in SimBlock, though the uplink is idle while the message is on
     its way."""
-    small_below_bytes: WholeOrZero = 1024
+    small_below_bytes: Annotated[WholeOrZero, Label("Small message threshold")] = 1024
     """model = "internet": Size in bytes below which messages neither wait for the uplink nor take time to send."""
-    small_message_ms: MillisecondsOrZero = 0.0
+    small_message_ms: Annotated[MillisecondsOrZero, Label("Small message delay")] = 0.0
     """model = "internet": Extra delay in ms of messages smaller than `small_below_bytes`."""
 
     @property

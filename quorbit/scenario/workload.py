@@ -3,28 +3,29 @@
 from typing import Annotated, Literal
 
 from quorbit.scenario.base import Table
+from quorbit.scenario.labels import Label
 from quorbit.scenario.quantities import Choice, Count, DataFile, Milliseconds, PerSecond, Positive, Text, WholeOrZero
 
 
 class Workload(Table):
     """Rate and size of transactions, and limits on blocks and mempools."""
 
-    transactions_per_s: PerSecond | None = 1000.0
+    transactions_per_s: Annotated[PerSecond | None, Label("Offered load")] = 1000.0
     """Mean number of transactions per second, as a Poisson process. Every replica knows a transaction as soon as it
     arrives. With `[[client]]` tables each client has a rate of its own instead."""
-    transaction_bytes: Count = 250
+    transaction_bytes: Annotated[Count, Label("Transaction size")] = 250
     """Size in bytes of each transaction."""
-    block_max_bytes: WholeOrZero = 1_000_000
+    block_max_bytes: Annotated[WholeOrZero, Label("Block size limit")] = 1_000_000
     """Greatest size in bytes of a block's transactions. The time between blocks is a parameter of the protocol:
     `consensus.parameters.block_interval_ms`, or block_interval_s for longest_chain."""
-    mempool_max_bytes: Count | None = None
+    mempool_max_bytes: Annotated[Count | None, Label("Mempool size")] = None
     """Size in bytes of a replica's mempool, which keeps transactions from its clients until they are committed.
     Transactions that arrive when it is full are dropped. When left out, there is no limit."""
-    share: Annotated[Literal["none", "all"], Choice()] = "all"
+    share: Annotated[Literal["none", "all"], Choice(), Label("Transaction sharing")] = "all"
     """Use of a client's transactions. all: the replica that receives them passes them on to all others, so that any
     leader can propose them. none: only that replica proposes them, when it leads. This is always so in protocols in
     which all propose at once, such as mysticeti."""
-    share_interval_ms: Milliseconds = 50.0
+    share_interval_ms: Annotated[Milliseconds, Label("Sharing interval")] = 50.0
     """share = "all": Time in ms for which a replica collects transactions before it passes them on together. The
     default is that of Diem's shared mempool."""
 
@@ -32,15 +33,15 @@ class Workload(Table):
 class Client(Table):
     """A client that submits transactions to a replica from a place of its own."""
 
-    at: Text
+    at: Annotated[Text, Label("Client location")]
     """Endpoint of the client: sat/SHELL/PLANE/INDEX, gs/NAME, net/NAME, or in a laboratory the place of a replica, such
     as lab/0."""
-    to: Text = "nearest"
+    to: Annotated[Text, Label("Client's replica")] = "nearest"
     """Replica that the client submits to, such as replica/3. nearest is the replica with the least delay when a
     transaction is sent, whether it is up or not."""
-    transactions_per_s: Positive | None = None
+    transactions_per_s: Annotated[Positive | None, Label("Client load")] = None
     """Mean number of transactions per second, as a Poisson process. A client needs this or a `trace`."""
-    trace: DataFile | None = None
+    trace: Annotated[DataFile | None, Label("Transaction file")] = None
     """CSV of transactions to submit instead, one on each line: a column at_s and, if wanted, a column bytes."""
 
     @property

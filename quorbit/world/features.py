@@ -13,12 +13,13 @@ from dataclasses import dataclass
 from enum import Enum
 from functools import cache
 from math import inf
-from typing import Final, get_args
+from typing import Final
 
+from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
 from quorbit.scenario import Scenario
-from quorbit.scenario.base import Table
+from quorbit.scenario.labels import tables_in
 from quorbit.scenario.lines import KeyPath
 from quorbit.scenario.mistakes import ABSENT, Mistake, key_text
 
@@ -215,20 +216,13 @@ def features_of(scenario: Scenario) -> Features:
     return Features(tuple(found.values()))
 
 
-def scenario_keys(table: type[Table] = Scenario) -> dict[str, FieldInfo]:
+def scenario_keys(table: type[BaseModel] = Scenario) -> dict[str, FieldInfo]:
     """Return every key that a scenario can have, by its dotted name without list indices."""
     keys: dict[str, FieldInfo] = {}
     for name, field in table.model_fields.items():
-        inner = [scenario_keys(each) for each in _tables_in(field.annotation)]
+        inner = [scenario_keys(each) for each in tables_in(field.annotation)]
         keys |= {f"{name}.{key}": each for found in inner for key, each in found.items()} or {name: field}
     return keys
-
-
-def _tables_in(annotation: object) -> Iterator[type[Table]]:
-    if isinstance(annotation, type) and issubclass(annotation, Table):
-        yield annotation
-    for argument in get_args(annotation):
-        yield from _tables_in(argument)
 
 
 @cache

@@ -1,0 +1,172 @@
+"""Labels and units of scenario keys, and their values as people read them: "Block size", "10 MB".
+
+A key declares its label in its annotation: `block_max_bytes: Annotated[WholeOrZero, Label("Block size")]`. The unit
+follows from the end of the key's name, unless the label states one. Protocol parameters are labelled from their names.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from datetime import date, datetime
+from pathlib import PurePath
+from typing import Final, get_args
+
+from pydantic import BaseModel
+
+from quorbit.network.menu import Key
+
+UNITS: Final = {
+    "_per_cm2_s": "1/(cm² s)",
+    "_us_per_mb": "µs/MB",
+    "_us_per_hop": "µs",
+    "_bytes_per_s": "B/s",
+    "transactions_per_s": "tx/s",
+    "_per_s": "1/s",
+    "_bytes": "B",
+    "_deltas": "Δ",
+    "_gbps": "Gbit/s",
+    "_mbps": "Mbit/s",
+    "_deg": "°",
+    "_km": "km",
+    "_mb": "MB",
+    "_ms": "ms",
+    "_us": "µs",
+    "_m": "m",
+    "_s": "s",
+}
+"""Units by the end of a name; the first match counts."""
+PERCENT: Final = "%"
+"""The unit of a share, which scenarios give from 0 to 1."""
+_PREFIXES: Final = ((1e12, "T"), (1e9, "G"), (1e6, "M"), (1e3, "k"))
+_FILE: Final = re.compile(r".+\.(csv|tsv|txt|md|json|tle|xml|kvn|toml)", re.IGNORECASE)
+
+
+@dataclass(frozen=True)
+class Label:
+    """The name of a key in tables, figures and sentences, and how its values are written."""
+
+    text: str
+    """The name, capitalised as a heading and without the unit: "Block interval"."""
+    unit: str = ""
+    """The unit, if the key's name does not end in one."""
+    counts: str = ""
+    """The plural noun that follows a number without a unit in a sentence: "replicas"."""
+    values: Mapping[str, str] = field(default_factory=dict, hash=False)
+    """Names of values that need more than a space for each underscore: `{"pbft": "PBFT"}`. They must make sense without
+    the label. A flag has the entries "true" and "false"."""
+
+    @property
+    def heading(self) -> str:
+        """The label of an axis or a column of plain numbers: "Block interval (s)". Sizes carry their own units."""
+        return f"{self.text} ({self.unit})" if self.unit and self.unit != "B" else self.text
+
+    @property
+    def noun(self) -> str:
+        """The name inside a sentence: "block interval", but "ISL rate"."""
+        return self.text if self.text[1:2].isupper() else self.text[:1].lower() + self.text[1:]
+
+    def number(self, value: float) -> str:
+        """Format a number for use under `heading`: "0.5", "10 MB"."""
+        if math.isinf(value):
+            return "unlimited"
+        if self.unit == "B":
+            size, prefix = next((each for each in _PREFIXES if value >= each[0]), (1, ""))
+            return f"{_digits(value / size)} {prefix}B"
+        return _digits(100 * value if self.unit == PERCENT else value)
+
+    def value(self, value: object) -> str:
+        """Format a value with its unit, for use under `text`: "0.5 s", "10 MB", "PBFT"."""
+        match value:
+            case bool():
+                return self.values.get(str(value).lower(), "yes" if value else "no")
+            case int() | float():
+                plain = not self.unit or self.unit == "B" or math.isinf(value)
+                return self.number(value) + ("" if plain else self.unit if self.unit == "°" else f" {self.unit}")
+            case list() | tuple():
+                return ", ".join(map(self.value, value)) or "none"
+            case Mapping():
+                return ", ".join(label_from_name(str(name)).phrase(each) for name, each in value.items()) or "none"
+            case datetime():
+                return f"{value:%Y-%m-%d %H:%M:%S}".removesuffix(":00").removesuffix(" 00:00")
+            case date():
+                return value.isoformat()
+            case _:
+                return self._name(str(value))
+
+    def phrase(self, value: object) -> str:
+        """Format a value so that it makes sense without the label: "16 replicas", "loss 1 %", "PBFT"."""
+        text = self.value(value)
+        if isinstance(value, bool):
+            return text if self.values else self.noun if value else f"no {self.noun}"
+        if isinstance(value, str):
+            return f"no {self.noun}" if text == "none" else text
+        if isinstance(value, int | float) and math.isinf(value):
+            return f"{text} {self.noun}"
+        if isinstance(value, int | float) and self.counts:
+            return f"{text} {self.counts.removesuffix('s') if value == 1 else self.counts}"
+        return text if isinstance(value, int | float) and self.unit not in ("", PERCENT) else f"{self.noun} {text}"
+
+    def _name(self, name: str) -> str:
+        if name in self.values:
+            return self.values[name]
+        if _FILE.fullmatch(name):
+            return PurePath(name).name
+        return name.replace("_", " ") if name.isidentifier() else name
+
+
+def _digits(value: float) -> str:
+    return f"{value:,}" if isinstance(value, int) else f"{value:,.12g}"
+
+
+def unit_of_name(name: str) -> str:
+    """Return the unit in which a name ends, or ""."""
+    return next((unit for ending, unit in UNITS.items() if f"_{name}".endswith(ending)), "")
+
+
+def label_from_name(name: str) -> Label:
+    """Make a label for a name that declares none: `block_interval_s` is "Block interval", in s."""
+    ending = next((ending for ending in UNITS if name.endswith(ending) and ending.startswith("_")), "")
+    words = (name.removesuffix(ending) or name).replace("_", " ").strip()
+    return Label(words[:1].upper() + words[1:], unit_of_name(name))
+
+
+def label_of_key(key: Key) -> Label:
+    """Return the label of a key that a fault, a network model or a kind of dissemination declares."""
+    return Label(key.label, PERCENT if key.values == "positive share" else "")
+
+
+def declared_labels(table: type[BaseModel], prefix: str = "") -> Iterator[tuple[str, Label | None]]:
+    """Yield each key of a table that holds a value, dotted, with its label; None if it declares none."""
+    for name, key in table.model_fields.items():
+        if inner := list(tables_in(key.annotation)):
+            for each in inner:
+                yield from declared_labels(each, f"{prefix}{name}.")
+        else:
+            label = next((each for each in key.metadata if isinstance(each, Label)), None)
+            yield f"{prefix}{name}", label and replace(label, unit=label.unit or unit_of_name(name))
+
+
+def tables_in(annotation: object) -> Iterator[type[BaseModel]]:
+    """Yield the classes of tables that a key's type refers to."""
+    if isinstance(annotation, type) and issubclass(annotation, BaseModel):
+        yield annotation
+    for each in get_args(annotation):
+        yield from tables_in(each)
+
+
+def find_label(table: type[BaseModel], key: str) -> Label:
+    """Return the label of a key as `--set` takes it, such as `shell.0.planes`, `shell.s1.planes` or `shell[0].planes`.
+
+    Any other key, such as a protocol's parameter, is labelled from its name.
+    """
+    labels = dict(declared_labels(table))
+    parts = re.sub(r"\[(\w+)\]", r".\1", key).split(".")
+    plain = [part for part in parts if not part.isdecimal()] or parts
+    without_name = ([*plain[:index], *plain[index + 1 :]] for index in range(1, len(plain) - 1))
+    for candidate in (plain, *(() if "parameters" in plain else without_name)):
+        if (label := labels.get(".".join(candidate))) is not None:
+            return label
+    return label_from_name(plain[-1])
