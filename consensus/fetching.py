@@ -2,13 +2,13 @@
 
 A replica does not know the rate of its links, and answers share their queues with proposals and votes. So:
 
-- A `Request` has one answer under way at a time. The first answer is small. The next is twice as large while round
+- A `Request` has one answer in flight at a time. The first answer is small. The next is twice as large while round
   trips stay below 2Δ and grow by less than Δ/4, and half as large otherwise: the idea of LEDBAT (RFC 6817).
 - A request without an answer goes to the next peer after 2Δ, or twice a recent round trip. That timeout doubles with
   every retry, up to 8Δ.
 - A peer that answers with less than it was asked for loses its turn, and no turn lasts longer than 32Δ. A Byzantine
   peer can therefore delay a fetch, but not stop it.
-- An `AnswerQuota` serves each peer twice the bytes that the replica holds, and beyond that one small answer per 2Δ.
+- An `AnswerQuota` serves each peer twice the bytes that the replica stores, and beyond that one small answer per 2Δ.
 """
 
 from __future__ import annotations
@@ -21,21 +21,21 @@ from quorbit.consensus.replica import Seat
 from quorbit.consensus.types import ReplicaId
 
 MAX_ANSWER_BYTES = 8_000_000
-"""The size at which an answer ends, whatever was asked for."""
+"""The upper limit on the size of an answer, regardless of the size requested."""
 HEADER_BYTES = 64
 """The approximate size of a block without its transactions."""
 ROUNDS = 3
-"""Times that every replica is asked for a block before it is given up: it may lie on a branch that all have pruned."""
+"""Number of times that each peer is asked for a block before the fetch is abandoned. All may have pruned the block."""
 BACKOFF_DELTAS = 8
 """The longest timeout that retries alone lead to, in multiples of Δ."""
 TURN_DELTAS = 32
-"""The longest time for which one peer is asked again and again, and the longest timeout, in multiples of Δ."""
+"""Limit on one peer's turn (consecutive requests to that peer) and on any timeout, in multiples of Δ."""
 
 Item = TypeVar("Item")
 
 
 def block_bytes(block: Block) -> int:
-    """Return the size that a block counts with in an answer."""
+    """Return the size of a block, header included, as counted against the size limit of an answer."""
     return HEADER_BYTES + block.payload.size_bytes
 
 
@@ -47,7 +47,7 @@ class Request:
     """
 
     def __init__(self, seat: Seat, source: ReplicaId, due_ns: int) -> None:
-        """`source` is the first peer to ask, at `due_ns`."""
+        """Schedule the first request, to the peer `source`, for the time `due_ns`."""
         self.due_ns = due_ns
         self.max_bytes = MIN_ANSWER_BYTES
         self.unanswered = 0
@@ -64,7 +64,7 @@ class Request:
 
     @property
     def under_way(self) -> bool:
-        """True if a peer has been asked and its answer has not come."""
+        """True if a request has been sent and is still unanswered."""
         return bool(self._sent_ns)
 
     @property
@@ -73,7 +73,7 @@ class Request:
         return self.unanswered >= ROUNDS * self._seat.committee.n
 
     def add_source(self, peer: ReplicaId) -> None:
-        """Note a peer that claims to have the data: it is asked before those that do not, once."""
+        """Record that `peer` claims to have the data. The next retry goes to such a peer first, once per peer."""
         if peer not in self._sources:
             self._sources[peer], self.unanswered = True, 0
 
@@ -96,9 +96,10 @@ class Request:
         return peer
 
     def answered(self, peer: ReplicaId, now_ns: int, size_bytes: int, *, complete: bool = False) -> bool:
-        """Adapt to an answer, and make the next request due now; False if the answer under way is still awaited.
+        """Adapt size and timeout to an answer from `peer`, and make the next request due now.
 
-        `complete` says that the answer could not have been longer, although it has less than `max_bytes`.
+        Returns False, and changes nothing, if this answer does not replace the one that is still awaited. `complete`
+        means that the peer had nothing more to send, although the answer is smaller than `max_bytes`.
         """
         full = complete or size_bytes >= self.max_bytes
         if peer in self._sent_ns:
@@ -131,7 +132,7 @@ class Request:
         self._timeout_ns = min(max(needed_ns, self._timeout_ns * 7 // 8), TURN_DELTAS * delta_ns)
 
     def _end_turn(self) -> None:
-        """Forget what was measured: the route to the next peer is another one."""
+        """Reset the answer size and the measured round trip, because the next peer is reached by a different route."""
         self.max_bytes, self._fastest_ns = MIN_ANSWER_BYTES, None
 
     def _after(self, peer: ReplicaId) -> ReplicaId:
@@ -139,9 +140,9 @@ class Request:
 
 
 class AnswerQuota:
-    """The bytes that a replica serves to each peer: a leaky bucket that is twice as large as all that it holds.
+    """A limit on the bytes that a replica serves to each peer: a leaky bucket twice the size of all its blocks.
 
-    An honest peer needs each block once. The replica adds the size of every block that it takes in to `held_bytes`.
+    An honest peer needs each block once. The replica must add the size of every block that it stores to `held_bytes`.
     """
 
     __slots__ = ("_delta_ns", "_served", "held_bytes")
@@ -155,8 +156,11 @@ class AnswerQuota:
     def take(
         self, peer: ReplicaId, now_ns: int, items: Iterable[Item], size: Callable[[Item], int], max_bytes: int
     ) -> tuple[Item, ...]:
-        """Return the first of `items`, up to the one with which they reach `max_bytes`; none if `peer` is over its
-        quota."""
+        """Return the leading `items` to send to `peer`, and charge them to its quota.
+
+        The answer ends with the item that reaches `max_bytes` or the quota. It is empty if the quota is already used
+        up.
+        """
         served, then_ns = self._served.get(peer, (0, now_ns))
         served = max(0, served - (now_ns - then_ns) * MIN_ANSWER_BYTES // (2 * self._delta_ns))
         left = 2 * self.held_bytes + MIN_ANSWER_BYTES - served

@@ -1,4 +1,4 @@
-"""Random generators from one root seed, one for each named consumer: a new consumer changes no other's draws."""
+"""Named random streams derived from one root seed. Adding a stream does not change the values of any other."""
 
 from __future__ import annotations
 
@@ -9,21 +9,24 @@ import numpy as np
 
 
 def seed_bytes(seed: int, name: str) -> bytes:
-    """A seed of 32 bytes that depends on the root seed and on the consumer's name only."""
+    """Derive a 32-byte seed that depends only on the root seed and the stream's name."""
     return blake2b(name.encode(), key=str(seed).encode()[:64], digest_size=32).digest()
 
 
 def python_random(seed: int, name: str) -> random.Random:
-    """A generator of the standard library, for replicas: `consensus/` does not import numpy."""
+    """Return the stream `name` as a `random.Random`. Replicas need this type: `consensus/` does not import numpy."""
     return random.Random(int.from_bytes(seed_bytes(seed, name), "big"))
 
 
 def numpy_random(seed: int, name: str) -> np.random.Generator:
-    """A numpy generator (PCG64), for channels and workloads."""
+    """Return the stream `name` as a numpy generator (PCG64), for channels and workloads."""
     return np.random.Generator(np.random.PCG64(int.from_bytes(seed_bytes(seed, name), "big")))
 
 
 def drawn(seed: int, name: str, count: int, total: int) -> list[int]:
-    """`count` out of `total` places, ascending. A larger count has those of a smaller one, and more."""
+    """Sample `count` distinct indices from `range(total)`, in ascending order.
+
+    With the same seed and name, a larger sample contains every smaller one.
+    """
     chosen: list[int] = np.sort(numpy_random(seed, name).permutation(total)[:count]).tolist()
     return chosen

@@ -1,8 +1,8 @@
-"""Transactions on their way from clients to mempools, and from one replica's mempool to the others.
+"""Delivery of transactions from clients to mempools, and from one replica's mempool to the others.
 
-This is no part of consensus and shares only the bus with it. A transaction that is lost on its way to a replica stays
-lost. Replicas that share transactions do so in batches, and request a batch that was lost. A replica's CPU hashes what
-arrives, in turn with messages; where hashing takes no time, transactions do not wait. Sharing takes no CPU time.
+This is not part of consensus and shares only the bus with it. A client does not resend a lost transaction. Replicas
+share transactions in batches, and request a batch that was lost. A replica's CPU hashes incoming transactions in the
+same queue as messages; if hashing takes no time, transactions do not wait. Sharing takes no CPU time.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ _REASONS = {int(drop): drop.name.lower() for drop in Drop}
 BATCH_BYTES = 16
 """Size of a batch's header: the lane, and the number of the first transaction."""
 REQUEST_BYTES = 24
-"""Size of a request: the lane, the number of the first transaction, and how many."""
+"""Size of a request: the lane, the number of the first transaction, and the count."""
 
 
 class Transaction(NamedTuple):
-    """A transaction on its way from a client to a replica."""
+    """A transaction in transit from a client to a replica."""
 
     submitted_ns: int
     size_bytes: int
@@ -45,7 +45,7 @@ class Transaction(NamedTuple):
 
 
 class Batch(NamedTuple):
-    """Transactions `first` to `end - 1` of a lane, on their way from the replica at which they entered to others."""
+    """Transactions `first` to `end - 1` of a lane, in transit from the replica that owns the lane to its peers."""
 
     lane: int
     first: int
@@ -65,7 +65,7 @@ Parcel = Transaction | Batch | Request
 class Intake:
     """Puts transactions into the mempools of all replicas of a run, and shares them between replicas.
 
-    `receivers[i]` takes whatever arrives at replica i: transactions, and messages for its host.
+    `receivers[i]` handles everything that arrives at replica i: transactions, and messages for its host.
     """
 
     def __init__(
@@ -79,8 +79,11 @@ class Intake:
         patience_ns: int,
         singled_out: Collection[int] = (),
     ) -> None:
-        """Without a `share_interval_ns` nothing is shared; a lost batch is requested again after `patience_ns`. Clients
-        that are `singled_out` get lanes of their own."""
+        """Prepare the intake. Replicas share new transactions after `share_interval_ns`, or never if it is None.
+
+        A lost batch is requested again after `patience_ns`. The clients in `singled_out` get lanes of their own, so
+        that a censor can omit them.
+        """
         self.receivers: list[Receiver] = [partial(self._deliver, replica) for replica in range(len(hosts))]
         self._lanes = lanes
         self._hosts = hosts
@@ -91,7 +94,7 @@ class Intake:
         self._patience_ns = patience_ns
         self._singled_out = singled_out
         self._shared = Counter[int]()
-        """Number of the first transaction of each lane that its replica has not shared yet."""
+        """For each lane, the number of the first transaction that has not been shared yet."""
         self._due = [False] * len(hosts)
 
     def open(self, bus: Bus[Parcel], clients: Sequence[tuple[Stream, Aim]]) -> None:
@@ -121,13 +124,16 @@ class Intake:
     # Replicas
 
     def lost(self, parcel: object, reason: str, now_ns: int) -> None:
-        """Record that something was lost, if it is a transaction."""
+        """Record the loss of `parcel` if it is a transaction; ignore any other kind of message."""
         if isinstance(parcel, Transaction):
             self._lanes.lose(reason, now_ns)
             self._lanes.clients[parcel.client].lost[reason] += 1
 
     def _deliver(self, replica: int, parcel: Envelope | Parcel, due_ns: int) -> int | None:
-        """Take what arrives at a replica; returns when it may be forwarded to others, as `Host.deliver` does."""
+        """Handle a message, transaction, batch or request that arrives at `replica`.
+
+        Returns the earliest time at which it may be relayed, or None if it is lost, as `Host.deliver` does.
+        """
         if isinstance(parcel, Envelope):
             return self._hosts[replica].deliver(parcel, due_ns)
         now_ns = self._hosts[replica].admit(self._size_bytes(parcel), due_ns)

@@ -1,17 +1,17 @@
-"""The host: drives one replica and does what it asks for, in order.
+"""The host: feeds events to one replica and carries out its effects, in order.
 
 Rules of this file:
 
-- One event at a time. A handler of the replica returns effects, which are carried out before the next event. Messages
-  to itself come back as events after that, so that nothing is re-entered.
-- There are two clocks. `due_ns` is when something comes, by the network's clock. `_now_ns` is the host's own, which
-  runs ahead while its CPU works: a message that arrives at t, when the CPU is free at b, is handled at max(t, b) plus
-  the time to check it, and whatever it causes leaves from then on.
-- So a crash can come before the CPU gets to something that has already been accepted. Whenever `_now_ns` has moved on,
-  `_crashes_first` tells, and the rest of the event is lost. Only what was persisted before stays.
-- What a replica raises, and an effect that cannot be carried out, ends the run with a `ProtocolError`, made here. All
-  other exceptions are mistakes of ours.
-- A run has millions of deliveries. What `deliver` and `_carry` need is looked up or decided once, in the constructor.
+- One event at a time. A handler of the replica returns effects, which are carried out before the next event. The
+  replica's messages to itself come back as events after that, so no handler is re-entered.
+- There are two clocks. `due_ns` is the time at which an event arrives, by the network's clock. `_now_ns` is the host's
+  clock, which runs ahead while the CPU works. A message that arrives at t, when the CPU is free at b, is handled at
+  max(t, b) plus the time to verify it. Its effects begin at that time.
+- A replica can therefore crash before its CPU reaches an event that was already accepted. Whenever `_now_ns` advances,
+  `_crashes_first` checks for this, and the rest of the event is lost. Only persisted state survives.
+- An exception from the replica, or an invalid effect, ends the run with a `ProtocolError`, which is built here. Any
+  other exception is a bug in Quorbit.
+- A run has millions of deliveries, so the constructor precomputes everything that `deliver` and `_carry` need.
 """
 
 from __future__ import annotations
@@ -55,14 +55,14 @@ from quorbit.node.trace import Trace
 from quorbit.node.wire import Envelope
 
 _OWN_MESSAGES = 10_000
-"""Number of messages to itself because of one event from which on a replica is taken to answer itself for ever."""
+"""Limit on the messages that a replica sends to itself after one event. Reaching it counts as an endless loop."""
 _FIRINGS = 10_000
 _MOMENT_NS = 100_000
-"""A replica whose timers fire more than `_FIRINGS` times within this time in ns is taken to set them without end."""
+"""A replica whose timers fire more than `_FIRINGS` times within this many ns counts as being in an endless loop."""
 
 
 class Timer:
-    """One setting of a replica's timer. When the replica sets the timer anew, another object takes this one's place."""
+    """A pending timer of a replica. Setting the timer again replaces this object, which cancels the earlier timeout."""
 
     __slots__ = ("name",)
 
@@ -73,12 +73,12 @@ class Timer:
 Details = ParamSpec("Details")
 Answer = TypeVar("Answer")
 Event: TypeAlias = Envelope | Message | Timer | str
-"""An event of a replica: an envelope from another one, a message to itself, a timer, or the name of the method by which
-it starts."""
+"""An input to a replica: an envelope from a peer, a message to itself, a timer, or the name of a start-up method."""
 
 
 class Host:
-    """Hosts one replica: signs and sends, checks and delivers, persists, keeps timers, records."""
+    """Runs one replica: signs and sends its messages, verifies and delivers incoming ones, persists its state, keeps
+    its timers, and records its facts in the trace."""
 
     def __init__(
         self,
@@ -94,20 +94,21 @@ class Host:
         windows_down: Sequence[tuple[int, int | None]] = (),
         processor: Processor | None = None,
     ) -> None:
-        """`spawn` makes the replica, at the start and after each crash. `processor` takes the place of an ordinary CPU.
+        """Prepare the host. `spawn` creates the replica, at the start and after each crash.
 
-        `windows_down` are the times in ns from a crash to the restart, earliest first; they neither overlap nor touch.
+        `windows_down` lists the (crash, restart) times in ns, in ascending order; they must neither overlap nor touch.
+        `processor`, if given, replaces the default model of the CPU.
         """
-        # What every delivery needs is set first, so that it is close together in memory.
+        # The attributes that every delivery reads are set first, so that they are close together in memory.
         self._replica: StateMachine | None = None
         self._now_ns = 0
         self.processor = processor or Processor(cpu)
-        """The modelled CPU, with an account of its work."""
+        """The modelled CPU, which also accounts for its busy time."""
         self._charges = cpu.takes_time
         self._aggregated = contract.n if cpu.verification == "aggregate" else 0
         self._take_in: Callable[[Envelope, int, int], int | None] | None = None
-        """What is done with a message before the replica gets it; None if that is nothing, as in most runs. It returns
-        the time at which it is done, or None if the message is lost."""
+        """The step that runs before the replica gets a message; None if there is no such step, as in most runs. It
+        returns the time at which it finishes, or None if the message is lost."""
         if windows_down or trace.observes_received:
             self._take_in = self._report_and_check
         elif cpu.takes_time:
@@ -120,7 +121,7 @@ class Host:
         self.me = me
         self.contract = contract
         self.receiver_down = 0
-        """Number of messages that came while the replica was not running."""
+        """Number of messages that arrived while the replica was down."""
         self.crashes_ns: list[int] = []
         """The times in ns at which the replica has crashed."""
         self._event: Event = "__init__"
@@ -128,7 +129,7 @@ class Host:
         self._spawn = spawn
         self._clock, self._store = clock, store
         self._bus: Bus[Envelope] | None = None
-        self._timers: dict[str, Timer] = {}  # those that are set, by name
+        self._timers: dict[str, Timer] = {}  # pending timers, by name
         self._fired = self._firing_since_ns = 0
         self._own: deque[Message] = deque()  # messages to itself, which wait until the event is over
         self._do: dict[type[Effect], Callable[..., None]] = {
@@ -165,9 +166,9 @@ class Host:
         return self._replica is not None
 
     def blame(self, event: Event, fault: str, frames: Sequence[FrameSummary] = (), verb: str = "") -> ProtocolError:
-        """The error that ends the run: what the replica did with an event, and where in its code.
+        """Build the `ProtocolError` that reports the replica's `fault` in handling `event`, with the source line.
 
-        `frames` are those of a traceback, the innermost last. Those up to the host's own are left out. For `verb` see
+        `frames` is a traceback, innermost last; the host's frames and their callers are omitted. For `verb` see
         `Contract.place`.
         """
         ours = max((number for number, frame in enumerate(frames, 1) if frame.filename == __file__), default=0)
@@ -177,8 +178,8 @@ class Host:
     def deliver(self, envelope: Envelope, due_ns: int) -> int | None:
         """Take a message from the bus: verify it, hand it to the replica, and carry out the effects.
 
-        Returns the time at which its signature was found good, from which on it may be passed on to others; None if the
-        message is lost or its signature bad.
+        Returns the time at which the signature was verified, which is the earliest time to relay the message. Returns
+        None if the message is lost or its signature is invalid.
         """
         replica = self._replica
         if replica is None:
@@ -208,7 +209,8 @@ class Host:
         return now_ns
 
     def _report_and_check(self, envelope: Envelope, due_ns: int, now_ns: int) -> int | None:
-        """Report a message to observers and verify it, unless the replica crashes before that is done."""
+        """Report a message to observers and verify it. Returns the finishing time, or None if the replica crashes
+        first."""
         self._trace.received(due_ns, self.me, envelope)
         self._now_ns = self.processor.check(envelope, due_ns, now_ns) if self._charges else now_ns
         if self._windows_down and self._crashes_first():
@@ -217,8 +219,10 @@ class Host:
         return self._now_ns
 
     def admit(self, size_bytes: int, due_ns: int) -> int | None:
-        """Hash transactions for the mempool, in turn with messages. Returns the time at which that is done; None if the
-        replica is down or crashes before."""
+        """Charge the CPU for hashing incoming transactions, which share its queue with messages.
+
+        Returns the finishing time, or None if the replica is down or crashes first.
+        """
         if self._replica is not None:
             if not self.processor.hashes:
                 return due_ns
@@ -236,7 +240,7 @@ class Host:
             self._hear_own()
 
     def _hear_own(self) -> None:
-        """Hand the replica its messages to itself, until there are no more."""
+        """Deliver the messages that the replica has sent to itself, until none is left."""
         began_ns = self._now_ns
         for _ in range(_OWN_MESSAGES):
             message = self._own.popleft()
@@ -249,12 +253,12 @@ class Host:
             raise self.blame(self._event, f"goes on answering itself, {_OWN_MESSAGES:,} times by now")
         if self._now_ns == began_ns:
             raise TimeStandsStillError(began_ns)
-        # A committee of one may answer itself for ever, and only this CPU's time passes. The network's clock has to go
-        # on as well, or the run would never end.
+        # A committee of one may answer itself for ever, which advances only this host's clock. The network's clock must
+        # advance too, or the run would never end.
         self._clock.at(self._now_ns, self._go_on)
 
     def _carry(self, effects: Sequence[Effect]) -> None:
-        """Carry out effects in their order, and let the CPU do the work that they cause."""
+        """Carry out effects in order, and charge the CPU for the work that they cause."""
         if type(effects) not in (list, tuple):
             raise self.blame(self._event, f"returned {shown(effects)}, which is no list or tuple of effects")
         do = self._do
@@ -262,7 +266,7 @@ class Host:
             for effect in effects:
                 do[type(effect)](effect)
                 if self._windows_down and self._crashes_first():
-                    # Only what has been persisted by now is left of this event.
+                    # Only the state persisted so far survives this event.
                     self._own.clear()
                     return
         except Exception as error:
@@ -278,7 +282,7 @@ class Host:
     def _call(
         self, event: Event, handler: Callable[Details, Answer], *details: Details.args, **more: Details.kwargs
     ) -> Answer:
-        """Have the replica handle an event. Raises `ProtocolError` for whatever it raises."""
+        """Call the replica's `handler` for `event`. Any exception from the handler is raised as a `ProtocolError`."""
         self.handling = event
         try:
             answer = handler(*details, **more)
@@ -291,12 +295,12 @@ class Host:
         return self.blame(event, f"raised {error_text(error)}", extract_tb(error.__traceback__), "raised at")
 
     def _go_on(self, _: object, due_ns: int) -> None:
-        """Go on with messages to itself, for which one event was not enough."""
+        """Resume delivering the replica's messages to itself, after a pause that let the network's clock advance."""
         if self._replica is not None and self._own:
             self._hear_own()
 
     def _boot(self, _: object, due_ns: int) -> None:
-        """Start a new replica with what the one before it had persisted."""
+        """Create the replica and start it with the state that was persisted before the last crash, if any."""
         self._now_ns = due_ns
         self._replica = replica = self._call("__init__", self._spawn)
         if due_ns > 0:
@@ -304,7 +308,7 @@ class Host:
         self._carry_out("on_start", self._call("on_start", replica.start, self._store.recover(), due_ns))
 
     def _crash(self, _: object, due_ns: int) -> None:
-        """End the replica: its state, its timers and the queue of its CPU are lost."""
+        """Crash the replica: its volatile state, its timers and the queue of its CPU are lost."""
         self._replica = None
         self._timers.clear()
         self.processor.crash(due_ns)
@@ -313,7 +317,7 @@ class Host:
         self._trace.stopped(due_ns, self.me)
 
     def _crashes_first(self) -> bool:
-        """True if the replica crashes before its busy CPU gets to what the host is doing."""
+        """Return True if the next crash is due before the busy CPU reaches the host's current time, `_now_ns`."""
         windows = self._windows_down
         upcoming = bisect_right(windows, self._clock.now_ns, key=itemgetter(0))
         return upcoming < len(windows) and windows[upcoming][0] <= self._now_ns
@@ -360,7 +364,7 @@ class Host:
         self._trace.sent(self._now_ns, envelope, due_ns, taken_ns)
 
     def _send_each(self, targets: Sequence[ReplicaId], envelope: Envelope, taken_ns: int) -> None:
-        """Send a message that is sealed already to some of the others, a copy to each."""
+        """Send a copy of a signed envelope to each of `targets`, except this replica."""
         assert self._bus is not None, "attach() comes first"
         for to in targets:
             if to != self.me:
@@ -369,17 +373,19 @@ class Host:
                 self._trace.sent(self._now_ns, copy, due_ns, taken_ns)
 
     def _check_first(self, kind: type, effect: Persist | Send | Broadcast) -> None:
-        """Check the first value of each type; to check all would take too long. This calls methods of the protocol,
-        which may not return: so the watchdog has to see it as a handler."""
+        """Validate `effect`, the first to carry a value of type `kind`. Validating every value would be too slow.
+
+        Validation calls methods of the protocol, which may hang, so the watchdog must see it as a running handler.
+        """
         self.handling = self._event
         self.contract.check(effect)
         self.handling = None
         self.contract.checked.add(kind)
 
     def _sealed(self, message: Message, to: ReplicaId | None = None, second_copy: bool = False) -> Envelope:
-        """Sign a message and put it into an envelope. A Byzantine replica may have put a signature of its own there.
+        """Sign a message and wrap it in an envelope. A signature that a Byzantine replica has already set is kept.
 
-        A block's time begins before its proposal is signed.
+        A block's proposal time is recorded here, before signing.
         """
         block = message.proposes()
         if block is not None:
@@ -401,7 +407,7 @@ class Host:
         self._timers.pop(effect.timer, None)
 
     def _fire(self, timer: Timer, due_ns: int) -> None:
-        """Fire a timer when the CPU is free, unless the replica has cancelled it or set it anew."""
+        """Fire a timer when the CPU is free, unless the replica has cancelled it or set it again."""
         if self._replica is None or self._timers.get(timer.name) is not timer:
             return
         del self._timers[timer.name]
@@ -443,7 +449,7 @@ class Host:
 
 
 def _handler_of(event: Event) -> str:
-    """The method that protocol authors write for an event, with what it is called with, for error messages."""
+    """Describe the handler call for `event` in an error message, such as `on_timer('view')`."""
     if isinstance(event, Envelope):
         return f"on_message({type(event.message).__name__} from replica {event.sender})"
     if isinstance(event, Message):

@@ -2,7 +2,7 @@
 
 Without clients, every replica knows a transaction as soon as it arrives. A chain takes transactions in order, so a
 child's payload begins where its parent's ended: transactions cause no events, and forks need no bookkeeping. With
-clients, `node.lanes` does the same for each replica at which transactions enter.
+clients, `node.lanes` keeps one such sequence for each replica at which transactions enter.
 """
 
 from __future__ import annotations
@@ -29,54 +29,56 @@ _CHUNK, _LARGEST_CHUNK = 4096, 1 << 20
 
 
 class Pool(Protocol):
-    """All transactions of a run, wherever they come from."""
+    """The interface to all transactions of a run, with or without clients."""
 
     @property
     def drops(self) -> Counter[str]:
-        """Numbers of transactions that never got into a mempool, by reason."""
+        """Number of transactions that never entered a mempool, by reason."""
 
     def payloads(self, me: ReplicaId) -> Payloads:
-        """The function from which replica `me` gets its payloads."""
+        """Return the function that builds the payloads of replica `me`."""
 
     def valid(self, payload: AnyPayload, parent: Block, now_ns: int) -> bool:
-        """Check that a payload proposed at `now_ns` was submitted by then and continues its parent's."""
+        """Return True if the payload's transactions were submitted by `now_ns` and directly follow those of
+        `parent`."""
 
     def arrived(self, now_ns: int) -> int:
-        """The number of transactions submitted by `now_ns`."""
+        """Return the number of transactions submitted by `now_ns`."""
 
     def lost(self, now_ns: int) -> int:
-        """The number of transactions lost by `now_ns` on the way to a mempool, without those that a mempool refused."""
+        """Return the number of transactions lost in the network by `now_ns`. Those that a mempool refused do
+        not count."""
 
     def taken_in(self, client: int) -> int:
-        """The number of transactions that entered mempools from a client whom a censor singles out."""
+        """Return the number of transactions that entered mempools from `client`, who must be the target of a censor."""
 
     def arrivals_ns(self, payload: AnyPayload) -> Sequence[int]:
-        """The time at which each transaction of a payload was submitted."""
+        """Return the submission time of each transaction in `payload`."""
 
     def entries_ns(self, payload: AnyPayload) -> Sequence[int]:
-        """The time at which each transaction of a payload entered a mempool, in the same order."""
+        """Return the time at which each transaction in `payload` entered a mempool, in the order of `arrivals_ns`."""
 
 
 class Mempool:
     """A `Pool` in which transactions arrive at random and every replica knows all of them."""
 
     def __init__(self, gaps: Gaps | None, transaction_bytes: int) -> None:
-        """Without `gaps` no transactions arrive."""
+        """Create the pool. `gaps` draws the times between arrivals; if it is None, no transactions arrive."""
         self._gaps = gaps
         self._transaction_bytes = transaction_bytes
         self._arrivals_ns = array("q")
         self.drops = Counter[str]()
 
     def payloads(self, me: ReplicaId) -> Payloads:
-        """See `Pool.payloads`; the same for all replicas."""
+        """Return the function that builds payloads. All replicas share it."""
         return self.payload
 
     def arrived(self, now_ns: int) -> int:
-        """See `Pool.arrived`."""
+        """Return the number of transactions submitted by `now_ns`, drawing more arrival times as needed."""
         if self._gaps is None:
             return 0
         while not self._arrivals_ns or self._arrivals_ns[-1] <= now_ns:
-            # Where messages wait for hours, tens of millions arrive between two blocks.
+            # The chunks grow because, if messages wait for hours, tens of millions arrive between two blocks.
             count = min(max(_CHUNK, len(self._arrivals_ns) // 8), _LARGEST_CHUNK)
             self._append(np.asarray(self._gaps(count), dtype=np.int64))
         return bisect_right(self._arrivals_ns, now_ns)
@@ -92,28 +94,29 @@ class Mempool:
             self._arrivals_ns.append(NEVER_NS)
 
     def lost(self, now_ns: int) -> int:
-        """See `Pool.lost`; always 0, because transactions do not travel."""
+        """Return 0: without clients, transactions do not cross the network and cannot be lost."""
         return 0
 
     def taken_in(self, client: int) -> int:
-        """See `Pool.taken_in`; always 0, because there are no clients."""
+        """Return 0: this pool has no clients for a censor to target."""
         return 0
 
     def arrivals_ns(self, payload: AnyPayload) -> list[int]:
-        """See `Pool.arrivals_ns`."""
+        """Return the submission time of each transaction in `payload`."""
         return self._arrivals_ns[payload.first : payload.end].tolist()
 
     entries_ns = arrivals_ns
 
     def payload(self, now_ns: int, max_bytes: int, parent: Block) -> Payload:
-        """The payload of a child of `parent` proposed now: the oldest transactions that fit."""
+        """Build the payload for a child of `parent`: the oldest pending transactions that fit in `max_bytes`."""
         first = parent.payload.end
         room = max_bytes // self._transaction_bytes if self._transaction_bytes else 0
         count = max(0, min(self.arrived(now_ns) - first, room))
         return Payload(first, count, count * self._transaction_bytes)
 
     def valid(self, payload: AnyPayload, parent: Block, now_ns: int) -> bool:
-        """See `Pool.valid`."""
+        """Return True if the payload's transactions were submitted by `now_ns` and directly follow those of
+        `parent`."""
         return (
             payload.first == parent.payload.end
             and payload.count >= 0
@@ -123,9 +126,9 @@ class Mempool:
 
 
 class DealtMempool(Mempool):
-    """A `Mempool` whose transactions are dealt to `n` replicas in turn: each proposes its own, as all propose at once.
+    """A `Mempool` that assigns transactions round robin to `n` replicas, for protocols in which all propose at once.
 
-    A payload has one span: which of its replica's transactions it takes.
+    Each replica proposes only its own share, so a payload has exactly one span: a range within that share.
     """
 
     def __init__(self, gaps: Gaps | None, transaction_bytes: int, n: int) -> None:
@@ -133,18 +136,18 @@ class DealtMempool(Mempool):
         self._n = n
 
     def payloads(self, me: ReplicaId) -> Payloads:
-        """See `Pool.payloads`."""
+        """Return the function that builds payloads from the share of replica `me`."""
         return partial(self._own, me)
 
     def arrivals_ns(self, payload: AnyPayload) -> list[int]:
-        """See `Pool.arrivals_ns`."""
+        """Return the submission time of each transaction in `payload`."""
         spans = [(lane + first * self._n, lane + (first + count) * self._n) for lane, first, count in payload.lanes]
         return [at_ns for first, end in spans for at_ns in self._arrivals_ns[first : end : self._n]]
 
     entries_ns = arrivals_ns
 
     def valid(self, payload: AnyPayload, parent: Block, now_ns: int) -> bool:
-        """See `Pool.valid`."""
+        """Return True if the payload is one span of already submitted transactions that directly follows `parent`'s."""
         (lane, first, count), *more = payload.lanes or ((0, 0, -1),)
         return (
             not more
@@ -154,7 +157,7 @@ class DealtMempool(Mempool):
         )
 
     def _dealt(self, lane: int, now_ns: int) -> int:
-        """The number of transactions that a replica has been dealt by `now_ns`."""
+        """Return the number of transactions assigned to replica `lane` by `now_ns`."""
         return len(range(lane, self.arrived(now_ns), self._n))
 
     def _own(self, me: ReplicaId, now_ns: int, max_bytes: int, parent: Block) -> LanePayload:

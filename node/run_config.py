@@ -1,6 +1,6 @@
-"""The configuration of a run: everything that a replica's host needs, apart from delays and its own place.
+"""The configuration of a run: everything that a replica's host needs, except the delays and its own endpoint.
 
-The launcher sends it to real nodes, and the engine in virtual time uses the same, so nothing is wired twice.
+The launcher sends it to real nodes, and the virtual-time engine uses it too, so both build replicas with one code path.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from quorbit.node.protocol_menu import protocol_of
 
 _OWN_CALLS: Final = 1000
 _CALLS_EACH: Final = 10
-"""Depth of calls that Python allows by itself, and that one adversary may need on top."""
+"""Stack frames that each nested adversary may add to `_OWN_CALLS`, Python's default recursion limit."""
 
 
 class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -37,7 +37,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
     protocol: str
     """The name of a built-in protocol, or "package.module:Class"."""
     protocol_folder: str | None = None
-    """A folder in which to look for the protocol's module if it is found nowhere else."""
+    """A folder to search for the protocol's module if it is not on the import path."""
     parameters: dict[str, Any]
     """The protocol's own parameters, as the scenario gives them."""
     committee: Committee
@@ -49,9 +49,9 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
     transaction_bytes: int
     block_max_bytes: int
     first_leader: int = 0
-    """Number of replicas by which the order of leaders is moved on."""
+    """Offset of the round-robin order of leaders."""
     recent_voters: bool = False
-    """True if leaders are drawn from recent voters; they take turns only where a view was given up."""
+    """True if leaders are chosen among recent voters; round robin then applies only after a view has timed out."""
     signatures: Literal["ed25519", "modelled"]
     cpu: Cpu
     """Costs of signing, verifying, hashing and executing on the modelled CPU."""
@@ -62,7 +62,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def faulty(self) -> frozenset[int]:
-        """The replicas that are Byzantine at some time; nothing that they report of themselves is counted."""
+        """The replicas that are Byzantine at some time. Metrics and checks ignore the facts that they report."""
         return frozenset(replica for adversary in self.adversaries for replica in adversary.replicas)
 
     @property
@@ -71,14 +71,14 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         return next((adversary for adversary in self.adversaries if adversary.schedule is not None), None)
 
     def rounds(self, protocol: type[Replica]) -> Rounds | None:
-        """The rounds of that schedule, mapped to the protocol's views."""
+        """Return the scheduled adversary's rounds, mapped to the views of `protocol`; None if there is no schedule."""
         adversary = self.scheduled
         if adversary is None or adversary.schedule is None:
             return None
         return Rounds(adversary.schedule, protocol, self.committee)
 
     def leaders(self, protocol: type[Replica]) -> Leaders:
-        """The leader of each view: round robin, unless a schedule says otherwise."""
+        """Return the function that gives each view's leader: round robin, unless an adversary's schedule sets them."""
         rounds = self.rounds(protocol)
         if rounds is not None:
             return rounds.leader
@@ -86,15 +86,15 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def elect(self) -> Elect | None:
-        """The rule by which a leader follows from the certificate before, if leaders do not only take turns."""
+        """The rule that picks a leader from the previous certificate; None if leaders rotate round robin."""
         return among_recent_voters(self.committee, self.first_leader) if self.recent_voters else None
 
     def chance(self, consumer: str) -> np.random.Generator:
-        """The random generator of one named consumer."""
+        """Return the random generator named `consumer`, derived from the run's seed."""
         return numpy_random(self.seed, consumer)
 
     def mempool(self, facts: ProtocolFacts) -> Mempool:
-        """The transactions of the run. They come from the seed, so all nodes have the same without exchanging any."""
+        """Create the run's mempool. Arrivals derive from the seed, so all nodes agree on them without communicating."""
         if isinstance(facts.shape, Dag):
             return DealtMempool(self._gaps(), self.transaction_bytes, self.committee.n)
         return Mempool(self._gaps(), self.transaction_bytes)
@@ -112,7 +112,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         return gaps
 
     def protocol_class(self) -> type[Replica]:
-        """Load the protocol. Raises `LookupError` with one sentence."""
+        """Load the protocol's class. Raises `LookupError`, with a message for the user, if that fails."""
         return protocol_of(self.protocol, None if self.protocol_folder is None else Path(self.protocol_folder))
 
     def spawner(
@@ -124,14 +124,14 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         tally: MakeTally = Tally,
         ballots: MakeBallots = brought_one_by_one,
     ) -> Callable[[], StateMachine]:
-        """A function that makes replica `me` at each start of its node, wrapped in its adversaries.
+        """Return a factory that creates replica `me`, wrapped in its adversaries, each time its node starts.
 
-        They count in `misbehaviours`, by the fault's number, how often they deviate. `tally` and `ballots` are those of
-        `Seat`.
+        The adversaries count their deviations in `misbehaviours`, keyed by the fault's number. `tally` and `ballots`
+        are passed to the `Seat`.
         """
         parameters = msgspec.convert(self.parameters, protocol.Parameters)
         mine = [each for each in self.adversaries if me in each.replicas]
-        # Each adversary wraps the one before, so what they say passes through as many calls.
+        # Each adversary wraps the previous one, so the call stack grows with their number.
         sys.setrecursionlimit(max(sys.getrecursionlimit(), _OWN_CALLS + _CALLS_EACH * len(mine)))
         elect = self.elect
         make = corrupted(protocol, protocol, mine, misbehaviours)

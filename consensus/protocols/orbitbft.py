@@ -2,32 +2,32 @@
 
 After Sun, Liu, Xu and Cheng, ICDCS 2026 (arXiv 2605.08132), who divide a constellation by its planes, because these
 keep their shape, and let consensus in a plane come before consensus between planes. Of the paper only the abstract
-and the first lines were at hand, so the steps are our own. One decision:
+and the first lines were available, so the steps are our own. One decision:
 
 - Only the first replica of each plane, its representative, has a vote in the committee. The leader proposes to the
-  other representatives. `Pbft` does that, as its file is: the committee says who has votes, and what is said to all
-  goes to those who have some.
-- A representative lets PBFT have a proposal only once its plane has agreed on it. For that it leads another PBFT,
-  among the plane's replicas alone (`consensus/groups.py`) and about this block alone. A quorum of the plane then
-  holds it.
-- When a block is final, each representative shows its plane the certificate. The others believe no representative,
-  only a quorum of them.
-- Bypass: a replica that hears nothing from its representative asks all of them for a view change, as PBFT has it.
-  That changes no view, because it has no vote. But whoever has committed more answers with the proof, and with the
-  blocks.
+  other representatives. The unmodified `Pbft` class does that: the committee assigns the votes, and broadcasts go only
+  to the replicas that have votes.
+- A representative passes a proposal to PBFT only once its plane has agreed on it. For that it leads another PBFT,
+  among the plane's replicas alone (`consensus/groups.py`) and about this block alone. A quorum of the plane has then
+  received the block.
+- When a block is final, each representative sends the certificate to its plane. The other replicas trust only a quorum
+  of representatives, never a single one.
+- Bypass: a replica that hears nothing from its representative asks all of them for a view change, as in PBFT. That
+  changes no view, because the replica has no vote. But a representative that has committed more answers with the proof,
+  and with the blocks.
 
-Where everybody is alone in a plane there is nothing to agree on first, and this is PBFT: on the ground, and in
+If every plane has a single replica, there is nothing to agree on first, and this is PBFT: on the ground, and in
 laboratories unless `plane_size` says otherwise.
 
-Deviations from the abstract: messages take the network's routes, and the protocol does not pass them on hop by hop.
+Deviations from the abstract: messages take the network's routes, and the protocol does not relay them hop by hop.
 Votes are not collected by leaders, which would make the number of messages linear. A representative is never
-replaced: a plane whose own is faulty has no say, but hears what is decided.
+replaced: if it is faulty, its plane has no vote but still learns the decisions.
 
-Faults: of m planes, F = ⌊(m-1)/3⌋ may be lost. One is lost with its representative, or with more than ⌊(s-1)/3⌋ of
-its s replicas. So F faulty replicas are borne wherever they sit, but F+1 representatives are enough to break
-agreement, where PBFT bears ⌊(n-1)/3⌋ of all n. Constant delay δ: the leader's proposal, three delays in the planes,
-two among the representatives: final after 6δ for these, and after 7δ for the others. Messages for a decision: 2m²-m-1
-among representatives, and 2s²-s-1 and s-1 in each plane, 2m²+2ms²-3m-1 in all if planes are alike.
+Faults: of m planes, F = ⌊(m-1)/3⌋ may be lost. A plane is lost if its representative fails, or more than ⌊(s-1)/3⌋ of
+its s replicas. So F faulty replicas are tolerated wherever they sit, but F+1 representatives are enough to break
+agreement, whereas PBFT tolerates ⌊(n-1)/3⌋ of all n. Constant delay δ: the leader's proposal, three delays in the
+planes, two among the representatives: final after 6δ for these, and after 7δ for the others. Messages for a decision:
+2m²-m-1 among representatives, and 2s²-s-1 and s-1 in each plane, 2m²+2ms²-3m-1 in all if the planes are of equal size.
 """
 
 from __future__ import annotations
@@ -54,7 +54,8 @@ from quorbit.consensus.tally import Tally
 from quorbit.consensus.types import BlockId, Height, ReplicaId
 
 TIMEOUT_DELTAS = 12.0
-"""PBFT's timeout and the time that a plane may need: a decision takes up to 7Δ."""
+"""The default view timeout in multiples of Δ: PBFT's timeout plus the time for agreement within a plane. A decision
+takes up to 7Δ."""
 
 
 class InPlane(
@@ -63,12 +64,12 @@ class InPlane(
     array_like=True,
     tag=True,
 ):
-    """A message of a plane's agreement on one block, whose name is the group's."""
+    """A message of the PBFT instance in which one plane agrees on one block. The group's name is the block's id."""
 
     height: Height = Height(0)
     """The block's height."""
     proposal: PrePrepare | None = None
-    """The leader's own proposal of the block, beside the message that puts it before the plane."""
+    """The global leader's signed proposal of the block. It is attached only to the plane's own pre-prepare."""
 
     def evidence(self) -> Iterator[Evidence]:
         yield from super().evidence()
@@ -82,28 +83,28 @@ class PlaneAgreement:
 
     block: Block
     group: Group | None
-    """None once the plane has agreed."""
+    """The PBFT instance within the plane; None once the plane has agreed."""
 
 
 @dataclass(slots=True)
 class OwnPlane:
-    """The plane of one replica, and what it agrees on."""
+    """A replica's own orbital plane, and the state of the agreements within it."""
 
     members: tuple[ReplicaId, ...]
-    """Its replicas, of which the first represents it."""
+    """The replicas of the plane. The first is its representative."""
     representatives: tuple[ReplicaId, ...]
-    """Those of all planes."""
+    """The representatives of all planes."""
     agreements: dict[BlockId, PlaneAgreement] = field(default_factory=dict)
-    """Agreements that the replica takes part in, or has, about blocks above its final one."""
+    """The plane's running and finished agreements on blocks that are not final yet."""
     put_off: dict[BlockId, tuple[ReplicaId, PrePrepare]] = field(default_factory=dict)
-    """Proposals that a representative looks at once its plane has agreed."""
+    """Proposals, with their senders, that the representative defers until its plane has agreed on them."""
     forgotten: frozenset[BlockId] = frozenset()
-    """The blocks that were held before a crash. The replica may have voted on them in its plane, and votes there are
-    not persisted, so it takes no part in their agreements. They are listed by name: a mark such as the highest view
-    could be moved by one Byzantine proposal."""
+    """The blocks that the replica had received before a crash. It may have voted on them in its plane, and those votes
+    are not persisted, so it stays out of their agreements. They are listed by id, because a watermark such as the
+    highest view could be moved by one Byzantine proposal."""
 
     def forget(self, final: Height) -> None:
-        """Drop all about blocks that are settled."""
+        """Drop the agreements and deferred proposals of all blocks up to the height `final`."""
         self.agreements = {name: each for name, each in self.agreements.items() if each.block.height > final}
         self.put_off = {name: each for name, each in self.put_off.items() if each[1].block.height > final}
 
@@ -112,8 +113,8 @@ class OrbitBftParameters(PbftParameters, frozen=True, forbid_unknown_fields=True
     """The keys that a scenario may set for OrbitBFT."""
 
     plane_size: int | None = None
-    """Number of replicas in a plane, in the order of their numbers; when left out, replicas whose satellites share an
-    orbital plane are in one, and all others are alone."""
+    """Number of consecutive replicas that form a plane; when left out, replicas whose satellites share an orbital plane
+    form one, and every other replica is a plane of its own."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -147,10 +148,10 @@ class OrbitBft(Pbft):
     def __init__(self, seat: Seat) -> None:
         planes = seat.committee.planes
         if planes:
-            # Votes that go to some only are brought one by one.
+            # Votes go only to representatives, so they are delivered individually and cannot be batched.
             seat = replace(seat, timeout_ns=timeout_ns(seat, TIMEOUT_DELTAS), tally=Tally)
         super().__init__(seat)
-        # None where everybody is alone in a plane, and has a vote. One attribute, because `Replica` may have few.
+        # None if every plane has a single replica. It is one attribute because a `Replica` should have few.
         self._plane = next(
             (OwnPlane(plane, tuple(each[0] for each in planes)) for plane in planes if self.me in plane), None
         )
@@ -186,7 +187,8 @@ class OrbitBft(Pbft):
     # Among representatives
 
     def emit(self, *effects: Effect) -> None:
-        """Say to those who have votes what PBFT says to all."""
+        """Emit `effects`, but send PBFT's broadcasts only to the representatives. Other replicas' votes are
+        not sent."""
         plane = self._plane
         if plane is None:
             super().emit(*effects)
@@ -198,7 +200,8 @@ class OrbitBft(Pbft):
                 super().emit(Broadcast(effect.message, plane.representatives))
 
     def persist_final(self) -> None:
-        """Show my plane the proof of what has just become final, and forget what it had agreed on until then."""
+        """Persist the final block and drop the plane's old agreements. A representative also sends its plane
+        the proof."""
         super().persist_final()
         plane, final = self._plane, self.tree.final.height
         if plane is None:
@@ -207,19 +210,22 @@ class OrbitBft(Pbft):
         if self.me == first and others:
             self.emit(Broadcast(StableCheckpoint(self.committed), tuple(others)))
         elif self.me != first and final % self.parameters.checkpoint_interval == 0:
-            # Those without votes hear of no checkpoints.
+            # Replicas without a vote receive no checkpoint votes, so they prune here.
             self.tree.prune(final)
         plane.forget(final)
 
     def _on_question(self, sender: ReplicaId, change: ViewChange) -> None:
-        """Tell a replica without a vote, whose own representative does not, what has become final."""
+        """Answer the view change of a non-voting replica that is behind with the proof of the newest final block."""
         if change.committed.height < self.committed.height:
             self.emit(Send(sender, StableCheckpoint(self.committed)))
 
     # In the plane
 
     def _is_for_plane(self, plane: OwnPlane, sender: ReplicaId, proposal: PrePrepare) -> bool:
-        """True if a proposal is the leader's, of no later view than mine, and my plane has still to agree on it."""
+        """Return True if this replica represents a plane that must still agree on `proposal`.
+
+        The proposal must come from its view's leader, and its view must not be later than the current one.
+        """
         block, agreement = proposal.block, plane.agreements.get(proposal.block.id)
         return (
             len(plane.members) > 1
@@ -231,7 +237,7 @@ class OrbitBft(Pbft):
         )
 
     def _ask_plane(self, plane: OwnPlane, sender: ReplicaId, proposal: PrePrepare) -> None:
-        """Put a block before my plane, unless it is there already."""
+        """Defer `proposal` and start the plane's agreement on its block, unless that agreement has already started."""
         block = proposal.block
         if self.holds_or_waits(block.parent, block.height - 1, sender, proposal):
             plane.put_off[block.id] = sender, proposal
@@ -239,7 +245,8 @@ class OrbitBft(Pbft):
             self._join(plane, block, proposal)
 
     def _join(self, plane: OwnPlane, block: Block, proposal: PrePrepare | None) -> PlaneAgreement | None:
-        """My part in my plane's agreement on a block; None if I may have had one before a crash."""
+        """Return the plane's agreement on `block`, starting it if needed; None if the replica may have voted before a
+        crash."""
         if block.id in plane.agreements or block.id in plane.forgotten:
             return plane.agreements.get(block.id)
 
@@ -253,7 +260,7 @@ class OrbitBft(Pbft):
         return agreement
 
     def _on_in_plane(self, plane: OwnPlane, sender: ReplicaId, message: InPlane) -> None:
-        """Hold the block that it is about, and take part in the plane's agreement on it."""
+        """Store the block that `message` concerns, and pass the message to the plane's agreement on that block."""
         name, height, proposal = BlockId(message.group), message.height, message.proposal
         if sender not in plane.members or (proposal is not None and not self._is_about(proposal, name, height)):
             self.reject(sender, Reason.MALFORMED)
@@ -268,12 +275,16 @@ class OrbitBft(Pbft):
             self._carry_on(plane, agreement, agreement.group.receive(sender, message, self.now_ns))
 
     def _is_about(self, proposal: PrePrepare, name: BlockId, height: Height) -> bool:
-        """True if a proposal is its leader's, for this block: nobody can put an invention before the plane."""
+        """Return True if `proposal` is the leader's, for the block `name` at `height`. This keeps invented
+        blocks out."""
         block = proposal.block
         return (block.id, block.height, block.proposer) == (name, height, self.leader(proposal.view))
 
     def _carry_on(self, plane: OwnPlane, agreement: PlaneAgreement, effects: Sequence[Effect]) -> None:
-        """Do what my part in an agreement asks for, until there is one: what follows would be about a next block."""
+        """Emit the effects of a plane's PBFT instance, except `Persist`, and stop the instance when it decides.
+
+        Effects after the decision would concern a next block, so they are dropped.
+        """
         for effect in effects:
             if type(effect) is not Persist:
                 self.emit(effect)

@@ -1,27 +1,28 @@
 """Tendermint: Buchman, Kwon, Milosevic, "The latest gossip on BFT consensus", 2018 (arXiv 1807.04938), algorithm 1.
 
-Each height decides one block, in rounds. A round's proposer proposes, everybody prevotes, and precommits what a
-quorum has prevoted (a polka); a quorum of precommits decides. Whoever precommits is locked: in later rounds it
-prevotes only its locked block, or one that a polka of the same or a later round backs (lines 22 to 33). A proposer
-proposes the newest block of which it has seen a polka again (line 16). Timeouts grow with the round.
+Each height decides one block, in rounds. A round's proposer proposes, and every replica prevotes. A replica precommits
+the block that a quorum has prevoted (a polka); a quorum of precommits decides. A replica that precommits a block is
+locked: in later rounds it prevotes only its locked block, or one that a polka of the same or a later round backs (lines
+22 to 33). A proposer re-proposes the block of the newest polka that it has seen (line 16). Timeouts grow with the
+round.
 
 A view is a round of a height: view = height · (10⁶n + 1) + round, so that views ascend, no two rounds share one,
-and replica (height + round) mod n = view mod n leads it. A block keeps the view that made it.
+and replica (height + round) mod n = view mod n leads it. A block keeps the view of its first proposal.
 
 Deviations:
-- The paper's gossip brings whatever one replica has heard to all; here a message goes to its receivers once, and may
-  be lost. A replica that stays in one round too long says its votes again and where it stands: proofs of the newest
-  decision, of its valid block and of the end of the round before. So does the proposer of an old block. Whoever has
-  decided more answers with its own proofs; blocks are fetched.
-- Of two proposals or votes for one place the first counts, as in Malachite; certificates always do.
+- The paper's gossip relays every received message to all replicas; here a message goes to its receivers once, and may
+  be lost. A replica that stays in one round too long resends its votes and its `Standing`: proofs of the newest
+  decision, of its valid block and of the end of the round before. A proposer sends its `Standing` with an old block. A
+  replica that has decided more answers with its own proofs; blocks are fetched.
+- Of two proposals or votes of one sender in one step the first counts, as in Malachite; certificates always count.
 - A proof that a quorum has precommitted in a round counts as those precommits would: it brings a laggard into that
-  round (line 55) and starts the timer (line 47). It ends nothing: a Byzantine replica may have such a proof before
-  others have precommitted, and whoever left the round then would withhold the vote that decides it.
-- A block names its parent, so a proof of one decides all below, without the heights between.
+  round (line 55) and starts the timer (line 47). It does not end the round: a Byzantine replica may have such a proof
+  before others have precommitted, and a replica that left then would withhold the deciding vote.
+- A block names its parent, so the proof of a block decides all its ancestors too.
 - Timeouts: propose 4Δ, prevote and precommit 2Δ, all Δ longer with every round, as lemma 5 asks from round 1 on.
 
 Faults: n > 3f. Constant delay δ: decided at 3δ, the next height follows at once, so the period is 3δ; n-1 proposals
-and n(n-1) prevotes and precommits a block. A dead proposer of round r costs propose(r) + precommit(r) + 2δ.
+and n(n-1) prevotes and precommits per block. A crashed proposer of round r costs propose(r) + precommit(r) + 2δ.
 """
 
 from __future__ import annotations
@@ -55,7 +56,7 @@ _PACE = "pace"
 NIL = BlockId(b"")
 TIMEOUT_DELTAS = 4.0
 TURNS = 1_000_000
-"""Times that every replica may lead one height: more rounds than any run can have."""
+"""Number of rounds of one height that each replica may lead: more than any run can reach."""
 
 
 class TendermintProposal(Message, frozen=True, array_like=True, tag=True):
@@ -82,7 +83,10 @@ class TendermintProposal(Message, frozen=True, array_like=True, tag=True):
 
 
 class RoundCertificate(Certificate, frozen=True, array_like=True):
-    """A quorum's precommits of one round, whatever they are for: the round is over. `blocks` pair with `signers`."""
+    """A quorum's precommits in one round, for any blocks or nil, which prove that the round is over.
+
+    `blocks[i]` is the block that `signers[i]` precommitted.
+    """
 
     height: Height
     blocks: tuple[BlockId, ...]
@@ -98,7 +102,7 @@ class RoundCertificate(Certificate, frozen=True, array_like=True):
 
 
 class Standing(Message, frozen=True, array_like=True, tag=True):
-    """The sender's progress, with proofs that bring others as far: the part that gossip plays in the paper."""
+    """The sender's progress, with the proofs that let others catch up. It replaces the paper's gossip."""
 
     committed: QuorumCertificate
     polka: QuorumCertificate | None = None
@@ -125,9 +129,11 @@ class TendermintParameters(BftParameters, frozen=True, forbid_unknown_fields=Tru
     timeout_propose_ms: float | None = None
     """Time that a replica waits for the proposal of a height's first round; when left out, `consensus.timeout_ms`."""
     timeout_prevote_ms: float | None = None
-    """Time that it waits for one block's prevotes once a quorum has prevoted; when left out, half of `timeout_ms`."""
+    """Time that a replica waits for a quorum for one block after any quorum has prevoted; when left out, half of
+    `timeout_ms`."""
     timeout_precommit_ms: float | None = None
-    """The same for precommits."""
+    """Time that a replica waits for a decision after any quorum has precommitted; when left out, half of
+    `timeout_ms`."""
     timeout_growth_ms: float | None = None
     """Time by which each of these timeouts grows with every round; when left out, a quarter of `timeout_ms`."""
 
@@ -167,11 +173,11 @@ class Tendermint(ChainReplica):
         self._stride = _stride(seat.committee)
         self.view = self.first_view(Height(1))
         self.cast: dict[str, BlockId] = {}
-        """My votes in this round, by phase."""
+        """This replica's votes in the current round, by phase."""
         self.locked: QuorumCertificate | None = None
-        """The polka I am locked on: lockedValue and lockedRound in one."""
+        """The polka on which this replica is locked: the paper's lockedValue and lockedRound."""
         self.valid: QuorumCertificate | None = None
-        """The newest polka I have seen: validValue and validRound in one."""
+        """The newest polka seen: the paper's validValue and validRound."""
         self.proposals: dict[View, TendermintProposal] = {}
         self.ballots: dict[tuple[View, str], Ballot] = {}
         # In later rounds f+1 votes of either phase matter too.
@@ -180,41 +186,41 @@ class Tendermint(ChainReplica):
         )
         self.polkas: dict[View, QuorumCertificate] = {}
         self.committed = genesis_certificate(PRECOMMIT)
-        """The proof of my newest decision."""
+        """The certificate of the newest decision."""
         self.over: RoundCertificate | None = None
-        """The proof that a quorum has precommitted, whatever it was, in the round before this one or in this one."""
+        """The proof that a quorum has precommitted, for any blocks or nil, in the current or the previous round."""
         self._proofs: dict[Height, QuorumCertificate] = {}
-        """Decisions whose blocks are still to come."""
+        """Commit certificates whose blocks have not arrived yet, by height."""
         self._proposed: TendermintProposal | None = None
         self._waiting: dict[str, View] = {}
         self._timeouts = Timeouts(seat)
         self._pace = ProposalPace.of(seat, self._timeouts.propose_ns)
         self._turn_began_ns = self._seen_ns = 0
 
-    # Places: h_p, round_p and step_p
+    # Position in the protocol: h_p, round_p and step_p
 
     @classmethod
     def turn(cls, committee: Committee, view: int, height: int | None) -> int:
-        """Height plus round: every height's first round goes to the next replica."""
+        """Return the index of `view` in the rotation of leaders: its height plus its round."""
         of_height, round_number = divmod(view, _stride(committee))
         return of_height + round_number
 
     @classmethod
     def view_name(cls, committee: Committee, view: int) -> str:
-        """A round of a height."""
+        """Format `view` for people, as "height 3, round 0"."""
         height, round_number = divmod(view, _stride(committee))
         return f"height {height}, round {round_number}"
 
     def height_of(self, view: int) -> Height:
-        """The height that a view is a round of."""
+        """Return the height to which `view` belongs."""
         return Height(view // self._stride)
 
     def round_of(self, view: int) -> int:
-        """The number that a view has among the rounds of its height, from 0."""
+        """Return the round number of `view` within its height, counted from 0."""
         return view % self._stride
 
     def first_view(self, height: int) -> View:
-        """Round 0 of a height."""
+        """Return the view of round 0 of `height`."""
         return View(height * self._stride)
 
     @property
@@ -283,7 +289,7 @@ class Tendermint(ChainReplica):
         self._advance()
 
     def _propose(self) -> None:
-        """Propose the valid block again, or a new one as soon as the pace allows it."""
+        """Re-propose the valid block, or propose a new one once the block interval allows. Only the leader does so."""
         if self.leader(self.view) != self.me or self.step != PROPOSE:
             return
         message = self._proposed
@@ -310,7 +316,7 @@ class Tendermint(ChainReplica):
     # Lines 22 to 48: votes in this round
 
     def _advance(self) -> None:
-        """Apply whichever rules of this round hold now, in the order of the paper."""
+        """Apply every rule of the current round whose condition now holds, in the order of the paper."""
         proposal = self.proposals.get(self.view)
         if proposal is not None and self.step == PROPOSE:
             self._answer(proposal)
@@ -343,14 +349,14 @@ class Tendermint(ChainReplica):
             self._vote(PREVOTE, NIL)
 
     def _valid_here(self, proposal: TendermintProposal) -> bool:
-        """valid(v): the block is well formed and extends the last decision."""
+        """Return True if the proposal is well formed and its block extends the last decision: the paper's valid(v)."""
         return self._sound_proposal(proposal) and proposal.block.parent == self.tree.final.id
 
     def _backs(self, polka: QuorumCertificate, proposal: TendermintProposal) -> bool:
         return polka.block == proposal.block.id and self._valid_here(proposal)
 
     def _lock(self, polka: QuorumCertificate) -> None:
-        """First polka of this round: lock on it and precommit, or only remember it as valid (line 36)."""
+        """Record the round's polka as the valid one. In the prevote step, also lock on it and precommit (line 36)."""
         if self.valid is not None and self.valid.view == polka.view:
             return
         self.valid = polka
@@ -368,7 +374,8 @@ class Tendermint(ChainReplica):
     # Lines 49 to 54: a decision, in any round of any height
 
     def _decide(self, source: ReplicaId, proof: QuorumCertificate) -> None:
-        """Commit the block that a quorum has precommitted; `source` should have it if it is missing here."""
+        """Commit the block that `proof` shows a quorum has precommitted. If the block is missing, fetch it from
+        `source`."""
         if proof.height <= self.tree.final.height:
             return
         block = self.tree.get(proof.block, proof.height)
@@ -428,7 +435,8 @@ class Tendermint(ChainReplica):
         self._advance()
 
     def _has_room(self, leader: ReplicaId) -> bool:
-        """True if a replica may propose for one more round to come: it must not take the room of others."""
+        """Return True if another proposal of `leader` may be buffered. The limit is per leader, so none can crowd out
+        others."""
         return len(self.proposals) < OPENED or sum(self.leader(view) == leader for view in self.proposals) < OPENED
 
     def _sound_proposal(self, message: TendermintProposal) -> bool:
@@ -470,17 +478,18 @@ class Tendermint(ChainReplica):
     # Catching up, in place of the paper's gossip
 
     def standing(self) -> Standing:
-        """The newest decision, the valid block's polka, and the precommits of the latest round that has a quorum."""
+        """Build a `Standing` from the newest decision, the valid block's polka and the latest quorum of precommits."""
         return Standing(self.committed, self.valid, self.over)
 
     def _say_again(self) -> None:
-        """Repeat where I stand, and my votes in this round."""
+        """Broadcast this replica's `Standing`, and its votes of the current round again."""
         votes = [Vote(phase, self.view, self.height, block) for phase, block in self.cast.items()]
         said: list[Effect] = [Broadcast(message) for message in (self.standing(), *votes)]
         self.emit(*said)
 
     def _on_standing(self, sender: ReplicaId, standing: Standing) -> None:
-        """Help a laggard, or catch up with whoever is ahead."""
+        """Answer a sender that is behind with this replica's proofs, or catch up from the proofs of one that
+        is ahead."""
         if not self._sound(standing):
             self.reject(sender, Reason.WEAK_CERTIFICATE)
             return
@@ -497,7 +506,10 @@ class Tendermint(ChainReplica):
         self._advance()
 
     def _sound(self, standing: Standing) -> bool:
-        """True if each proof is of the right kind and place, by a quorum; the host has verified the signatures."""
+        """Return True if each proof in `standing` has the right phase and height, and a quorum of signers.
+
+        The host has already verified the signatures.
+        """
         committed, polka, over = standing.committed, standing.polka, standing.over
         genesis = committed == genesis_certificate(PRECOMMIT)
         kinds = (genesis or committed.phase == PRECOMMIT) and (polka is None or polka.phase == PREVOTE)
@@ -512,21 +524,21 @@ class Tendermint(ChainReplica):
         )
 
     def _settle(self) -> None:
-        """Decide what was waiting for its block."""
+        """Commit the decided blocks that were missing and have now arrived."""
         for height in sorted(self._proofs, reverse=True):
             proof = self._proofs.get(height)
             if proof is not None and self.tree.get(proof.block, height) is not None:
                 self._decide(self.me, proof)
 
-    # Remembering and forgetting
+    # Persistence and pruning
 
     def _persist_promise(self) -> None:
-        """Make durable what the next vote relies on, and the vote itself."""
+        """Persist the view, the votes cast, the lock and the proofs. Call this before sending a vote."""
         promise = TendermintPromise(self.view, dict(self.cast), self.locked, self.valid, self.committed, self.over)
         self.emit(Persist("promise", promise))
 
     def _recover_promise(self, recovered: Recovered) -> bool:
-        """Take up again what was promised before a crash; False if there was nothing."""
+        """Restore the state that was persisted before a crash. Returns False if there is no stored promise."""
         self.recover_tree(recovered)
         self.view = self.first_view(self.tree.final.height + 1)
         promise: TendermintPromise | None = recovered.get("promise")
@@ -558,12 +570,12 @@ class Tendermint(ChainReplica):
 
 
 def _stride(committee: Committee) -> int:
-    """The distance from a height's first view to that of the next one."""
+    """Return the difference between the first views of two consecutive heights."""
     return TURNS * committee.n + 1
 
 
 def round_certificate(ballot: Ballot, view: View, height: Height) -> RoundCertificate:
-    """All votes of a round's last phase, as the proof that it is over."""
+    """Build the proof that a round is over from all precommits in `ballot`."""
     cast = ballot.all_votes()
     signers = tuple(sorted(cast))
     votes = [cast[signer] for signer in signers]
@@ -572,11 +584,11 @@ def round_certificate(ballot: Ballot, view: View, height: Height) -> RoundCertif
 
 
 NOBODY = Ballot()
-"""The ballot of a place where nobody has voted yet."""
+"""An empty ballot, which stands in for a round and phase without votes."""
 
 
 class Timeouts:
-    """The time that a replica waits for a step, and before it says everything again, in each round."""
+    """The timeouts of each round: one per step, and the interval at which a replica resends its messages."""
 
     def __init__(self, seat: Seat) -> None:
         own: TendermintParameters = seat.parameters
@@ -596,7 +608,7 @@ class Timeouts:
         self._repeat_ns = sum(self._first_ns.values()) + 4 * seat.delta_ns
 
     def of(self, timer: str, round_number: int) -> int:
-        """The length of a timer, in ns; a round whose steps all run out is over before anything is said again."""
+        """Return the duration of `timer` in a round, in ns. The resend interval exceeds all step timeouts together."""
         if timer == REPEAT:
             return self._repeat_ns + len(STEPS) * self._growth_ns * round_number
         return self._first_ns[timer] + self._growth_ns * round_number
