@@ -310,7 +310,7 @@ class ChainReplica(Replica):
         """Hand the request for an answer's highest new block down to the parent of its lowest, if that is missing."""
         last = answer.blocks[-1]
         lowest = self._missing.get(last.parent)
-        if lowest is None or lowest.request.under_way or not highest.request.under_way:
+        if lowest is None or lowest.request.in_flight or not highest.request.in_flight:
             return
         request = lowest.request = highest.request
         lowest.above = highest.above

@@ -63,7 +63,7 @@ class Request:
         self._turn_ends_ns = 0
 
     @property
-    def under_way(self) -> bool:
+    def in_flight(self) -> bool:
         """True if a request has been sent and is still unanswered."""
         return bool(self._sent_ns)
 

@@ -24,7 +24,7 @@ from quorbit.node.wire import Envelope
 
 Stream = Iterator[tuple[int, int]]
 """The time, in ns since the start, and the size in bytes of each transaction of a client; times ascend."""
-Aim = Callable[[int], int]
+ChooseReplica = Callable[[int], int]
 """`aim(now_ns)` chooses the replica to which a client sends."""
 
 KINDS = TRANSACTION, BATCH, REQUEST = "transaction", "batch", "batch_request"
@@ -76,13 +76,13 @@ class Intake:
         trace: Trace,
         *,
         share_interval_ns: int | None,
-        patience_ns: int,
+        retry_timeout_ns: int,
         singled_out: Collection[int] = (),
     ) -> None:
         """Prepare the intake. Replicas share new transactions after `share_interval_ns`, or never if it is None.
 
-        A lost batch is requested again after `patience_ns`. The clients in `singled_out` get lanes of their own, so
-        that a censor can omit them.
+        A lost batch is requested again after `retry_timeout_ns`. The clients in `singled_out` get lanes of their own,
+        so that a censor can omit them.
         """
         self.receivers: list[Receiver] = [partial(self._deliver, replica) for replica in range(len(hosts))]
         self._lanes = lanes
@@ -91,35 +91,35 @@ class Intake:
         self._trace = trace
         self._bus: Bus[Parcel] | None = None
         self._share_interval_ns = share_interval_ns
-        self._patience_ns = patience_ns
+        self._retry_timeout_ns = retry_timeout_ns
         self._singled_out = singled_out
         self._shared = Counter[int]()
         """For each lane, the number of the first transaction that has not been shared yet."""
-        self._due = [False] * len(hosts)
+        self._share_scheduled = [False] * len(hosts)
 
-    def open(self, bus: Bus[Parcel], clients: Sequence[tuple[Stream, Aim]]) -> None:
+    def open(self, bus: Bus[Parcel], clients: Sequence[tuple[Stream, ChooseReplica]]) -> None:
         """Connect to the bus, and start the clients, which are numbered after the replicas."""
         self._bus = bus
-        for number, (stream, aim) in enumerate(clients, start=len(self._hosts)):
-            self._submit_next(number, stream, aim)
+        for number, (stream, choose_replica) in enumerate(clients, start=len(self._hosts)):
+            self._submit_next(number, stream, choose_replica)
 
     # Clients
 
-    def _submit_next(self, client: int, stream: Stream, aim: Aim) -> None:
+    def _submit_next(self, client: int, stream: Stream, choose_replica: ChooseReplica) -> None:
         upcoming = next(stream, None)
         if upcoming is not None:
-            self._clock.at(upcoming[0], self._submit, (client, stream, aim, upcoming[1]))
+            self._clock.at(upcoming[0], self._submit, (client, stream, choose_replica, upcoming[1]))
 
-    def _submit(self, of: tuple[int, Stream, Aim, int], now_ns: int) -> None:
-        client, stream, aim, size_bytes = of
+    def _submit(self, submission: tuple[int, Stream, ChooseReplica, int], now_ns: int) -> None:
+        client, stream, choose_replica, size_bytes = submission
         self._lanes.submit(now_ns)
         self._lanes.clients[client].submitted_ns.append(now_ns)
         transaction = Transaction(now_ns, size_bytes, client)
-        due_ns = self._carry(client, aim(now_ns), TRANSACTION, size_bytes, transaction, now_ns)
+        due_ns = self._transmit(client, choose_replica(now_ns), TRANSACTION, size_bytes, transaction, now_ns)
         reason = _REASONS.get(int(due_ns[0]))
         if reason is not None:
             self.lost(transaction, reason, now_ns)
-        self._submit_next(client, stream, aim)
+        self._submit_next(client, stream, choose_replica)
 
     # Replicas
 
@@ -151,12 +151,12 @@ class Intake:
         return now_ns
 
     def _share_soon(self, replica: int, now_ns: int) -> None:
-        if self._share_interval_ns is not None and not self._due[replica]:
-            self._due[replica] = True
+        if self._share_interval_ns is not None and not self._share_scheduled[replica]:
+            self._share_scheduled[replica] = True
             self._clock.at(now_ns + self._share_interval_ns, self._share, replica)
 
     def _share(self, replica: int, now_ns: int) -> None:
-        self._due[replica] = False
+        self._share_scheduled[replica] = False
         if not self._hosts[replica].up:
             self._share_soon(replica, now_ns)
         elif len(self._hosts) > 1:
@@ -171,20 +171,20 @@ class Intake:
         known = self._lanes.known(replica, batch.lane)
         known.add(batch.first, batch.end)
         gap = known.gap()
-        if gap is not None and (known.requested_ns is None or now_ns >= known.requested_ns + self._patience_ns):
+        if gap is not None and (known.requested_ns is None or now_ns >= known.requested_ns + self._retry_timeout_ns):
             known.requested_ns = now_ns
             request = Request(Batch(batch.lane, *gap), replica)
-            self._carry(replica, batch.lane % len(self._hosts), REQUEST, REQUEST_BYTES, request, now_ns)
+            self._transmit(replica, batch.lane % len(self._hosts), REQUEST, REQUEST_BYTES, request, now_ns)
 
     def _send(self, batch: Batch, target: int | None, now_ns: int) -> None:
-        self._carry(batch.lane % len(self._hosts), target, BATCH, self._size_bytes(batch), batch, now_ns)
+        self._transmit(batch.lane % len(self._hosts), target, BATCH, self._size_bytes(batch), batch, now_ns)
 
     def _size_bytes(self, parcel: Parcel) -> int:
         if isinstance(parcel, Batch):
             return BATCH_BYTES + self._lanes.lanes[parcel.lane].bytes_of(parcel.first, parcel.end)
         return parcel.size_bytes if isinstance(parcel, Transaction) else REQUEST_BYTES
 
-    def _carry(
+    def _transmit(
         self, source: int, target: int | None, kind: str, size_bytes: int, parcel: Parcel, now_ns: int
     ) -> IntArray:
         assert self._bus is not None, "open() comes first"

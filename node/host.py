@@ -11,7 +11,7 @@ Rules of this file:
   `_crashes_first` checks for this, and the rest of the event is lost. Only persisted state survives.
 - An exception from the replica, or an invalid effect, ends the run with a `ProtocolError`, which is built here. Any
   other exception is a bug in Quorbit.
-- A run has millions of deliveries, so the constructor precomputes everything that `deliver` and `_carry` need.
+- A run has millions of deliveries, so the constructor precomputes everything that `deliver` and `_apply_effects` need.
 """
 
 from __future__ import annotations
@@ -54,11 +54,11 @@ from quorbit.node.store import Store
 from quorbit.node.trace import Trace
 from quorbit.node.wire import Envelope
 
-_OWN_MESSAGES = 10_000
+_MAX_SELF_MESSAGES = 10_000
 """Limit on the messages that a replica sends to itself after one event. Reaching it counts as an endless loop."""
-_FIRINGS = 10_000
-_MOMENT_NS = 100_000
-"""A replica whose timers fire more than `_FIRINGS` times within this many ns counts as being in an endless loop."""
+_MAX_FIRINGS = 10_000
+_FIRING_WINDOW_NS = 100_000
+"""A replica whose timers fire more than `_MAX_FIRINGS` times within this many ns counts as being in an endless loop."""
 
 
 class Timer:
@@ -106,13 +106,13 @@ class Host:
         """The modelled CPU, which also accounts for its busy time."""
         self._charges = cpu.takes_time
         self._aggregated = contract.n if cpu.verification == "aggregate" else 0
-        self._take_in: Callable[[Envelope, int, int], int | None] | None = None
+        self._preprocess: Callable[[Envelope, int, int], int | None] | None = None
         """The step that runs before the replica gets a message; None if there is no such step, as in most runs. It
         returns the time at which it finishes, or None if the message is lost."""
         if windows_down or trace.observes_received:
-            self._take_in = self._report_and_check
+            self._preprocess = self._report_and_check
         elif cpu.takes_time:
-            self._take_in = self.processor.check
+            self._preprocess = self.processor.check
         self._windows_down = windows_down
         self.handling: Event | None = None
         """The event whose handler has not returned yet; None between events. The watchdog reads it from another
@@ -131,8 +131,8 @@ class Host:
         self._bus: Bus[Envelope] | None = None
         self._timers: dict[str, Timer] = {}  # pending timers, by name
         self._fired = self._firing_since_ns = 0
-        self._own: deque[Message] = deque()  # messages to itself, which wait until the event is over
-        self._do: dict[type[Effect], Callable[..., None]] = {
+        self._self_messages: deque[Message] = deque()  # messages to itself, which wait until the event is over
+        self._effect_handlers: dict[type[Effect], Callable[..., None]] = {
             Persist: self._persist,
             Send: self._send,
             Broadcast: self._broadcast,
@@ -173,7 +173,7 @@ class Host:
         """
         ours = max((number for number, frame in enumerate(frames, 1) if frame.filename == __file__), default=0)
         where = self.contract.place(frames[ours:], verb)
-        return self.contract.error(self.me, _handler_of(event), self._now_ns, f"{fault}{where}")
+        return self.contract.error(self.me, _describe_handler(event), self._now_ns, f"{fault}{where}")
 
     def deliver(self, envelope: Envelope, due_ns: int) -> int | None:
         """Take a message from the bus: verify it, hand it to the replica, and carry out the effects.
@@ -188,8 +188,8 @@ class Host:
         now_ns = self._now_ns
         if due_ns > now_ns:
             now_ns = due_ns
-        if self._take_in is not None:
-            checked_ns = self._take_in(envelope, due_ns, now_ns)
+        if self._preprocess is not None:
+            checked_ns = self._preprocess(envelope, due_ns, now_ns)
             if checked_ns is None:
                 return None
             now_ns = checked_ns
@@ -202,7 +202,7 @@ class Host:
         try:
             effects = replica.receive(envelope.sender, envelope.message, now_ns)
         except RAISED as error:
-            raise self._raised(envelope, error) from error
+            raise self._wrap_exception(envelope, error) from error
         self.handling = None
         if effects is not NOTHING:
             self._carry_out(envelope, effects)
@@ -235,39 +235,39 @@ class Host:
     def _carry_out(self, event: Event, effects: Sequence[Effect]) -> None:
         """Carry out the effects of an event, and then those of the messages that the replica has sent to itself."""
         self._event = event
-        self._carry(effects)
-        if self._own:
-            self._hear_own()
+        self._apply_effects(effects)
+        if self._self_messages:
+            self._deliver_self_messages()
 
-    def _hear_own(self) -> None:
+    def _deliver_self_messages(self) -> None:
         """Deliver the messages that the replica has sent to itself, until none is left."""
         began_ns = self._now_ns
-        for _ in range(_OWN_MESSAGES):
-            message = self._own.popleft()
+        for _ in range(_MAX_SELF_MESSAGES):
+            message = self._self_messages.popleft()
             assert self._replica is not None, "a replica cannot stop within one of its own events"
             self._event = message
-            self._carry(self._call(message, self._replica.receive, self.me, message, self._now_ns))
-            if not self._own:
+            self._apply_effects(self._call(message, self._replica.receive, self.me, message, self._now_ns))
+            if not self._self_messages:
                 return
         if self.contract.n > 1:
-            raise self.blame(self._event, f"goes on answering itself, {_OWN_MESSAGES:,} times by now")
+            raise self.blame(self._event, f"goes on answering itself, {_MAX_SELF_MESSAGES:,} times by now")
         if self._now_ns == began_ns:
             raise TimeStandsStillError(began_ns)
         # A committee of one may answer itself for ever, which advances only this host's clock. The network's clock must
         # advance too, or the run would never end.
-        self._clock.at(self._now_ns, self._go_on)
+        self._clock.at(self._now_ns, self._resume_self_messages)
 
-    def _carry(self, effects: Sequence[Effect]) -> None:
+    def _apply_effects(self, effects: Sequence[Effect]) -> None:
         """Carry out effects in order, and charge the CPU for the work that they cause."""
         if type(effects) not in (list, tuple):
             raise self.blame(self._event, f"returned {shown(effects)}, which is no list or tuple of effects")
-        do = self._do
+        do = self._effect_handlers
         try:
             for effect in effects:
                 do[type(effect)](effect)
                 if self._windows_down and self._crashes_first():
                     # Only the state persisted so far survives this event.
-                    self._own.clear()
+                    self._self_messages.clear()
                     return
         except Exception as error:
             fault = str(error) if isinstance(error, BreachError) else self.contract.fault_in(effect)
@@ -277,7 +277,7 @@ class Host:
         if self.processor.owed_ns:
             self._now_ns = self.processor.execute(self._now_ns)
             if self._windows_down and self._crashes_first():
-                self._own.clear()
+                self._self_messages.clear()
 
     def _call(
         self, event: Event, handler: Callable[Details, Answer], *details: Details.args, **more: Details.kwargs
@@ -287,17 +287,17 @@ class Host:
         try:
             answer = handler(*details, **more)
         except RAISED as error:
-            raise self._raised(event, error) from error
+            raise self._wrap_exception(event, error) from error
         self.handling = None
         return answer
 
-    def _raised(self, event: Event, error: BaseException) -> ProtocolError:
+    def _wrap_exception(self, event: Event, error: BaseException) -> ProtocolError:
         return self.blame(event, f"raised {error_text(error)}", extract_tb(error.__traceback__), "raised at")
 
-    def _go_on(self, _: object, due_ns: int) -> None:
+    def _resume_self_messages(self, _: object, due_ns: int) -> None:
         """Resume delivering the replica's messages to itself, after a pause that let the network's clock advance."""
-        if self._replica is not None and self._own:
-            self._hear_own()
+        if self._replica is not None and self._self_messages:
+            self._deliver_self_messages()
 
     def _boot(self, _: object, due_ns: int) -> None:
         """Create the replica and start it with the state that was persisted before the last crash, if any."""
@@ -328,17 +328,17 @@ class Host:
         if type(effect.key) not in (str, bytes):
             self.contract.check(effect)
         if type(effect.value) not in self.contract.checked:
-            self._check_first(type(effect.value), effect)
+            self._validate_new_type(type(effect.value), effect)
         self._store.put(effect.key, effect.value)
 
     def _send(self, effect: Send) -> None:
         if type(effect.to) is not int or not 0 <= effect.to < self.contract.n:
             self.contract.check(effect)
         if type(effect.message) not in self.contract.checked:
-            self._check_first(type(effect.message), effect)
-        taken_ns, envelope = self._now_ns, self._sealed(effect.message, effect.to, effect.second_copy)
+            self._validate_new_type(type(effect.message), effect)
+        taken_ns, envelope = self._now_ns, self._seal(effect.message, effect.to, effect.second_copy)
         if effect.to == self.me:
-            self._own.append(envelope.message)
+            self._self_messages.append(envelope.message)
             return
         if self._windows_down and self._crashes_first():
             return
@@ -348,12 +348,12 @@ class Host:
 
     def _broadcast(self, effect: Broadcast) -> None:
         if type(effect.message) not in self.contract.checked:
-            self._check_first(type(effect.message), effect)
+            self._validate_new_type(type(effect.message), effect)
         if effect.to is not None and not all(type(to) is int and 0 <= to < self.contract.n for to in effect.to):
             self.contract.check(effect)
-        taken_ns, envelope = self._now_ns, self._sealed(effect.message)
+        taken_ns, envelope = self._now_ns, self._seal(effect.message)
         if effect.to is None or self.me in effect.to:
-            self._own.append(envelope.message)
+            self._self_messages.append(envelope.message)
         if self._windows_down and self._crashes_first():
             return
         assert self._bus is not None, "attach() comes first"
@@ -372,7 +372,7 @@ class Host:
                 due_ns = self._bus.send(self.me, to, copy.size_bytes, copy, self._now_ns)
                 self._trace.sent(self._now_ns, copy, due_ns, taken_ns)
 
-    def _check_first(self, kind: type, effect: Persist | Send | Broadcast) -> None:
+    def _validate_new_type(self, kind: type, effect: Persist | Send | Broadcast) -> None:
         """Validate `effect`, the first to carry a value of type `kind`. Validating every value would be too slow.
 
         Validation calls methods of the protocol, which may hang, so the watchdog must see it as a running handler.
@@ -382,7 +382,7 @@ class Host:
         self.handling = None
         self.contract.checked.add(kind)
 
-    def _sealed(self, message: Message, to: ReplicaId | None = None, second_copy: bool = False) -> Envelope:
+    def _seal(self, message: Message, to: ReplicaId | None = None, second_copy: bool = False) -> Envelope:
         """Sign a message and wrap it in an envelope. A signature that a Byzantine replica has already set is kept.
 
         A block's proposal time is recorded here, before signing.
@@ -414,11 +414,11 @@ class Host:
         self._now_ns = self.processor.ready_ns(max(self._now_ns, due_ns))
         if self._windows_down and self._crashes_first():
             return
-        if due_ns - self._firing_since_ns > _MOMENT_NS:
+        if due_ns - self._firing_since_ns > _FIRING_WINDOW_NS:
             self._firing_since_ns, self._fired = due_ns, 0
         self._fired += 1
-        if self._fired > _FIRINGS:
-            raise self.blame(timer, f"sets timers without end that take no time, {_FIRINGS:,} by now")
+        if self._fired > _MAX_FIRINGS:
+            raise self.blame(timer, f"sets timers without end that take no time, {_MAX_FIRINGS:,} by now")
         effects = self._call(timer, self._replica.fire, timer.name, self._now_ns)
         if effects is not NOTHING:
             self._carry_out(timer, effects)
@@ -448,7 +448,7 @@ class Host:
         self._trace.rejected(self._now_ns, self.me, fact.sender, fact.reason.name.lower())
 
 
-def _handler_of(event: Event) -> str:
+def _describe_handler(event: Event) -> str:
     """Describe the handler call for `event` in an error message, such as `on_timer('view')`."""
     if isinstance(event, Envelope):
         return f"on_message({type(event.message).__name__} from replica {event.sender})"

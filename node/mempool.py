@@ -110,8 +110,8 @@ class Mempool:
     def payload(self, now_ns: int, max_bytes: int, parent: Block) -> Payload:
         """Build the payload for a child of `parent`: the oldest pending transactions that fit in `max_bytes`."""
         first = parent.payload.end
-        room = max_bytes // self._transaction_bytes if self._transaction_bytes else 0
-        count = max(0, min(self.arrived(now_ns) - first, room))
+        capacity = max_bytes // self._transaction_bytes if self._transaction_bytes else 0
+        count = max(0, min(self.arrived(now_ns) - first, capacity))
         return Payload(first, count, count * self._transaction_bytes)
 
     def valid(self, payload: AnyPayload, parent: Block, now_ns: int) -> bool:
@@ -125,7 +125,7 @@ class Mempool:
         )
 
 
-class DealtMempool(Mempool):
+class PartitionedMempool(Mempool):
     """A `Mempool` that assigns transactions round robin to `n` replicas, for protocols in which all propose at once.
 
     Each replica proposes only its own share, so a payload has exactly one span: a range within that share.
@@ -137,7 +137,7 @@ class DealtMempool(Mempool):
 
     def payloads(self, me: ReplicaId) -> Payloads:
         """Return the function that builds payloads from the share of replica `me`."""
-        return partial(self._own, me)
+        return partial(self._build_own_payload, me)
 
     def arrivals_ns(self, payload: AnyPayload) -> list[int]:
         """Return the submission time of each transaction in `payload`."""
@@ -152,16 +152,16 @@ class DealtMempool(Mempool):
         return (
             not more
             and payload.first == first == parent.payload.end
-            and 0 <= count == payload.count <= max(0, self._dealt(lane, now_ns) - first)
+            and 0 <= count == payload.count <= max(0, self._assigned_count(lane, now_ns) - first)
             and payload.size_bytes == count * self._transaction_bytes
         )
 
-    def _dealt(self, lane: int, now_ns: int) -> int:
+    def _assigned_count(self, lane: int, now_ns: int) -> int:
         """Return the number of transactions assigned to replica `lane` by `now_ns`."""
         return len(range(lane, self.arrived(now_ns), self._n))
 
-    def _own(self, me: ReplicaId, now_ns: int, max_bytes: int, parent: Block) -> LanePayload:
+    def _build_own_payload(self, me: ReplicaId, now_ns: int, max_bytes: int, parent: Block) -> LanePayload:
         first = parent.payload.end
-        room = max_bytes // self._transaction_bytes if self._transaction_bytes else 0
-        count = max(0, min(self._dealt(me, now_ns) - first, room))
+        capacity = max_bytes // self._transaction_bytes if self._transaction_bytes else 0
+        count = max(0, min(self._assigned_count(me, now_ns) - first, capacity))
         return LanePayload(first, count, count * self._transaction_bytes, ((me, first, count),))

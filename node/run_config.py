@@ -21,14 +21,14 @@ from quorbit.consensus.tally import MakeBallots, MakeTally, Tally, brought_one_b
 from quorbit.consensus.types import Committee, Leaders, ReplicaId
 from quorbit.network.arrays import NEVER_NS, IntArray
 from quorbit.network.delivery.stack import ChannelConfig
-from quorbit.node.chance import numpy_random, python_random
 from quorbit.node.cpu import Cpu
-from quorbit.node.mempool import DealtMempool, Gaps, Mempool
+from quorbit.node.mempool import Gaps, Mempool, PartitionedMempool
 from quorbit.node.protocol_menu import protocol_of
+from quorbit.node.random_streams import numpy_random, python_random
 
-_OWN_CALLS: Final = 1000
-_CALLS_EACH: Final = 10
-"""Stack frames that each nested adversary may add to `_OWN_CALLS`, Python's default recursion limit."""
+_BASE_RECURSION_LIMIT: Final = 1000
+_FRAMES_PER_ADVERSARY: Final = 10
+"""Stack frames that each nested adversary may add to `_BASE_RECURSION_LIMIT`, Python's default recursion limit."""
 
 
 class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -89,21 +89,21 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         """The rule that picks a leader from the previous certificate; None if leaders rotate round robin."""
         return among_recent_voters(self.committee, self.first_leader) if self.recent_voters else None
 
-    def chance(self, consumer: str) -> np.random.Generator:
+    def rng(self, consumer: str) -> np.random.Generator:
         """Return the random generator named `consumer`, derived from the run's seed."""
         return numpy_random(self.seed, consumer)
 
     def mempool(self, facts: ProtocolFacts) -> Mempool:
         """Create the run's mempool. Arrivals derive from the seed, so all nodes agree on them without communicating."""
         if isinstance(facts.shape, Dag):
-            return DealtMempool(self._gaps(), self.transaction_bytes, self.committee.n)
+            return PartitionedMempool(self._gaps(), self.transaction_bytes, self.committee.n)
         return Mempool(self._gaps(), self.transaction_bytes)
 
     def _gaps(self) -> Gaps | None:
         rate = self.transactions_per_s
         if not rate:
             return None
-        rng = self.chance("workload")
+        rng = self.rng("workload")
 
         def gaps(count: int) -> IntArray:
             drawn_ns = np.minimum(rng.exponential(1e9 / rate, count), NEVER_NS / 2)
@@ -132,7 +132,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         parameters = msgspec.convert(self.parameters, protocol.Parameters)
         mine = [each for each in self.adversaries if me in each.replicas]
         # Each adversary wraps the previous one, so the call stack grows with their number.
-        sys.setrecursionlimit(max(sys.getrecursionlimit(), _OWN_CALLS + _CALLS_EACH * len(mine)))
+        sys.setrecursionlimit(max(sys.getrecursionlimit(), _BASE_RECURSION_LIMIT + _FRAMES_PER_ADVERSARY * len(mine)))
         elect = self.elect
         make = corrupted(protocol, protocol, mine, misbehaviours)
         member = corrupted_member(mine, misbehaviours) if mine else honest_member

@@ -369,7 +369,7 @@ class LaneReplica(Replica):
         if self.lanes.get(tip.block) is not None:
             return
         missing = self.lanes.missing.get((lane, tip))
-        if missing is None or (can_be_had and not missing.can_be_had and not missing.request.under_way):
+        if missing is None or (can_be_had and not missing.can_be_had and not missing.request.in_flight):
             self.lanes.missing[lane, tip] = _Missing(Request(self._seat, source, ask_ns), can_be_had)
             self._ask_at(ask_ns)
         elif can_be_had:
@@ -381,7 +381,7 @@ class LaneReplica(Replica):
 
         def rank(claim: Claim) -> tuple[bool, bool, Height]:
             request = self.lanes.missing[claim].request
-            return request.under_way, request.due_ns <= self.now_ns, claim[1].height
+            return request.in_flight, request.due_ns <= self.now_ns, claim[1].height
 
         for claim, missing in self.lanes.missing.items():
             # A batch that may not exist must not hold up the rest of its lane.
@@ -415,7 +415,7 @@ class LaneReplica(Replica):
 
     def _on_batches(self, sender: ReplicaId, message: Batches) -> None:
         claims = [claim for claim in map(_claim_of, message.blocks) if claim in self.lanes.missing]
-        asked = {claim: each for claim in claims if (each := self.lanes.missing[claim]).request.under_way}
+        asked = {claim: each for claim in claims if (each := self.lanes.missing[claim]).request.in_flight}
         if message.car is not None:
             self._take_in(sender, message.car, self.now_ns)
         for block in message.blocks:
@@ -441,7 +441,7 @@ class LaneReplica(Replica):
             each for each in missing if each[0] == lane and each[1].height < tip.height and missing[each].can_be_had
         ]
         lower = max(gaps, key=lambda each: each[1].height, default=None)
-        if lower is not None and not missing[lower].request.under_way:
+        if lower is not None and not missing[lower].request.in_flight:
             missing[lower] = answered
             answered.can_be_had = True
             size_bytes = answered.share * sum(map(block_bytes, answer.blocks))

@@ -668,7 +668,7 @@ class Mysticeti(Replica):
         if wanted is None:
             # Of an author that shows each member another history, each answer reveals more: ask for twice as much.
             before = self._wanted.get(name.vertex)
-            depth = min(2 * before.depth, ROUNDS_PER_ANSWER) if before and before.request.under_way else 2
+            depth = min(2 * before.depth, ROUNDS_PER_ANSWER) if before and before.request.in_flight else 2
             wanted = self._wanted[missing] = _Wanted(Request(self._seat, name.author, ask_ns), name.round, depth)
         else:
             wanted.request.add_source(name.author)

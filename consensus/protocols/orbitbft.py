@@ -96,9 +96,9 @@ class OwnPlane:
     """The representatives of all planes."""
     agreements: dict[BlockId, PlaneAgreement] = field(default_factory=dict)
     """The plane's running and finished agreements on blocks that are not final yet."""
-    put_off: dict[BlockId, tuple[ReplicaId, PrePrepare]] = field(default_factory=dict)
+    deferred: dict[BlockId, tuple[ReplicaId, PrePrepare]] = field(default_factory=dict)
     """Proposals, with their senders, that the representative defers until its plane has agreed on them."""
-    forgotten: frozenset[BlockId] = frozenset()
+    seen_before_crash: frozenset[BlockId] = frozenset()
     """The blocks that the replica had received before a crash. It may have voted on them in its plane, and those votes
     are not persisted, so it stays out of their agreements. They are listed by id, because a watermark such as the
     highest view could be moved by one Byzantine proposal."""
@@ -106,7 +106,7 @@ class OwnPlane:
     def forget(self, final: Height) -> None:
         """Drop the agreements and deferred proposals of all blocks up to the height `final`."""
         self.agreements = {name: each for name, each in self.agreements.items() if each.block.height > final}
-        self.put_off = {name: each for name, each in self.put_off.items() if each[1].block.height > final}
+        self.deferred = {name: each for name, each in self.deferred.items() if each[1].block.height > final}
 
 
 class OrbitBftParameters(PbftParameters, frozen=True, forbid_unknown_fields=True, kw_only=True):
@@ -160,7 +160,7 @@ class OrbitBft(Pbft):
 
     def on_start(self, recovered: Recovered) -> None:
         if self._plane is not None:
-            self._plane.forgotten = frozenset(block.id for block in blocks_in(recovered))
+            self._plane.seen_before_crash = frozenset(block.id for block in blocks_in(recovered))
         super().on_start(recovered)
 
     def on_message(self, sender: ReplicaId, message: Message) -> None:
@@ -170,9 +170,9 @@ class OrbitBft(Pbft):
         elif type(message) is InPlane:
             self._on_in_plane(plane, sender, message)
         elif type(message) is PrePrepare and self._is_for_plane(plane, sender, message):
-            self._ask_plane(plane, sender, message)
+            self._submit_to_plane(plane, sender, message)
         elif type(message) is ViewChange and sender not in plane.representatives:
-            self._on_question(sender, message)
+            self._on_non_voter_view_change(sender, message)
         else:
             super().on_message(sender, message)
 
@@ -182,7 +182,7 @@ class OrbitBft(Pbft):
             return
         for agreement in list(self._plane.agreements.values()):
             if agreement.group is not None:
-                self._carry_on(self._plane, agreement, agreement.group.fire(timer, self.now_ns))
+                self._apply_plane_effects(self._plane, agreement, agreement.group.fire(timer, self.now_ns))
 
     # Among representatives
 
@@ -214,7 +214,7 @@ class OrbitBft(Pbft):
             self.tree.prune(final)
         plane.forget(final)
 
-    def _on_question(self, sender: ReplicaId, change: ViewChange) -> None:
+    def _on_non_voter_view_change(self, sender: ReplicaId, change: ViewChange) -> None:
         """Answer the view change of a non-voting replica that is behind with the proof of the newest final block."""
         if change.committed.height < self.committed.height:
             self.emit(Send(sender, StableCheckpoint(self.committed)))
@@ -236,18 +236,18 @@ class OrbitBft(Pbft):
             and (agreement is None or agreement.group is not None)
         )
 
-    def _ask_plane(self, plane: OwnPlane, sender: ReplicaId, proposal: PrePrepare) -> None:
+    def _submit_to_plane(self, plane: OwnPlane, sender: ReplicaId, proposal: PrePrepare) -> None:
         """Defer `proposal` and start the plane's agreement on its block, unless that agreement has already started."""
         block = proposal.block
         if self.holds_or_waits(block.parent, block.height - 1, sender, proposal):
-            plane.put_off[block.id] = sender, proposal
+            plane.deferred[block.id] = sender, proposal
             self.hold(block)
             self._join(plane, block, proposal)
 
     def _join(self, plane: OwnPlane, block: Block, proposal: PrePrepare | None) -> PlaneAgreement | None:
         """Return the plane's agreement on `block`, starting it if needed; None if the replica may have voted before a
         crash."""
-        if block.id in plane.agreements or block.id in plane.forgotten:
+        if block.id in plane.agreements or block.id in plane.seen_before_crash:
             return plane.agreements.get(block.id)
 
         def within(message: Any, signers: tuple[ReplicaId, ...]) -> InPlane:
@@ -256,13 +256,13 @@ class OrbitBft(Pbft):
         seat = replace(self._seat, payloads=lambda now_ns, most, parent: block.payload, parameters=PbftParameters())
         group = Group(Pbft, plane.members, block.id, seat, within)
         agreement = plane.agreements[block.id] = PlaneAgreement(block, group)
-        self._carry_on(plane, agreement, group.start({}, self.now_ns))
+        self._apply_plane_effects(plane, agreement, group.start({}, self.now_ns))
         return agreement
 
     def _on_in_plane(self, plane: OwnPlane, sender: ReplicaId, message: InPlane) -> None:
         """Store the block that `message` concerns, and pass the message to the plane's agreement on that block."""
         name, height, proposal = BlockId(message.group), message.height, message.proposal
-        if sender not in plane.members or (proposal is not None and not self._is_about(proposal, name, height)):
+        if sender not in plane.members or (proposal is not None and not self._is_proposal_of(proposal, name, height)):
             self.reject(sender, Reason.MALFORMED)
             return
         if height <= self.tree.final.height:
@@ -272,15 +272,15 @@ class OrbitBft(Pbft):
         block = self.holds_or_waits(name, height, sender, message)
         agreement = None if block is None else self._join(plane, block, proposal)
         if agreement is not None and agreement.group is not None:
-            self._carry_on(plane, agreement, agreement.group.receive(sender, message, self.now_ns))
+            self._apply_plane_effects(plane, agreement, agreement.group.receive(sender, message, self.now_ns))
 
-    def _is_about(self, proposal: PrePrepare, name: BlockId, height: Height) -> bool:
+    def _is_proposal_of(self, proposal: PrePrepare, name: BlockId, height: Height) -> bool:
         """Return True if `proposal` is the leader's, for the block `name` at `height`. This keeps invented
         blocks out."""
         block = proposal.block
         return (block.id, block.height, block.proposer) == (name, height, self.leader(proposal.view))
 
-    def _carry_on(self, plane: OwnPlane, agreement: PlaneAgreement, effects: Sequence[Effect]) -> None:
+    def _apply_plane_effects(self, plane: OwnPlane, agreement: PlaneAgreement, effects: Sequence[Effect]) -> None:
         """Emit the effects of a plane's PBFT instance, except `Persist`, and stop the instance when it decides.
 
         Effects after the decision would concern a next block, so they are dropped.
@@ -290,6 +290,6 @@ class OrbitBft(Pbft):
                 self.emit(effect)
             if type(effect) is Settled:
                 agreement.group = None
-                if agreement.block.id in plane.put_off:
-                    self.handle_later(*plane.put_off.pop(agreement.block.id))
+                if agreement.block.id in plane.deferred:
+                    self.handle_later(*plane.deferred.pop(agreement.block.id))
                 return

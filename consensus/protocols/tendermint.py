@@ -238,9 +238,9 @@ class Tendermint(ChainReplica):
     def on_start(self, recovered: Recovered) -> None:
         again = self._recover_promise(recovered)
         self._proposed = recovered.get("proposed")
-        self._begin()
+        self._begin_round()
         if again:
-            self._say_again()
+            self._resend()
 
     def on_message(self, sender: ReplicaId, message: Message) -> None:
         if type(message) is Vote:
@@ -251,12 +251,12 @@ class Tendermint(ChainReplica):
             self._on_standing(sender, message)
         else:
             super().on_message(sender, message)
-            self._settle()
+            self._decide_pending()
 
     def on_timer(self, timer: str) -> None:
         if timer == REPEAT:
-            self._say_again()
-            self._set(REPEAT)
+            self._resend()
+            self._set_timer(REPEAT)
         elif timer == _PACE:
             self._propose()
         elif timer not in STEPS:
@@ -265,7 +265,9 @@ class Tendermint(ChainReplica):
             return
         elif timer == PRECOMMIT:  # line 65
             if self.over is None or self.over.view < self.view:
-                self.over = round_certificate(self.ballots.get((self.view, PRECOMMIT), NOBODY), self.view, self.height)
+                self.over = round_certificate(
+                    self.ballots.get((self.view, PRECOMMIT), EMPTY_BALLOT), self.view, self.height
+                )
             self._enter(View(self.view + 1))
         elif timer == self.step:  # lines 57 and 61
             self._vote(PREVOTE if timer == PROPOSE else PRECOMMIT, NIL)
@@ -275,17 +277,17 @@ class Tendermint(ChainReplica):
 
     def _enter(self, view: View) -> None:
         self.view, self.cast = view, {}
-        self._begin()
+        self._begin_round()
 
-    def _begin(self) -> None:
+    def _begin_round(self) -> None:
         self._turn_began_ns = self.now_ns
         self.emit(Entered(self.view, timed_out=self.round_of(self.view) > 0))
-        self._set(REPEAT)
+        self._set_timer(REPEAT)
         if self.step == PROPOSE:
             if self.leader(self.view) == self.me:
                 self._propose()
             else:
-                self._wait(PROPOSE)
+                self._start_step_timer(PROPOSE)
         self._advance()
 
     def _propose(self) -> None:
@@ -302,7 +304,7 @@ class Tendermint(ChainReplica):
             message = TendermintProposal(self.view, block, self.valid.view)
             self.emit(Broadcast(self.standing()))
         else:
-            self._wait(PROPOSE)
+            self._start_step_timer(PROPOSE)
             parent = self.tree.final
             payload = self.payload_for(parent)
             wait_ns = self._pace.wait_ns(self.now_ns, self._turn_began_ns, self._seen_ns, payload.count > 0)
@@ -319,11 +321,11 @@ class Tendermint(ChainReplica):
         """Apply every rule of the current round whose condition now holds, in the order of the paper."""
         proposal = self.proposals.get(self.view)
         if proposal is not None and self.step == PROPOSE:
-            self._answer(proposal)
-        prevotes = self.ballots.get((self.view, PREVOTE), NOBODY)
-        precommits = self.ballots.get((self.view, PRECOMMIT), NOBODY)
+            self._prevote_on(proposal)
+        prevotes = self.ballots.get((self.view, PREVOTE), EMPTY_BALLOT)
+        precommits = self.ballots.get((self.view, PRECOMMIT), EMPTY_BALLOT)
         if self.step == PREVOTE and self.committee.votes(prevotes.votes) >= self.committee.quorum:
-            self._wait(PREVOTE)  # line 34
+            self._start_step_timer(PREVOTE)  # line 34
         polka = self.polkas.get(self.view)
         if polka is not None and proposal is not None and self.step != PROPOSE and self._backs(polka, proposal):
             self._lock(polka)
@@ -331,9 +333,9 @@ class Tendermint(ChainReplica):
             self._vote(PRECOMMIT, NIL)  # line 44
         proved = self.over is not None and self.over.view == self.view
         if proved or self.committee.votes(precommits.votes) >= self.committee.quorum:
-            self._wait(PRECOMMIT)  # line 47
+            self._start_step_timer(PRECOMMIT)  # line 47
 
-    def _answer(self, proposal: TendermintProposal) -> None:
+    def _prevote_on(self, proposal: TendermintProposal) -> None:
         """Prevote for the proposal, or nil if locked on another block (lines 22 and 28)."""
         block, locked, valid_view = proposal.block, self.locked, proposal.valid_view
         free = locked is None or locked.block == block.id
@@ -342,18 +344,18 @@ class Tendermint(ChainReplica):
             if polka is None or polka.block != block.id:
                 return
             free = free or (locked is not None and locked.view <= valid_view)
-        if free and self._valid_here(proposal):
+        if free and self._is_valid_value(proposal):
             self.emit(Adopted(block))
             self._vote(PREVOTE, block.id)
         else:
             self._vote(PREVOTE, NIL)
 
-    def _valid_here(self, proposal: TendermintProposal) -> bool:
+    def _is_valid_value(self, proposal: TendermintProposal) -> bool:
         """Return True if the proposal is well formed and its block extends the last decision: the paper's valid(v)."""
-        return self._sound_proposal(proposal) and proposal.block.parent == self.tree.final.id
+        return self._is_well_formed(proposal) and proposal.block.parent == self.tree.final.id
 
     def _backs(self, polka: QuorumCertificate, proposal: TendermintProposal) -> bool:
-        return polka.block == proposal.block.id and self._valid_here(proposal)
+        return polka.block == proposal.block.id and self._is_valid_value(proposal)
 
     def _lock(self, polka: QuorumCertificate) -> None:
         """Record the round's polka as the valid one. In the prevote step, also lock on it and precommit (line 36)."""
@@ -386,7 +388,7 @@ class Tendermint(ChainReplica):
         self.commit(block)
         self.committed, self.locked, self.valid, self.over = proof, None, None, None
         self._persist_promise()
-        self._forget(block.height)
+        self._prune(block.height)
         self._enter(self.first_view(block.height + 1))
         for view in sorted({view for view, _ in self.ballots}, reverse=True):
             self._skip_to(view)
@@ -414,7 +416,7 @@ class Tendermint(ChainReplica):
             return
         if self.height_of(view) <= self.tree.final.height or (view != self.view and not self._has_room(sender)):
             return
-        sound = self._sound_proposal(message)
+        sound = self._is_well_formed(message)
         if not sound:
             # Stored below all the same: by line 22 an invalid proposal is answered, with a prevote for nil.
             self.reject(sender, Reason.MALFORMED)
@@ -430,7 +432,7 @@ class Tendermint(ChainReplica):
             self._seen_ns = self.now_ns
         if sound:
             self.hold(block)
-            self._settle()
+            self._decide_pending()
         self._skip_to(view)
         self._advance()
 
@@ -439,7 +441,7 @@ class Tendermint(ChainReplica):
         others."""
         return len(self.proposals) < OPENED or sum(self.leader(view) == leader for view in self.proposals) < OPENED
 
-    def _sound_proposal(self, message: TendermintProposal) -> bool:
+    def _is_well_formed(self, message: TendermintProposal) -> bool:
         block, valid_view = message.block, message.valid_view
         new = valid_view is None and block.view == message.view
         old = valid_view is not None and block.view <= valid_view < message.view
@@ -481,7 +483,7 @@ class Tendermint(ChainReplica):
         """Build a `Standing` from the newest decision, the valid block's polka and the latest quorum of precommits."""
         return Standing(self.committed, self.valid, self.over)
 
-    def _say_again(self) -> None:
+    def _resend(self) -> None:
         """Broadcast this replica's `Standing`, and its votes of the current round again."""
         votes = [Vote(phase, self.view, self.height, block) for phase, block in self.cast.items()]
         said: list[Effect] = [Broadcast(message) for message in (self.standing(), *votes)]
@@ -490,7 +492,7 @@ class Tendermint(ChainReplica):
     def _on_standing(self, sender: ReplicaId, standing: Standing) -> None:
         """Answer a sender that is behind with this replica's proofs, or catch up from the proofs of one that
         is ahead."""
-        if not self._sound(standing):
+        if not self._is_valid_standing(standing):
             self.reject(sender, Reason.WEAK_CERTIFICATE)
             return
         committed, polka, over = standing.committed, standing.polka, standing.over
@@ -505,7 +507,7 @@ class Tendermint(ChainReplica):
                 self._enter(over.view)
         self._advance()
 
-    def _sound(self, standing: Standing) -> bool:
+    def _is_valid_standing(self, standing: Standing) -> bool:
         """Return True if each proof in `standing` has the right phase and height, and a quorum of signers.
 
         The host has already verified the signatures.
@@ -523,7 +525,7 @@ class Tendermint(ChainReplica):
             and all(proof.proves(self.committee.quorum, self.committee.stakes) for proof in proofs)
         )
 
-    def _settle(self) -> None:
+    def _decide_pending(self) -> None:
         """Commit the decided blocks that were missing and have now arrived."""
         for height in sorted(self._proofs, reverse=True):
             proof = self._proofs.get(height)
@@ -550,7 +552,7 @@ class Tendermint(ChainReplica):
             self.locked, self.valid = promise.locked, promise.valid
         return True
 
-    def _forget(self, height: Height) -> None:
+    def _prune(self, height: Height) -> None:
         below = self.first_view(height + 1)
         self.ballots = {slot: ballot for slot, ballot in self.ballots.items() if slot[0] >= below}
         self.proposals = {view: proposal for view, proposal in self.proposals.items() if view >= below}
@@ -559,13 +561,13 @@ class Tendermint(ChainReplica):
 
     # Timers
 
-    def _wait(self, step: str) -> None:
+    def _start_step_timer(self, step: str) -> None:
         """Start the timer of a step, once in a round (lines 21, 34 and 47)."""
         if self._waiting.get(step) != self.view:
             self._waiting[step] = self.view
-            self._set(step)
+            self._set_timer(step)
 
-    def _set(self, timer: str) -> None:
+    def _set_timer(self, timer: str) -> None:
         self.emit(SetTimer(timer, self._timeouts.of(timer, self.round_of(self.view))))
 
 
@@ -583,7 +585,7 @@ def round_certificate(ballot: Ballot, view: View, height: Height) -> RoundCertif
     return RoundCertificate(view, signers, signatures, height, tuple(vote.block for vote in votes))
 
 
-NOBODY = Ballot()
+EMPTY_BALLOT = Ballot()
 """An empty ballot, which stands in for a round and phase without votes."""
 
 

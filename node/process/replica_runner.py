@@ -16,7 +16,6 @@ from quorbit.network.bus import Directions
 from quorbit.network.delivery.channel import Channel
 from quorbit.network.delivery.stack import channels
 from quorbit.network.mqtt.realtime import RealTimeClock
-from quorbit.node.chance import seed_bytes
 from quorbit.node.contract import Contract
 from quorbit.node.host import Host
 from quorbit.node.keys import Ed25519, Modelled, Notary, SignatureScheme
@@ -28,6 +27,7 @@ from quorbit.node.process.reliable_stream import ReliableStream
 from quorbit.node.process.signed_frames import FrameSigner, check_sender
 from quorbit.node.process.sqlite_store import SqliteStore
 from quorbit.node.process.trace_log import BlockLog, TraceLog
+from quorbit.node.random_streams import seed_bytes
 from quorbit.node.signing import SigningKey
 from quorbit.node.trace import Observer, Trace
 from quorbit.node.wire import Envelope, decoder, encode
@@ -250,4 +250,4 @@ class ReplicaRunner:
 
     def _chance(self, consumer: str) -> np.random.Generator:
         """The random generator of a channel on this node: each node draws for itself what it sends."""
-        return self._config.chance(f"{consumer}/{self._me}")
+        return self._config.rng(f"{consumer}/{self._me}")

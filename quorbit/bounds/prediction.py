@@ -18,8 +18,8 @@ from quorbit.consensus.types import Committee, View, round_robin
 from quorbit.measure.report_part import Beside, ReportPart, Unit
 from quorbit.measure.statistics import MS, Summary, reached_at, summary
 from quorbit.network.arrays import FloatArray, IntArray
-from quorbit.node.chance import numpy_random
 from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.random_streams import numpy_random
 from quorbit.scenario.quantities import seconds
 from quorbit.world.run_settings import committee_of, epoch_length_ns, protocol_parameters
 from quorbit.world.stakes import replicas_within

@@ -13,7 +13,7 @@ from quorbit.network.delivery.forwarding import Direct, Forwarding
 from quorbit.network.delivery.stack import channels
 from quorbit.network.model import DeliveryParts
 from quorbit.network.routes.timetable import EVERYBODY, Timetable
-from quorbit.node.chance import numpy_random, python_random
+from quorbit.node.random_streams import numpy_random, python_random
 from quorbit.world.plans import plan_of
 from quorbit.world.run_settings import conditions_of
 

@@ -17,8 +17,8 @@ from quorbit.consensus.replica import Chained, Lottery, ProtocolFacts, Replica
 from quorbit.consensus.types import Committee, Planes, ReplicaId, View, round_robin
 from quorbit.network.delivery.faults import FaultKind
 from quorbit.network.spreading import DISSEMINATIONS, delays_needed
-from quorbit.node.chance import python_random
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
+from quorbit.node.random_streams import python_random
 from quorbit.scenario.fault_menu import FAULTS
 from quorbit.scenario.places import LABORATORY
 

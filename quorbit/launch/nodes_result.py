@@ -18,13 +18,13 @@ from quorbit.network.arrays import IntArray
 from quorbit.network.bus import Directions
 from quorbit.network.delivery.stack import channels
 from quorbit.network.usage import RouteCounter
-from quorbit.node.chance import seed_bytes
 from quorbit.node.keys import Ed25519, Modelled, Notary, SignatureScheme
 from quorbit.node.process.framing import UNDECODABLE
 from quorbit.node.process.node_counters import Lateness, NodeCounters, total
 from quorbit.node.process.replica_runner import domain
 from quorbit.node.process.trace_log import DeliveredRecord, RestartedRecord, StoppedRecord, TraceRecord, record_decoder
 from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.random_streams import seed_bytes
 from quorbit.node.trace import Observer, Trace
 from quorbit.node.wire import Envelope
 from quorbit.result.fold import EngineReport, fold
@@ -97,7 +97,7 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
             raise LaunchError(f"what node {i} handed in cannot be read: {error}") from None
         traces[ReplicaId(i)] = with_stops(records, stops)
     network = setup.world.network
-    counter = network.counter(channels(config.conditions, network.delays, config.chance).channel)
+    counter = network.counter(channels(config.conditions, network.delays, config.rng).channel)
     replay(traces, Trace([*watch.observers(), _CountTraffic(counter, n)]))
     accounts = [total(collection.accounts()) for collection in gathered.collections]
     account = total(accounts)

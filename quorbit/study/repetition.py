@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from datetime import datetime, timedelta
 from typing import Final
 
-from quorbit.node.chance import python_random
+from quorbit.node.random_streams import python_random
 from quorbit.scenario import Scenario, Walker
 
 DAY_S: Final = 86_400

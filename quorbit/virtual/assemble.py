@@ -14,12 +14,12 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.faults import NetworkFault
 from quorbit.network.delivery.stack import channels
-from quorbit.node.chance import seed_bytes
 from quorbit.node.contract import Contract
 from quorbit.node.host import Host
 from quorbit.node.keys import Ed25519, Modelled, Notary
 from quorbit.node.mempool import Pool
 from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.random_streams import seed_bytes
 from quorbit.node.store import MemoryStore, NoStore
 from quorbit.node.trace import Observer, Trace
 from quorbit.virtual.batched_votes.ballots import SUPPORTS, Ballots
@@ -74,7 +74,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
     misbehaviours = Counter[int]()
     clock = VirtualClock()
     trace = Trace([*watch.observers(), *(() if lanes is None else (lanes,)), *observers])
-    stack = channels(config.conditions, world.whole_plan, config.chance)
+    stack = channels(config.conditions, world.whole_plan, config.rng)
     down = setup.down
     restarts = any(end_ns is not None for windows in down for _, end_ns in windows)
     store_class = MemoryStore if restarts else NoStore

@@ -9,10 +9,10 @@ import numpy as np
 from quorbit.network.arrays import AFTER_ANY_RUN_NS, NEVER_NS, UNREACHABLE
 from quorbit.network.clock import Clock
 from quorbit.network.delay_map import DelayMap, Snapshot
-from quorbit.node.chance import numpy_random
-from quorbit.node.client_intake import Aim, Intake, Stream
+from quorbit.node.client_intake import ChooseReplica, Intake, Stream
 from quorbit.node.host import Host
 from quorbit.node.lanes import Lanes
+from quorbit.node.random_streams import numpy_random
 from quorbit.node.trace import Trace
 from quorbit.scenario.tables import Transactions
 from quorbit.world.submissions import Submission, SubmissionRules
@@ -35,12 +35,12 @@ def intake_of(rules: SubmissionRules, lanes: Lanes, hosts: Sequence[Host], clock
         clock,
         trace,
         share_interval_ns=rules.share_interval_ns,
-        patience_ns=rules.patience_ns,
+        retry_timeout_ns=rules.patience_ns,
         singled_out=rules.singled_out,
     )
 
 
-def clients_of(rules: SubmissionRules, seed: int, plan: DelayMap, n: int) -> list[tuple[Stream, Aim]]:
+def clients_of(rules: SubmissionRules, seed: int, plan: DelayMap, n: int) -> list[tuple[Stream, ChooseReplica]]:
     """The transactions of each client, and the replica that it submits them to; the plan has the clients' places after
     those of the n replicas."""
     return [
@@ -74,7 +74,7 @@ def poisson(rng: np.random.Generator, rate_per_s: float, size_bytes: int) -> Str
             yield at_ns, size_bytes
 
 
-def _aim(client: Submission, plan: DelayMap, source: int, n: int) -> Aim:
+def _aim(client: Submission, plan: DelayMap, source: int, n: int) -> ChooseReplica:
     replica = client.replica
     return _nearest(plan, source, n) if replica is None else lambda now_ns: replica
 

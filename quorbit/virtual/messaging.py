@@ -20,9 +20,9 @@ from quorbit.network.delivery.stack import ChannelStack
 from quorbit.network.model import Delivery, DeliveryParts, NetworkModel
 from quorbit.network.spreading.compact import Compact
 from quorbit.network.spreading.dissemination import Dissemination, Medium
-from quorbit.node.chance import python_random
 from quorbit.node.client_intake import Intake
 from quorbit.node.host import Host
+from quorbit.node.random_streams import python_random
 from quorbit.node.wire import Envelope
 from quorbit.virtual.batched_votes.ballots import Ballots, CountingDirect
 from quorbit.world.messaging_rules import CompactBlocks, MessagingRules

@@ -22,7 +22,7 @@ from quorbit.network.space.isl import among, read_pairs
 from quorbit.network.space.links import Links, Topology
 from quorbit.network.spreading import delays_needed
 from quorbit.network.spreading.dissemination import Flood
-from quorbit.node.chance import drawn
+from quorbit.node.random_streams import sample_indices
 from quorbit.scenario import CommitteeTable, Fault, GroundStationTable, Network, Scenario, ScenarioError
 from quorbit.scenario.check_protocol import load_scenario_protocol
 from quorbit.scenario.fault_menu import FAULTS
@@ -319,7 +319,7 @@ def with_drawn_targets(scenario: Scenario, directory: Directory) -> Scenario:
     for number, fault in enumerate(scenario.fault):
         there = sorted(directory.resolve(fault.targets).replicas)
         if fault.count is not None and fault.count <= len(there):
-            chosen = drawn(scenario.seed, f"fault/{number}", fault.count, len(there))
+            chosen = sample_indices(scenario.seed, f"fault/{number}", fault.count, len(there))
             fault = fault.model_copy(update={"target": tuple(f"replica/{there[place]}" for place in chosen)})
         faults.append(fault)
     return scenario.model_copy(update={"fault": tuple(faults)})

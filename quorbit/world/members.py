@@ -7,7 +7,7 @@ import numpy as np
 from quorbit.network.arrays import NO_PLANE
 from quorbit.network.delivery.internet import Regions
 from quorbit.network.space.constellation import Constellation
-from quorbit.node.chance import drawn
+from quorbit.node.random_streams import sample_indices
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import CommitteeTable, Scenario
 from quorbit.scenario.places import GROUND, LABORATORY, PLANE, TERRESTRIAL, called, shells_of
@@ -101,5 +101,5 @@ def _indices(seed: int, number: int, block: CommitteeTable, count: int, total: i
     if block.select == "spread":
         return sorted((place * total // count + (block.offset or 0)) % total for place in range(count))
     if block.select == "random":
-        return drawn(seed if block.offset is None else block.offset, f"committee/{number}", count, total)
+        return sample_indices(seed if block.offset is None else block.offset, f"committee/{number}", count, total)
     return list(range(count))

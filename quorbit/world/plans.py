@@ -21,7 +21,7 @@ from quorbit.network.space.isl import IslLimits, IslPolicy
 from quorbit.network.space.links import LinkRates, LinkRules, Topology
 from quorbit.network.space.terrestrial import MILLISECOND_NS, fibre_delays_ns
 from quorbit.network.space.walker import WalkerShell
-from quorbit.node.chance import numpy_random
+from quorbit.node.random_streams import numpy_random
 from quorbit.scenario import Elements, Scenario, WalkerDelta, WalkerStar
 from quorbit.scenario import Shell as ShellTable
 from quorbit.scenario.places import Places

@@ -311,15 +311,15 @@ def test_no_trace_is_left_out() -> None:
 class Unlocked(Traced):
     """Prevotes whatever is proposed (against lines 23 and 29)."""
 
-    def _answer(self, proposal: TendermintProposal) -> None:
+    def _prevote_on(self, proposal: TendermintProposal) -> None:
         self.locked = None
-        super()._answer(proposal)
+        super()._prevote_on(proposal)
 
 
 class Credulous(Traced):
     """Takes every block for valid (against lines 23, 29 and 36)."""
 
-    def _valid_here(self, proposal: TendermintProposal) -> bool:
+    def _is_valid_value(self, proposal: TendermintProposal) -> bool:
         return True
 
 

@@ -95,19 +95,19 @@ class LocklessTendermint(Tendermint):
 class YieldingTendermint(Tendermint):
     """Any polka frees it from its lock, also an older one."""
 
-    def _answer(self, proposal: TendermintProposal) -> None:
+    def _prevote_on(self, proposal: TendermintProposal) -> None:
         if proposal.valid_view in self.polkas:
             self.locked = None
-        super()._answer(proposal)
+        super()._prevote_on(proposal)
 
 
 class CredulousTendermint(Tendermint):
     """It takes the proposer's word for the polka of an old block."""
 
-    def _answer(self, proposal: TendermintProposal) -> None:
+    def _prevote_on(self, proposal: TendermintProposal) -> None:
         if (view := proposal.valid_view) is not None:
             self.polkas[view] = QuorumCertificate(view, (), (), PREVOTE, self.height, proposal.block.id)
-        super()._answer(proposal)
+        super()._prevote_on(proposal)
 
 
 class LocklessHotStuff(HotStuff):
@@ -249,7 +249,7 @@ class ForgetfulPbft(Pbft):
 class UnhelpfulOrbitBft(OrbitBft):
     """Its representatives tell their own planes what is decided, and nobody else who asks."""
 
-    def _on_question(self, sender: ReplicaId, change: ViewChange) -> None:
+    def _on_non_voter_view_change(self, sender: ReplicaId, change: ViewChange) -> None:
         pass
 
 

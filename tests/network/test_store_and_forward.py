@@ -16,7 +16,7 @@ from quorbit.network.delivery.stack import ChannelConfig, ChannelStack, channels
 from quorbit.network.delivery.store_and_forward import StoreAndForwardRules
 from quorbit.network.routes.contacts import Contact
 from quorbit.network.routes.timetable import Timetable
-from quorbit.node.chance import numpy_random
+from quorbit.node.random_streams import numpy_random
 from tests.network.test_contacts import SECOND_NS, both_ways, contact, plan_between
 
 RELAYED = both_ways(contact(0, 1, 10, 20), contact(1, 2, 30, 40), contact(0, 1, 50, 60), contact(1, 2, 70, 80))

@@ -140,9 +140,9 @@ RED, BLUE = made(0, 1), made(0, 2)
 class WithoutLocks(Tendermint):
     """Prevotes whatever is proposed."""
 
-    def _answer(self, proposal: TendermintProposal) -> None:
+    def _prevote_on(self, proposal: TendermintProposal) -> None:
         self.locked = None
-        super()._answer(proposal)
+        super()._prevote_on(proposal)
 
 
 # T3: the hidden lock

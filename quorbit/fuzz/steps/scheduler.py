@@ -18,8 +18,8 @@ from quorbit.fuzz.steps.mutations import draw_changes
 from quorbit.fuzz.steps.run import Link, Run
 from quorbit.fuzz.steps.script import Script, Step
 from quorbit.fuzz.trial import Trial
-from quorbit.node.chance import python_random
 from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.random_streams import python_random
 from quorbit.node.wire import Envelope
 from quorbit.virtual.simulation import no_collection
 

@@ -23,7 +23,7 @@ def numpy_random(seed: int, name: str) -> np.random.Generator:
     return np.random.Generator(np.random.PCG64(int.from_bytes(seed_bytes(seed, name), "big")))
 
 
-def drawn(seed: int, name: str, count: int, total: int) -> list[int]:
+def sample_indices(seed: int, name: str, count: int, total: int) -> list[int]:
     """Sample `count` distinct indices from `range(total)`, in ascending order.
 
     With the same seed and name, a larger sample contains every smaller one.
