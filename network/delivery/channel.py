@@ -27,6 +27,7 @@ class Drop(IntEnum):
     LINK_LOST = -7
     STORAGE_FULL = -8
     EXPIRED = -9
+    RESET = -10
 
 
 class Channel(ABC):

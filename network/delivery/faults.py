@@ -11,7 +11,7 @@ import random
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import ClassVar, Literal
+from typing import ClassVar, Literal, NamedTuple
 
 import numpy as np
 
@@ -95,6 +95,13 @@ class Passages:
         row = self._own.get(source)
         return self._rows[int(self._named[source])] if row is None else row
 
+    def to(self, target: int) -> BoolArray:
+        """Return the column of one target, bool[source]."""
+        column: BoolArray = np.where(self._named, self._rows[1][target], self._rows[0][target])
+        for source, row in self._own.items():
+            column[source] = row[target]
+        return column
+
     def add(self, source: int, target: int) -> None:
         """Add the passages from one member to another."""
         if not self[source][target]:
@@ -138,15 +145,24 @@ class Phases:
         self._touching = touching
         self._begins_ns = np.array([strike.begin_ns for strike in strikes], dtype=np.int64)
         self._ends_ns = np.array([NEVER_NS if each.end_ns is None else each.end_ns for each in strikes], dtype=np.int64)
-        self._edges_ns = np.unique([self._begins_ns, self._ends_ns])
+        self.edges_ns = np.unique([self._begins_ns, self._ends_ns])
 
     def at(self, now_ns: int) -> tuple[Window, Passages | None]:
         """The phase around a time, and what is touched in it, if anything is."""
-        after = int(self._edges_ns.searchsorted(now_ns, side="right"))
-        begin_ns = int(self._edges_ns[after - 1]) if after else 0
-        window = Window(begin_ns, int(self._edges_ns[after]) if after < len(self._edges_ns) else None)
+        after = int(self.edges_ns.searchsorted(now_ns, side="right"))
+        begin_ns = int(self.edges_ns[after - 1]) if after else 0
+        window = Window(begin_ns, int(self.edges_ns[after]) if after < len(self.edges_ns) else None)
         on = np.flatnonzero((self._begins_ns <= now_ns) & (now_ns < self._ends_ns)).tolist()
         return window, self._touching([self._strikes[index] for index in on]) if on else None
+
+
+class Impairment(NamedTuple):
+    """What a fault does to single packets while it is on. A transport works with this instead of `strike`."""
+
+    fault: NetworkFault
+    touched: Passages
+    loss: float
+    delay_ns: int
 
 
 class NetworkFault(FaultKind, ABC):
@@ -213,6 +229,25 @@ class NetworkFault(FaultKind, ABC):
     def off_ns(self) -> int | None:
         """When what `on` found changes; None for never."""
         return self._window.end_ns
+
+    @property
+    def edges_ns(self) -> list[int]:
+        """The times at which the fault begins or ends."""
+        if self._phases is not None:
+            return self._phases.edges_ns.tolist()  # type: ignore[no-any-return]
+        return [edge_ns for edge_ns in (self._window.begin_ns, self._window.end_ns) if edge_ns is not None]
+
+    @property
+    def on_packets(self) -> tuple[float, int]:
+        """The share of touched packets that the fault loses, and the time in ns that it adds to the others."""
+        return float(self.divides), 0
+
+    def impairment(self, now_ns: int) -> Impairment | None:
+        """Return what the fault does to packets at a time; None if nothing."""
+        if not any(self.on_packets) or not self.on(now_ns):
+            return None
+        assert isinstance(self._touched, Passages), "the faults of a run are made by `of`"
+        return Impairment(self, self._touched, *self.on_packets)
 
     def strike(self, source: int, targets: IntArray, due_ns: IntArray, now_ns: int) -> None:
         """Change in place the due times of one message that leaves `source` at `now_ns`; see `Channel.carry`."""
@@ -307,6 +342,11 @@ class Losing(Chancy):
     on_links = True
     drawn: ClassVar[Dice] = "with the others"
 
+    @property
+    def on_packets(self) -> tuple[float, int]:
+        """See `NetworkFault.on_packets`."""
+        return self._probability, 0
+
     def _change(self, due_ns: IntArray, hit: BoolArray) -> int:
         lost = self._chosen(hit)
         due_ns[lost] = Drop.FAULT_LOSS
@@ -371,6 +411,11 @@ class Slow(NetworkFault):
     def draw(cls, dice: random.Random, delta_ms: float, in_time: bool) -> dict[str, float]:
         """See `FaultKind.draw`."""
         return {"delay_ms": round(delta_ms * dice.uniform(0.2, 1.0 if in_time else 4.0), 1)}
+
+    @property
+    def on_packets(self) -> tuple[float, int]:
+        """See `NetworkFault.on_packets`."""
+        return 0.0, self._delay_ns
 
     def _change(self, due_ns: IntArray, hit: BoolArray) -> int:
         due_ns[hit] += self._delay_ns

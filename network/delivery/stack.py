@@ -5,6 +5,8 @@ The description is plain numbers, so that it can travel: the virtual engine and 
 
 from __future__ import annotations
 
+import random
+import sys
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
@@ -22,6 +24,10 @@ from quorbit.network.delivery.delay_models import Draws
 from quorbit.network.delivery.faults import Chance, FaultSpec, Faulty, NetworkFault
 from quorbit.network.delivery.internet import Internet, InternetRules
 from quorbit.network.delivery.store_and_forward import StoreAndForward, StoreAndForwardRules
+from quorbit.network.transport.channel import TransportChannel
+from quorbit.network.transport.connections import Connections, TransportConfig
+from quorbit.network.transport.paths import Paths
+from quorbit.network.transport.uplinks import Rates, RegionRates, RouteRates
 
 
 @dataclass(frozen=True)
@@ -38,6 +44,8 @@ class ChannelConfig:
     faults: tuple[FaultSpec, ...] = ()
     storage: StoreAndForwardRules | None = None
     """The rules by which messages wait for a contact; None where they need a route at once."""
+    transport: TransportConfig | None = None
+    """The connections that carry messages; None on an ideal network."""
 
     def undisturbed(self) -> ChannelConfig:
         """Return the same channels without faults, in which each message takes the delay of its route at once."""
@@ -51,29 +59,49 @@ class ChannelStack(NamedTuple):
     """The outermost channel, which every passage enters."""
     faults: dict[int, NetworkFault]
     """The faults that strike on it, by their number."""
+    connections: Connections | None = None
+    """The connections of the transport, if there is one."""
 
 
 def channels(conditions: ChannelConfig, plan: DelayMap, chance: Chance) -> ChannelStack:
     """Build the channels that a description stands for, between the members of a plan."""
+    faults = {spec.number: spec.fault(len(plan.endpoints), chance) for spec in conditions.faults}
     if conditions.storage is not None:
-        faults = {spec.number: spec.fault(len(plan.endpoints), chance) for spec in conditions.faults}
         struck = [(spec, faults[spec.number]) for spec in conditions.faults]
         dice = chance("loss") if conditions.loss else None
         return ChannelStack(StoreAndForward(conditions.storage, struck, conditions.loss, dice), faults)
-    channel: Channel
-    if conditions.draws is not None:
-        channel = RandomDelay(plan, conditions.draws.drawer(chance("delay")))
-    elif conditions.internet is not None:
-        channel = Internet(plan, conditions.internet, chance("delay"))
-    elif conditions.by_links:
-        channel = Entrance()
-    else:
-        channel = Propagation(plan)
-        if plan.at(0).jitter is not None:
-            channel = RouteJitter(channel, plan, chance("jitter"))
-        if conditions.transmission:
-            channel = Transmission(channel, plan)
+    if conditions.transport is not None:
+        return _with_transport(conditions, conditions.transport, plan, faults, chance)
+    channel = _delays(conditions, plan, chance)
     if conditions.loss:
         channel = Loss(channel, conditions.loss, chance("loss"))
-    faults = {spec.number: spec.fault(len(plan.endpoints), chance) for spec in conditions.faults}
     return ChannelStack(Faulty(channel, tuple(faults.values())) if faults else channel, faults)
+
+
+def _delays(conditions: ChannelConfig, plan: DelayMap, chance: Chance) -> Channel:
+    """Build the channel that delays messages and loses none."""
+    if conditions.draws is not None:
+        return RandomDelay(plan, conditions.draws.drawer(chance("delay")))
+    if conditions.internet is not None:
+        return Internet(plan, conditions.internet, chance("delay"))
+    if conditions.by_links:
+        return Entrance()
+    channel: Channel = Propagation(plan)
+    if plan.at(0).jitter is not None:
+        channel = RouteJitter(channel, plan, chance("jitter"))
+    return Transmission(channel, plan) if conditions.transmission else channel
+
+
+def _with_transport(
+    conditions: ChannelConfig, config: TransportConfig, plan: DelayMap, faults: dict[int, NetworkFault], chance: Chance
+) -> ChannelStack:
+    """Build the channel in which connections deal with rates, losses and faults."""
+    rng, internet = chance("transport"), conditions.internet
+    connections = Connections(config, random.Random(rng.bytes(16)))
+    paths = Paths(plan, tuple(faults.values()), conditions.loss, config.end_ns)
+    rates = RouteRates(plan) if conditions.transmission else Rates(len(plan.endpoints))
+    if internet is not None:
+        rates = RegionRates(internet)
+        internet = replace(internet, small_below_bytes=sys.maxsize, small_message_ns=0)  # the latency alone
+    latency = _delays(replace(conditions, internet=internet, transmission=False), plan, chance)
+    return ChannelStack(TransportChannel(latency, paths, rates, connections, rng), faults, connections)

@@ -90,6 +90,7 @@ def setup_warnings(setup: Setup) -> Iterator[str]:
             f"the scenario's programs did not run: this is {setup.scenario.consensus.protocol} at the same places, and "
             "quorbit emulate runs them"
         )
+    yield from setup.scenario.network.unused_by_transport()
     yield from _quorum_warning(setup)
     yield from _weights_warning(setup)
     yield from _too_many_warning(setup)

@@ -47,7 +47,7 @@ def packet_network_of(world: World, clock: VirtualClock) -> PacketNetwork:
     """Build the network that a run in virtual time would have, for packets instead of messages."""
     network, conditions, seed = world.network, conditions_of(world), world.scenario.seed
     # Finding routes takes long enough to make packets late, so all are found before the start.
-    channel, faults = channels(conditions, network.timetable(EVERYBODY), partial(numpy_random, seed))
+    channel, faults, _ = channels(conditions, network.timetable(EVERYBODY), partial(numpy_random, seed))
     parts = DeliveryParts(clock, channel, lambda count: Direct(clock, InOrder(channel)), python_random(seed, "jitter"))
     forwarding, _, fabric = network.delivery(parts)
     struck = any(isinstance(fault, Chancy) for fault in faults.values())

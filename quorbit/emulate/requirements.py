@@ -27,7 +27,7 @@ SUPPORTS: Final = frozenset(
 _OF_REPLICAS: Final = frozenset({Feature.SIGNATURE_TIME, Feature.PAYLOAD_TIME, Feature.RECENT_VOTERS})
 UP_TO_PROGRAMS: Final = _OF_REPLICAS | {
     *(Feature.MULTICAST, Feature.FLOODING, Feature.GOSSIP, Feature.GOSSIP_PUSH, Feature.GOSSIP_TIMERS),
-    *(Feature.SHREDS, Feature.COMPACT_BLOCKS),
+    *(Feature.SHREDS, Feature.COMPACT_BLOCKS, Feature.TRANSPORT, Feature.LANES),
 }
 """Features of simulated replicas. A program does these things itself, so the scenario's keys for them are unused."""
 
@@ -43,7 +43,10 @@ _REFUSALS: Final = {
 def unused_keys(scenario: Scenario) -> Iterator[str]:
     """Yield a warning for each key of `[network]` that says how simulated replicas broadcast."""
     for use in features_of(scenario).outside(SUPPORTS | _OF_REPLICAS):
-        yield f"{use.name} is not used: the programs decide themselves how they send their messages"
+        reason = "the programs decide themselves how they send their messages"
+        if use.feature is Feature.TRANSPORT:
+            reason = "the programs use this machine's own TCP or QUIC, with its settings"
+        yield f"{use.name} is not used: {reason}"
 
 
 def check_for_emulation(scenario: Scenario) -> None:

@@ -50,6 +50,7 @@ def cross_check(draft: Scenario) -> Iterator[Mistake]:
         check_terrestrial,
         check_storing,
         check_dissemination,
+        check_transport,
         check_references,
         check_protocol,
         check_quorum,
@@ -317,6 +318,22 @@ def check_dissemination(places: Places) -> Iterator[Mistake]:
         yield Mistake(("network", "gossip", key), text, getattr(gossip, key))
     if gossip.peers_file is not None:
         yield from _table(read_peers, gossip.peers_file, ("network", "gossip", "peers_file"))
+
+
+def check_transport(places: Places) -> Iterator[Mistake]:
+    """Check that messages go from member to member over a route, as connections need."""
+    network, path = places.draft.network, ("network", "transport", "kind")
+    kind = network.transport.kind
+    if kind == "none":
+        return
+    if network.store_and_forward:
+        text = 'needs a route in both directions at once; use "none", or leave out store_and_forward'
+        yield Mistake(path, text, kind)
+    elif DISSEMINATIONS[network.dissemination].over_links:
+        text = f'connects two members, and dissemination = "{network.dissemination}" makes its copies in the network'
+        yield Mistake(path, f'{text}; use "none", or dissemination = "unicast" or "gossip"', kind)
+    elif network.model == "links":
+        yield Mistake(path, 'does not go with model = "links"; use "latency"', kind)
 
 
 def check_references(places: Places) -> Iterator[Mistake]:

@@ -3,7 +3,7 @@
 Only keys and their meaning; `quorbit.world` builds the objects of the network from them.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from math import inf
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal, TypeVar
@@ -63,6 +63,7 @@ from quorbit.scenario.quantities import (
     WholeOrZero,
 )
 from quorbit.scenario.tables import DelayMatrix, read_delays, read_rtts
+from quorbit.scenario.transport_keys import TransportTable
 
 PACKET_BYTES = 9000
 """Size of a packet of other traffic: the largest that networks of data centres usually allow."""
@@ -330,6 +331,8 @@ class Network(_WithDeclared):
 
     compact: CompactTable = Field(default_factory=CompactTable.model_construct)
     """Blocks that carry references in place of transactions."""
+    transport: TransportTable = Field(default_factory=TransportTable.model_construct)
+    """TCP or QUIC connections between members."""
     validation_us: Annotated[MicrosecondsOrZero, Label("Validation time per hop")] = 0.0
     """Time in µs that a flooded or gossiped message stays at each node that passes it on, on top of what processors are
     charged."""
@@ -421,7 +424,7 @@ class Network(_WithDeclared):
     """model = "links": Fate of messages on a link that goes away. lose: they are lost. reroute: the node before the
     link sends them another way, except messages of a flood."""
     loss: Annotated[Share, Label("Message loss", "%")] = 0.0
-    """Share of all messages that are lost, each independently."""
+    """Share of all messages that are lost, each independently. With a transport it is the share of all packets."""
     terrestrial: Annotated[Terrestrial, Label("Terrestrial links")] = "fibre"
     """Links between stations that need no satellites. none: there are none. fibre: modelled optical fibre. Or a CSV of
     round-trip times."""
@@ -448,6 +451,14 @@ class Network(_WithDeclared):
     """model = "internet": Size in bytes below which messages neither wait for the uplink nor take time to send."""
     small_message_ms: Annotated[MillisecondsOrZero, Label("Small message delay")] = 0.0
     """model = "internet": Extra delay in ms of messages smaller than `small_below_bytes`."""
+
+    def unused_by_transport(self) -> Iterator[str]:
+        """Yield a warning for each key that has no effect with the chosen transport."""
+        yield from self.transport.unused_keys()
+        if self.transport.kind != "none":
+            for key in ("uplink", "small_below_bytes", "small_message_ms"):
+                if getattr(self, key) != type(self).model_fields[key].default:
+                    yield f"network.{key} is not used: the transport decides when a message leaves"
 
     @property
     def stations_relay(self) -> bool:

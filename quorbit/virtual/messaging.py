@@ -20,7 +20,9 @@ from quorbit.network.delivery.stack import ChannelStack
 from quorbit.network.model import Delivery, DeliveryParts, NetworkModel
 from quorbit.network.spreading.compact import Compact
 from quorbit.network.spreading.dissemination import Dissemination, Medium
+from quorbit.network.transport.lanes import ByLane
 from quorbit.node.client_intake import Intake
+from quorbit.node.connection_lanes import lane_of
 from quorbit.node.host import Host
 from quorbit.node.random_streams import python_random
 from quorbit.node.wire import Envelope
@@ -94,6 +96,8 @@ def messaging_of(
     lost = unheard if intake is None else intake.lost
     delivery = network.delivery(DeliveryParts(clock, stack.channel, direct, python_random(seed, "jitter"), meter, lost))
     between = doubled(delivery.forwarding, stack.faults.values())
+    if stack.connections is not None and stack.connections.rules.lanes == "by_type":
+        between = ByLane(between, stack.connections, lane_of)
     compact = None if rules.compact is None else _compact(rules.compact, seed, between, hosts)
     receivers = [host.deliver for host in hosts] if intake is None else intake.receivers
     medium = Medium(

@@ -35,6 +35,8 @@ class Feature(Enum):
     STORE_AND_FORWARD = "store and forward"
     STORAGE_LIMIT = "limited relay storage"
     MESSAGE_LOSS = "message loss"
+    TRANSPORT = "a transport"
+    LANES = "connections by message type"
 
     MULTICAST = "multicast"
     FLOODING = "flooding"
@@ -101,6 +103,8 @@ SWITCHES: Final[Mapping[str, Switch | Choices]] = {
     "network.store_and_forward": Switch(Feature.STORE_AND_FORWARD),
     "network.storage_mb": Switch(Feature.STORAGE_LIMIT, off=inf, within=Feature.STORE_AND_FORWARD),
     "network.loss": Switch(Feature.MESSAGE_LOSS),
+    "network.transport.kind": {"none": None, "tcp": Feature.TRANSPORT, "quic": Feature.TRANSPORT},
+    "network.transport.lanes": Switch(Feature.LANES, off="one", within=Feature.TRANSPORT),
     **{f"compute.{key}": Switch(Feature.SIGNATURE_TIME) for key in _SIGNATURE_COSTS},
     "compute.hash_us_per_mb": Switch(Feature.PAYLOAD_TIME),
     "compute.execute_us": Switch(Feature.PAYLOAD_TIME),
@@ -128,6 +132,7 @@ DETAILS: Final = (
     | _keys("network", "mtu_bytes isl_buffer_mb gsl_buffer_mb vanished_links")
     | _keys("network", "regions_file uplink small_below_bytes small_message_ms")
     | _keys("network.gossip", "peers peers_file lazy announcement_bytes request_bytes round_ms")
+    | _keys("network.transport", "control restart_after_idle initial_window buffer_mb nagle handshake_trips")
     | _keys("network.shreds", "data parity fanout header_bytes whole_below_bytes")
     | _keys("network.compact", "reference_bytes misses missing request_bytes")
     | _keys("network.compact.receiver", "name misses missing")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
@@ -16,6 +16,7 @@ from quorbit.consensus.types import Committee, Planes, ReplicaId
 from quorbit.network.arrays import NO_PLANE
 from quorbit.network.delivery.faults import NETWORK_FAULTS, FaultSpec, Strike
 from quorbit.network.delivery.stack import ChannelConfig
+from quorbit.network.transport.connections import TransportConfig
 from quorbit.node.cpu import Cpu
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.node.run_config import RunConfig
@@ -121,7 +122,7 @@ def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
         block_max_bytes=scenario.workload.block_max_bytes,
         signatures=scenario.compute.signatures,
         cpu=cpu_of(scenario),
-        conditions=conditions_of(world),
+        conditions=replace(conditions_of(world), transport=_transport_of(world)),
         adversaries=adversaries_of(world, protocol),
     )
 
@@ -216,6 +217,14 @@ def conditions_of(world: World) -> ChannelConfig:
     ]
     common = ChannelConfig(loss=scenario.network.loss, faults=tuple(faults))
     return world.network.channel_config(common, _downtimes(world))
+
+
+def _transport_of(world: World) -> TransportConfig | None:
+    """Describe the connections between replicas. The packets of real programs never pass through them."""
+    rules = world.scenario.network.transport.rules
+    if rules is None:
+        return None
+    return TransportConfig(rules, seconds(world.scenario.duration_s), tuple(_downtimes(world)))
 
 
 def _downtimes(world: World) -> Iterator[tuple[tuple[int, int | None], ...]]:

@@ -56,6 +56,7 @@ _USES = (
     (r"network\.(gossip\.|validation_us).*", [(LABORATORY, *_GOSSIP)]),
     (r"network\.shreds\..*", [(LABORATORY, "network.dissemination=shreds", "network.shreds.whole_below_bytes=0")]),
     (r"network\.compact\..*", [(LABORATORY, _COMPACT, "committee.0.receiver=r")]),
+    (r"network\.transport\..*", [(LABORATORY, "network.transport.kind=tcp")]),
     (r"network\.small_.*", [(LABORATORY, *_INTERNET)]),
     (r"network\.(delay_ms|loss)", [(LABORATORY,)]),
     (r"network\.isl_burst_mb", [(ORBIT, "network.isl_busy=0.5")]),

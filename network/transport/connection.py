@@ -1,0 +1,320 @@
+"""One direction of a TCP or QUIC connection, message by message.
+
+    connection = Connection(TransportRules(control="bbr"))
+    arrival_ns = connection.send(0, 1_000_000, Path(delay_ns=60e6, round_trip_ns=120e6))
+
+The model works on flights, never on packets: one step for a message that fits into the window, and about one for each
+round trip otherwise. `send` takes all steps at once. A network with queues takes them one at a time, with `begin` and
+`step`, and corrects the acknowledgement times of each flight. Times are nanoseconds, as floats.
+
+Two rules depend on the next message, which is not known yet: the repair of a lost tail, and Nagle's algorithm. Both
+expect it after the same gap as the last one.
+"""
+
+from __future__ import annotations
+
+import math
+import random
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final
+
+from quorbit.network.transport.congestion import CONTROLS, LONG_AGO_NS, Flight
+from quorbit.network.transport.rules import TransportRules
+
+SPARSE_PER_ROUND_TRIP: Final = 4
+"""Number of one-segment messages in a round trip that are not counted against the window; see `send_sparse`."""
+FIRST_TIMEOUT_NS: Final = 1e9
+"""Retransmission timeout before a round trip has been measured (RFC 6298, 2.1)."""
+LONGEST_TIMEOUT_NS: Final = 120e9
+"""Linux's TCP_RTO_MAX."""
+GIVE_UP_NS: Final = 924.6e9
+"""Time without an acknowledgement after which Linux closes a connection (tcp_retries2 = 15)."""
+
+
+@dataclass(slots=True)
+class Path:
+    """What the network does to the packets of a connection for some time."""
+
+    delay_ns: float
+    round_trip_ns: float
+    """More than 0."""
+    ns_per_byte: float = 0.0
+    loss: float = 0.0
+    """Share of packets that are lost; 1 while the path is down."""
+    until_ns: float = math.inf
+    """Time from which `later` describes the path."""
+    later: Callable[[float], Path] | None = None
+    end_ns: float = math.inf
+    """Time after which nothing is computed. A message that is unsent by then gets some later arrival time."""
+
+    def at(self, at_ns: float) -> Path:
+        """Return the path that a packet finds at this time or a later one."""
+        return self if at_ns < self.until_ns or self.later is None else self.later(at_ns)
+
+
+class Connection:
+    """The sender of a connection. It opens with its first message, and again after it has given up."""
+
+    __slots__ = (
+        "_ack_clock_ns",
+        "_broken_until_ns",
+        "_flight_sent_ns",
+        "_flights",
+        "_gap_ns",
+        "_handed_ns",
+        "_in_flight",
+        "_known_lost",
+        "_rng",
+        "_room_bytes",
+        "_small_acked_ns",
+        "_small_message",
+        "clock_ns",
+        "control",
+        "delivered_ns",
+        "idle_timeouts",
+        "path",
+        "retransmitted_bytes",
+        "rules",
+        "sent_ns",
+        "sparse_from_ns",
+        "unsent_bytes",
+    )
+    path: Path
+    """The path of the message that is being sent, as its last flight found it."""
+
+    def __init__(self, rules: TransportRules, rng: random.Random | None = None) -> None:
+        """`rng` draws the losses; a path without random loss needs none."""
+        self.rules = rules
+        self._rng = rng
+        self.retransmitted_bytes = 0.0
+        self._close(LONG_AGO_NS)
+
+    def _close(self, until_ns: float) -> None:
+        """Forget all state. Messages that are handed over before `until_ns` are lost."""
+        self.control = CONTROLS[self.rules.control](self.rules)
+        self._flights: list[Flight] = []
+        self._in_flight = self._room_bytes = self.unsent_bytes = 0
+        self._known_lost = self._small_message = False
+        self._gap_ns = math.inf
+        self._flight_sent_ns = self._handed_ns = self._small_acked_ns = self._ack_clock_ns = LONG_AGO_NS
+        self._broken_until_ns = self.clock_ns = until_ns
+        """`clock_ns` is the earliest time at which the next flight can leave."""
+        # `send_sparse` uses these four alone, so that `SparseRow` can keep them in arrays.
+        self.sent_ns = LONG_AGO_NS
+        """Time at which the last segment leaves; `LONG_AGO_NS` before the handshake."""
+        self.delivered_ns = LONG_AGO_NS
+        self.sparse_from_ns = until_ns
+        self.idle_timeouts = 0.0
+        """Timeouts of silence that the window has not been reduced for yet."""
+
+    def send(self, now_ns: float, size_bytes: int, path: Path, *, lost: bool = False) -> float:
+        """Send a message and return when its last byte is delivered; infinity if the connection gives up first.
+
+        `lost` says that the caller has already drawn the loss of the first segment.
+        """
+        left_ns = None
+        if size_bytes <= self.rules.segment_bytes and now_ns >= self.sparse_from_ns and not lost:
+            lost = 0 < path.loss < 1 and self._random() < path.loss
+            left_ns = None if lost else self.send_sparse(now_ns, path)
+        if left_ns is not None:
+            arrival_ns = left_ns + path.delay_ns + size_bytes * path.ns_per_byte
+        else:
+            self.begin(now_ns, size_bytes, path, lost=lost)
+            arrival_ns = self.sent_ns + path.delay_ns
+            while self.unsent_bytes and self.clock_ns <= path.end_ns:
+                if (flight := self.step()) is not None:
+                    arrival_ns = max(arrival_ns, flight.repaired_ns + self.path.delay_ns)
+            if self.broken(now_ns):
+                return math.inf
+            if self.unsent_bytes:
+                arrival_ns = max(arrival_ns, self.clock_ns + path.delay_ns)
+        if arrival_ns > self.delivered_ns or self.rules.quic:
+            self.delivered_ns = arrival_ns
+        return self.delivered_ns
+
+    def send_sparse(self, now_ns: float, path: Path) -> float | None:
+        """Send a message of one segment that is not lost, at or after `sparse_from_ns`. Return when it leaves, or None
+        if the path is down or changes before then.
+
+        A few such messages in a round trip, like votes, never fill a window, so they are not counted against it. They
+        only keep the connection from being idle. `SparseRow.send` does the same for many connections at once.
+        """
+        rules, round_trip_ns, sent_ns = self.rules, path.round_trip_ns, self.sent_ns
+        if sent_ns == LONG_AGO_NS:
+            left_ns = now_ns + rules.handshake_trips * round_trip_ns
+        elif now_ns < sent_ns:
+            left_ns = sent_ns
+        else:
+            left_ns = max(now_ns, sent_ns + round_trip_ns) if rules.holds_small_segments else now_ns
+        if path.loss >= 1 or left_ns >= path.until_ns:
+            return None
+        self.idle_timeouts += (left_ns - sent_ns) // (round_trip_ns + rules.timeout_margin_ns)
+        self.sent_ns = left_ns
+        self.sparse_from_ns = max(self.sparse_from_ns, now_ns - round_trip_ns) + round_trip_ns / SPARSE_PER_ROUND_TRIP
+        return left_ns
+
+    def broken(self, handed_ns: float) -> bool:
+        """Return whether the connection gives up before it has sent a message that was handed over at this time."""
+        return handed_ns < self._broken_until_ns
+
+    def begin(self, now_ns: float, size_bytes: int, path: Path, *, lost: bool = False) -> None:
+        """Take the next message, which `step` then sends until `unsent_bytes` is 0."""
+        if self.broken(now_ns):
+            return
+        rules, self.path, self._known_lost = self.rules, path, lost
+        if self.sent_ns != self._flight_sent_ns:  # the last message was a sparse one
+            self._handed_ns, self._room_bytes = self.sent_ns, 0
+            self._small_acked_ns = self.sent_ns + path.round_trip_ns
+            self.clock_ns = max(self.clock_ns, self.sent_ns)
+        self._gap_ns, self._handed_ns = max(0.0, now_ns - self._handed_ns), now_ns
+        size_bytes = max(size_bytes, 1)
+        if now_ns < self.sent_ns and not lost:  # the last segment has not left yet, and is filled up
+            filled_bytes = min(size_bytes, self._room_bytes)
+            self._room_bytes -= filled_bytes
+            size_bytes -= filled_bytes
+        self.unsent_bytes = size_bytes
+        if not size_bytes:
+            return
+        self._room_bytes, self._small_message = -size_bytes % rules.segment_bytes, size_bytes < rules.segment_bytes
+        self.clock_ns = max(now_ns, self.clock_ns)
+        if self.sent_ns == LONG_AGO_NS:
+            self._shake_hands()
+            return
+        while self._flights and self._flights[0].first_ack_ns <= self.clock_ns:
+            self._acknowledge()
+        if not self._flights:
+            timeouts = self.idle_timeouts + max(0.0, self.clock_ns - self.sent_ns) // self._timeout_ns
+            self.control.on_idle(self.clock_ns - self._flight_sent_ns, timeouts)
+        self.idle_timeouts = 0.0
+
+    @property
+    def awaited(self) -> Flight | None:
+        """The flight whose acknowledgement the next step waits for; None if the window has room."""
+        full = min(self.control.window, self.rules.buffer_segments) - self._in_flight < 1
+        return self._flights[0] if full else None
+
+    def step(self) -> Flight | None:
+        """Send the next flight at `clock_ns` and return it, or advance `clock_ns` to what it has to wait for."""
+        control, rules, start_ns = self.control, self.rules, self.clock_ns
+        room = int(min(control.window, rules.buffer_segments)) - self._in_flight
+        if room <= 0:
+            oldest = self._flights[0]
+            self.clock_ns, self._ack_clock_ns = max(start_ns, oldest.first_ack_ns), oldest.last_ack_ns
+            control.on_window_full(self.clock_ns + self.path.round_trip_ns)
+            self._acknowledge()
+            return None
+        path = self.path = self.path.at(start_ns)
+        if path.loss >= 1:
+            self._time_out(min(self.unsent_bytes, room * rules.segment_bytes))
+            return None
+        size_bytes = min(self.unsent_bytes, room * rules.segment_bytes)
+        segments = -(-size_bytes // rules.segment_bytes)
+        self.unsent_bytes -= size_bytes
+        pacing_ns = control.pacing_ns(segments, path.round_trip_ns, self.sent_ns != LONG_AGO_NS)
+        self.clock_ns = end_ns = start_ns + max(size_bytes * path.ns_per_byte, pacing_ns)
+        if self._ack_clock_ns > start_ns:  # segments leave no faster than the acknowledgements that make room for them
+            share = 1 if self.unsent_bytes else min(1, segments / control.window)
+            end_ns = max(end_ns, start_ns + (self._ack_clock_ns - start_ns) * share)
+        flight = Flight(start_ns, end_ns, segments, size_bytes, path.round_trip_ns, control.acked)
+        if not self.unsent_bytes:
+            self._ack_clock_ns = LONG_AGO_NS
+            if rules.holds_small_segments and self._room_bytes:
+                flight.repaired_ns = flight.end_ns = self._hold_last_segment(end_ns)
+        self.sent_ns = self._flight_sent_ns = flight.end_ns
+        self._in_flight += segments
+        self._flights.append(flight)
+        control.on_sent(flight, self._in_flight)
+        if not self.unsent_bytes:
+            awaited = self.awaited
+            self.sparse_from_ns = max(self.sparse_from_ns, end_ns if awaited is None else awaited.first_ack_ns)
+        if path.loss:
+            self._lose(flight)
+        return flight
+
+    @property
+    def _timeout_ns(self) -> float:
+        return self.path.round_trip_ns + self.rules.timeout_margin_ns
+
+    def _random(self) -> float:
+        assert self._rng is not None, "a path with random loss needs a generator"
+        return self._rng.random()
+
+    def _acknowledge(self) -> None:
+        flight = self._flights.pop(0)
+        self._in_flight -= flight.segments
+        self.control.on_ack(flight, self.path.round_trip_ns)
+
+    def _shake_hands(self) -> None:
+        if self.rules.handshake_trips:
+            sent_ns = self._back_off(self.clock_ns, FIRST_TIMEOUT_NS, 0)
+            if self.unsent_bytes:
+                self.clock_ns = sent_ns + self.rules.handshake_trips * self.path.round_trip_ns
+
+    def _hold_last_segment(self, end_ns: float) -> float:
+        """Return when the partly filled last segment leaves: once the previous small segment is acknowledged, or the
+        next message fills it (Nagle's algorithm with Minshall's change, as in Linux's tcp_nagle_check)."""
+        filled_ns = math.inf if self._small_message else self._handed_ns + self._gap_ns
+        left_ns = max(end_ns, min(self._small_acked_ns, filled_ns))
+        if left_ns < filled_ns:
+            self._small_acked_ns = left_ns + self.path.round_trip_ns
+        return left_ns
+
+    def _lose(self, flight: Flight) -> None:
+        """Draw the first lost segment of a flight, and find when the flight is repaired (RFC 8985; RFC 9002, 6)."""
+        rules, loss, round_trip_ns = self.rules, self.path.loss, self.path.round_trip_ns
+        position = 0.0 if self._known_lost else math.log(1 - self._random()) / math.log1p(-loss)
+        self._known_lost = False
+        if position >= flight.segments:
+            return
+        flight.first_lost = int(position) + 1
+        sent_ns = flight.start_ns + (flight.end_ns - flight.start_ns) * flight.first_lost / flight.segments
+        following = flight.segments - flight.first_lost + -(-self.unsent_bytes // rules.segment_bytes)
+        reordering_ns = round_trip_ns / (8 if rules.quic else 4)
+        if following:
+            again_ns = sent_ns + round_trip_ns + (reordering_ns if following < 3 else 0)
+        else:  # a probe finds a lost tail, unless the next message reveals it first
+            lone = flight.segments == 1 or rules.quic
+            probe_ns = self._timeout_ns if lone else min(2 * round_trip_ns, self._timeout_ns)
+            again_ns = sent_ns + min(probe_ns, self._gap_ns + round_trip_ns + reordering_ns)
+        lost = 1 + (flight.segments - flight.first_lost) * loss
+        segment_bytes = min(rules.segment_bytes, flight.size_bytes)
+        self.retransmitted_bytes += lost * segment_bytes
+        if self._random() < 1 - (1 - loss) ** lost:  # a retransmission is lost too
+            again_ns += round_trip_ns + reordering_ns if self.unsent_bytes else self._timeout_ns
+            self.retransmitted_bytes += segment_bytes
+            again_ns = self._back_off(again_ns, self._timeout_ns, segment_bytes, random_loss=True)
+        else:
+            again_ns = self._back_off(again_ns, self._timeout_ns, segment_bytes)
+        flight.repaired_ns = max(flight.end_ns, again_ns)
+
+    def _time_out(self, size_bytes: int) -> None:
+        """Wait until a path that is down carries a retransmission of the flight that was lost on it."""
+        timeout_ns, quic = self._timeout_ns, self.rules.quic
+        self.retransmitted_bytes += size_bytes
+        # TCP sends a loss probe before the first timeout, so that its pauses begin to double one step later.
+        first_ns = self.clock_ns + timeout_ns
+        at_ns = self._back_off(
+            first_ns, 2 * timeout_ns if quic else timeout_ns, min(size_bytes, self.rules.segment_bytes)
+        )
+        if not self.unsent_bytes:
+            return
+        self.clock_ns = at_ns
+        if quic or at_ns > first_ns:
+            self._flights.clear()
+            self._in_flight = 0
+            self.control.on_timeout(at_ns)
+
+    def _back_off(self, at_ns: float, pause_ns: float, size_bytes: int, *, random_loss: bool = False) -> float:
+        """Return the time of the first attempt that gets through, with pauses that double (RFC 6298, 5.5). Close the
+        connection if none does."""
+        give_up_ns = min(at_ns + GIVE_UP_NS, self.path.end_ns)
+        while True:
+            path = self.path = self.path.at(min(at_ns, give_up_ns))
+            if path.loss < 1 and not (random_loss and self._random() < path.loss):
+                return at_ns
+            if at_ns >= give_up_ns:
+                self._close(math.inf if give_up_ns == path.end_ns else give_up_ns)
+                return at_ns
+            self.retransmitted_bytes += size_bytes
+            at_ns, pause_ns = at_ns + pause_ns, min(2 * pause_ns, LONGEST_TIMEOUT_NS)

@@ -1,0 +1,136 @@
+"""The path of each connection at any time of a run: its route, and what the faults of the network do to it.
+
+Acknowledgements need the route back, so a path is down if either direction is. Their random loss is ignored, because
+the next acknowledgement covers a lost one.
+"""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_right
+from collections.abc import Sequence
+from functools import partial
+from typing import Final, NamedTuple
+
+import numpy as np
+
+from quorbit.network.arrays import FloatArray, IntArray
+from quorbit.network.cache import Cache
+from quorbit.network.delay_map import DelayMap, Snapshot
+from quorbit.network.delivery.channel import Drop
+from quorbit.network.delivery.faults import Impairment, NetworkFault
+from quorbit.network.transport.connection import Path
+
+LEAST_ROUND_TRIP_NS: Final = 1_000.0
+"""Round trip of a route without delay: time must pass between two flights."""
+
+
+class Phase(NamedTuple):
+    """A time in which no fault begins or ends, and no link comes or goes."""
+
+    begin_ns: float
+    until_ns: float
+    impairments: Sequence[Impairment]
+
+
+class Paths:
+    """Answers for one pair of members, or for one sender and many receivers."""
+
+    def __init__(self, plan: DelayMap, faults: Sequence[NetworkFault], loss: float, end_ns: int) -> None:
+        self.plan = plan
+        self.end_ns = end_ns
+        self._faults = faults
+        self._loss = loss
+        edges_ns = {*plan.link_changes_ns(end_ns), *(edge_ns for fault in faults for edge_ns in fault.edges_ns)}
+        self._edges_ns = [0, *sorted(edge_ns for edge_ns in edges_ns if 0 < edge_ns <= end_ns), math.inf]
+        self._phases: Cache[int, Phase] = Cache(limit=64)
+        self._phase = Phase(0, 0, ())
+
+    def phase(self, at_ns: float) -> Phase:
+        """Return the phase around a time."""
+        phase = self._phase
+        if not phase.begin_ns <= at_ns < phase.until_ns:
+            index = max(1, bisect_right(self._edges_ns, at_ns))
+            if index not in self._phases:
+                begin_ns, until_ns = self._edges_ns[index - 1 : index + 1]
+                found = [fault.impairment(int(begin_ns)) for fault in self._faults]
+                self._phases.put(index, Phase(begin_ns, until_ns, [each for each in found if each is not None]))
+            phase = self._phase = self._phases[index]
+        return phase
+
+    def between(self, source: int, target: int, now_ns: int, ns_per_byte: float, delay_ns: int | None = None) -> Path:
+        """Return the path of a message. `delay_ns` is the delay that it has drawn, in place of the route's mean."""
+        phase, loss = self.phase(now_ns), self._loss
+        there_ns, back_ns = _delays_ns(self.plan.at(now_ns), source, target)
+        if there_ns < 0 or back_ns < 0:
+            # The sender's timers still follow the round trip that it measured before.
+            before_ns = _delays_ns(self.plan.at(max(0, int(phase.begin_ns) - 1)), source, target)
+            loss, delay_ns, there_ns, back_ns = 1.0, None, max(before_ns[0], 0), max(before_ns[1], 0)
+        one_way_ns, round_trip_ns = there_ns if delay_ns is None else delay_ns, there_ns + back_ns
+        for each in phase.impairments:
+            there, back = each.touched[source][target], each.touched[target][source]
+            if there:
+                loss, one_way_ns = 1 - (1 - loss) * (1 - each.loss), one_way_ns + each.delay_ns
+                round_trip_ns += each.delay_ns
+            if back:
+                loss, round_trip_ns = 1.0 if each.loss >= 1 else loss, round_trip_ns + each.delay_ns
+        later = partial(self._later, source, target, ns_per_byte)
+        round_trip_ns = max(round_trip_ns, LEAST_ROUND_TRIP_NS)
+        return Path(one_way_ns, round_trip_ns, ns_per_byte, loss, phase.until_ns, later, self.end_ns)
+
+    def _later(self, source: int, target: int, ns_per_byte: float, at_ns: float) -> Path:
+        # One snapshot stands for a whole phase: routes of the future take long to compute.
+        return self.between(source, target, int(self.phase(at_ns).begin_ns), ns_per_byte)
+
+    def to_many(self, source: int, targets: IntArray, now_ns: int) -> tuple[FloatArray, FloatArray, FloatArray]:
+        """Return what `between` does for each target: the delay that faults add, the round trip, and the loss. The
+        round trip means nothing where the loss is 1."""
+        snapshot = self.plan.at(now_ns)
+        there_ns = _row_ns(snapshot, source, targets)
+        back_ns = _row_ns(snapshot, targets, source) if source < snapshot.delay_ns.shape[1] else there_ns
+        loss = np.where(np.minimum(there_ns, back_ns) < 0, 1.0, self._loss)
+        added_ns, round_trip_ns = np.zeros(len(targets)), there_ns + back_ns
+        for each in self.phase(now_ns).impairments:
+            there, back = each.touched[source].take(targets), each.touched.to(source).take(targets)
+            loss = np.where(there, 1 - (1 - loss) * (1 - each.loss), loss)
+            if each.loss >= 1:
+                loss[back] = 1.0
+            added_ns += there * each.delay_ns
+            round_trip_ns += there * each.delay_ns + back * each.delay_ns
+        return added_ns, np.maximum(round_trip_ns, LEAST_ROUND_TRIP_NS), loss
+
+    def count_affected(self, source: int, targets: IntArray | int, now_ns: int) -> None:
+        """Count a message for each fault that changes its path."""
+        for each in self.phase(now_ns).impairments:
+            hit = each.touched[source][targets]
+            if each.loss >= 1:
+                hit = hit | each.touched.to(source)[targets]
+            each.fault.affected += int(np.count_nonzero(hit))
+
+    def why_down(self, source: int, target: int, at_ns: int) -> Drop:
+        """Return the reason for which a connection gives up a message that it was handed at a time."""
+        for each in (*self.phase(at_ns).impairments, *self.phase(self.end_ns).impairments):
+            if (each.loss and each.touched[source][target]) or (each.loss >= 1 and each.touched[target][source]):
+                return Drop.PARTITION if each.fault.divides else Drop.FAULT_LOSS
+        routed = min(_delays_ns(self.plan.at(at_ns), source, target)) >= 0
+        return Drop.LOSS if routed and self._loss else Drop.NO_ROUTE
+
+
+def _delays_ns(snapshot: Snapshot, source: int, target: int) -> tuple[float, float]:
+    """Return the mean delay to a target and back, negative without a route. No route leads to a client, so its route
+    back is taken to be as long as the one there."""
+    delay_ns, jitter = snapshot.delay_ns, snapshot.jitter
+    back = (target, source) if source < delay_ns.shape[1] else (source, target)
+    there_ns, back_ns = delay_ns.item(source, target), delay_ns.item(back)
+    if jitter is not None and there_ns >= 0 and back_ns >= 0:
+        there_ns += jitter.draws.item(source, target) * jitter.mean_ns.item(source, target)
+        back_ns += jitter.draws.item(back) * jitter.mean_ns.item(back)
+    return there_ns, back_ns
+
+
+def _row_ns(snapshot: Snapshot, source: IntArray | int, target: IntArray | int) -> FloatArray:
+    """Return the mean delays from one member to many, or from many to one; negative without a route."""
+    delay_ns: FloatArray = snapshot.delay_ns[source, target].astype(np.float64)
+    if (jitter := snapshot.jitter) is not None:
+        delay_ns += (delay_ns >= 0) * jitter.draws[source, target] * jitter.mean_ns[source, target]
+    return delay_ns

@@ -1,0 +1,28 @@
+"""The connection that each message takes under `lanes = "by_type"`."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorbit.node.wire import Envelope
+
+VOTES: Final = 0
+BLOCKS: Final = 1
+TRANSACTIONS: Final = 2
+
+
+def lane_of(parcel: object) -> int:
+    """Return the lane of a parcel. Gossip, shreds and compact blocks use the lane of the message that they spread."""
+    envelope = _envelope_in(parcel)
+    if envelope is None:
+        return TRANSACTIONS
+    return BLOCKS if envelope.message.payload_bytes or envelope.message.proposes() is not None else VOTES
+
+
+def _envelope_in(parcel: object) -> Envelope | None:
+    if isinstance(parcel, Envelope):
+        return parcel
+    if isinstance(parcel, tuple):
+        return next(filter(None, map(_envelope_in, parcel)), None)
+    wrapped = getattr(parcel, "parcel", None)
+    return None if wrapped is None else _envelope_in(wrapped)
