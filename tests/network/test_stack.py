@@ -126,7 +126,7 @@ CASES: dict[str, tuple[ChannelConfig, Callable[[], Built]]] = {
 
 def passages(built: Built) -> list[list[int]]:
     """What becomes of many messages, all faults' counts last."""
-    channel, faults = built
+    channel, faults = built[:2]
     rng = np.random.default_rng(5)
     carried = []
     for now_ns in range(0, 7_000, 19):
@@ -176,7 +176,7 @@ def test_chance_is_asked_for_by_name_and_only_for_what_needs_it() -> None:
     channels(ChannelConfig(faults=(SLOW, PARTITION)), PLAN, remember)
     assert asked == []
     channels(ChannelConfig(draws=UNIFORM, loss=0.1, faults=(LOSING, SLOW)), PLAN, remember)
-    assert asked == ["delay", "loss", "fault/7"]
+    assert asked == ["fault/7", "delay", "loss"]
 
 
 def test_what_is_random_in_the_plan_is_drawn_where_delays_are_the_plans() -> None:
@@ -189,5 +189,5 @@ def test_what_is_random_in_the_plan_is_drawn_where_delays_are_the_plans() -> Non
 
 
 def test_what_is_struck_by_name_is_found_by_its_number() -> None:
-    _, faults = channels(ChannelConfig(faults=(SLOW, PARTITION, LOSING)), PLAN, chance)
+    _, faults, _ = channels(ChannelConfig(faults=(SLOW, PARTITION, LOSING)), PLAN, chance)
     assert {number: type(fault) for number, fault in faults.items()} == {0: Slow, 2: Partition, 7: Losing}

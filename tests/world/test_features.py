@@ -41,8 +41,9 @@ def test_every_scenario_key_is_classified_once():
 @pytest.mark.parametrize("key", [key for key, rule in SWITCHES.items() if not isinstance(rule, Switch)])
 def test_every_choice_is_classified(key):
     schema = scenario_schema()
-    table, name = key.split(".")
-    assert set(schema["$defs"][table.title()]["properties"][name]["enum"]) == set(SWITCHES[key])
+    *_, table, name = key.split(".")
+    keys = schema["$defs"].get(table.title()) or schema["$defs"][f"{table.title()}Table"]
+    assert set(keys["properties"][name]["enum"]) == set(SWITCHES[key])
 
 
 def test_every_feature_has_a_key():
