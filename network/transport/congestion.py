@@ -18,20 +18,20 @@ class Flight:
     """Segments of one message that leave together, because the window has room for them."""
 
     __slots__ = (
-        "acked_before",
+        "app_limited",
+        "delivery_rate",
         "end_ns",
         "first_ack_ns",
         "first_lost",
         "last_ack_ns",
+        "repair_rate",
         "repaired_ns",
         "segments",
         "size_bytes",
         "start_ns",
     )
 
-    def __init__(
-        self, start_ns: float, end_ns: float, segments: int, size_bytes: int, round_trip_ns: float, acked_before: int
-    ) -> None:
+    def __init__(self, start_ns: float, end_ns: float, segments: int, size_bytes: int, round_trip_ns: float) -> None:
         self.start_ns = start_ns
         self.end_ns = end_ns
         """Time at which the last byte leaves for the first time."""
@@ -43,46 +43,59 @@ class Flight:
         self.last_ack_ns = end_ns + round_trip_ns
         self.first_lost = 0
         """Position of the first lost segment, from 1; 0 if none is lost."""
-        self.acked_before = acked_before
-        """Number of segments that the connection had had acknowledged when the flight left."""
+        # Only BBR uses the rest.
+        self.app_limited = True
+        """True if the flight left less than a round trip after the sender had run out of data."""
+        self.delivery_rate = self.repair_rate = 0.0
+        """Segments per ns that the acknowledgements of its last segment, and of its first retransmission, measure."""
 
 
 class Reno:
     """Slow start, one more segment for each round trip, and half the window after a loss (RFC 5681, 3.1)."""
 
-    __slots__ = ("_limited_until_ns", "_peak", "_peak_until_ns", "_reduced_ns", "acked", "rules", "threshold", "window")
+    __slots__ = ("_limited", "_peak", "_peak_until_ns", "_reduced_ns", "rules", "threshold", "window")
 
     beta: ClassVar[float] = 0.5
     """Share of the window that is left after a loss."""
+    measures_rate: ClassVar[bool] = False
+    """True if flights need their `delivery_rate`."""
 
     def __init__(self, rules: TransportRules) -> None:
         self.rules = rules
         self.window = float(rules.initial_window)
         self.threshold = math.inf
-        self.acked = 0
         self._peak = 0
-        """Most segments in flight during the last round trip."""
-        self._peak_until_ns = self._limited_until_ns = self._reduced_ns = LONG_AGO_NS
+        """Most segments in flight during the last round trip of sending (Linux, tcp_cwnd_validate)."""
+        self._limited = False
+        """True if data waited for the window during that round trip."""
+        self._peak_until_ns = self._reduced_ns = LONG_AGO_NS
 
-    def pacing_ns(self, segments: int, round_trip_ns: float, used: bool) -> float:
-        """Return the time over which pacing spreads a flight. `used` is false for a connection's first flight."""
+    @property
+    def sparse_window(self) -> float:
+        """The window, had sparse messages been counted against it."""
+        return self.window
+
+    def pace(self, segments: int, round_trip_ns: float, waited: bool) -> tuple[int, float]:
+        """Return how many of these segments form a flight, and the time over which pacing spreads them.
+
+        `waited` is true if they follow an earlier flight without a pause.
+        """
         if not self.rules.quic:
-            return 0.0
+            return segments, 0.0
         # Bursts of an initial window, then 1.25 windows for each round trip (RFC 9002, 7.7).
-        return max(segments - self.rules.initial_window, 0) * round_trip_ns / (1.25 * self.window)
+        return segments, max(segments - self.rules.initial_window, 0) * round_trip_ns / (1.25 * self.window)
 
     def on_sent(self, flight: Flight, in_flight: int) -> None:
         """Note a flight that leaves; `in_flight` includes its segments."""
-        if in_flight > self._peak or flight.start_ns > self._peak_until_ns:
-            self._peak, self._peak_until_ns = in_flight, flight.last_ack_ns
+        if flight.start_ns >= self._peak_until_ns or (in_flight > self._peak and not self._limited):
+            self._limited, self._peak, self._peak_until_ns = False, in_flight, flight.last_ack_ns
 
     def on_window_full(self, until_ns: float) -> None:
-        """Note that data waits for the window, which may therefore grow until a time."""
-        self._limited_until_ns = until_ns
+        """Note that data waits for the window, and that what is sent next is acknowledged at `until_ns`."""
+        self._limited, self._peak_until_ns = True, until_ns
 
     def on_ack(self, flight: Flight, round_trip_ns: float) -> None:
         """Grow the window for an acknowledged flight, or reduce it if the flight lost a segment."""
-        self.acked += flight.segments
         if flight.start_ns < self._reduced_ns:  # one reduction answers all losses of a round trip
             return
         if flight.first_lost:
@@ -90,7 +103,7 @@ class Reno:
             self._reduce(flight.first_ack_ns)
         elif self.window < self.threshold:
             self._slow_start(flight.segments)
-        elif flight.first_ack_ns <= self._limited_until_ns:
+        elif self._limited:
             self._avoid_congestion(flight, round_trip_ns)
 
     def on_loss(self, sent_ns: float, now_ns: float) -> None:
@@ -110,8 +123,9 @@ class Reno:
             self.window = max(self.window / 2 ** min(timeouts, 60), min(self.window, self.rules.initial_window))
 
     def _slow_start(self, segments: int) -> None:
-        # Linux stops at twice what was in flight (tcp_is_cwnd_limited).
-        self.window = max(self.window, min(self.window + segments, 2 * self._peak, self.threshold))
+        # A window that no data waited for stops at twice what was in flight (Linux, tcp_is_cwnd_limited).
+        most = math.inf if self._limited else 2 * self._peak
+        self.window = max(self.window, min(self.window + segments, most, self.threshold))
 
     def _avoid_congestion(self, flight: Flight, round_trip_ns: float) -> None:
         self.window += flight.segments / self.window
@@ -155,28 +169,92 @@ class Cubic(Reno):
 
 
 class Bbr(Reno):
-    """BBR version 1 in its start-up, which a sender that keeps running out of data never leaves. It ignores losses."""
+    """BBR version 1, as in Linux's tcp_bbr.c, without PROBE_RTT and the detection of policers.
 
-    __slots__ = ("_rate",)
+    It paces at a multiple of the best delivery rate of the last ten rounds. A sender that keeps running out of data
+    stays in STARTUP, with a multiple of 2.885. Long messages and retransmissions take it to PROBE_BW, with 1.
+    """
 
-    _GAIN: ClassVar[float] = 2 / math.log(2)
+    __slots__ = ("_full_rate", "_phase", "_prior_window", "_rates", "_round", "_round_ns", "_stalled_rounds")
+
+    measures_rate = True
+    _STARTUP_GAIN: ClassVar[float] = 2 / math.log(2)
+    _PROBE_GAIN: ClassVar[float] = 1.25
+    """Gain in one of the `_PHASES` of PROBE_BW, and the growth in three rounds below which STARTUP ends."""
+    _PHASES: ClassVar[int] = 7
+    """Linux has eight, but the one that drains the queue ends at once where there is none."""
+    _FILTER_ROUNDS: ClassVar[int] = 10
 
     def __init__(self, rules: TransportRules) -> None:
         super().__init__(rules)
-        self._rate = 0.0
-        """Best delivery rate so far, in segments per ns."""
+        self._rates = [(0, 0.0)]
+        """Rounds and their delivery rates in segments per ns. The first is the best, and later ones are newer."""
+        self._round = self._stalled_rounds = 0
+        self._round_ns = LONG_AGO_NS
+        self._full_rate = self._prior_window = 0.0
+        self._phase: int | None = None
+        """Phase of PROBE_BW, of which 0 probes; None in STARTUP."""
 
-    def pacing_ns(self, segments: int, round_trip_ns: float, used: bool) -> float:
-        """See `Reno.pacing_ns`. The first two segments of a flight leave at once."""
-        rate = self._GAIN * max(self._rate, self.rules.initial_window / round_trip_ns)
-        return max(segments - 2, 0) / rate if used else 0.0
+    @property
+    def sparse_window(self) -> float:
+        """See `Reno.sparse_window`. In STARTUP the acknowledgements of the first window always double it."""
+        return max(self.window, 2 * self.rules.initial_window) if self._phase is None else self.window
+
+    def pace(self, segments: int, round_trip_ns: float, waited: bool) -> tuple[int, float]:
+        """See `Reno.pace`. A flight lasts a round trip at most, because the rate may change then."""
+        rate = self._rates[0][1]
+        if self._phase is None:
+            if not self._round:  # Linux does not pace the first window
+                return segments, 0.0
+            rate = self._STARTUP_GAIN * max(rate, self.rules.initial_window / round_trip_ns)
+        else:
+            if self._phase == 0 and waited:  # after a pause the gain is 1 until the first acknowledgement
+                rate *= self._PROBE_GAIN
+            # The writer is woken only when a third of the buffer is free (Linux, sk_stream_min_wspace).
+            rate = min(rate, 2 / 3 * self.rules.buffer_segments / round_trip_ns)
+        at_once = 0 if waited else 2
+        segments = min(segments, at_once + math.ceil(rate * round_trip_ns))
+        return segments, max(segments - at_once, 0) / rate
 
     def on_ack(self, flight: Flight, round_trip_ns: float) -> None:
-        """Measure the delivery rate, and grow the window towards what that rate needs."""
-        self.acked += flight.segments
-        self._rate = max(self._rate, (self.acked - flight.acked_before) / (flight.last_ack_ns - flight.start_ns))
-        needed = self._GAIN * self._rate * round_trip_ns + 6
-        self.window = min(self.window + flight.segments, max(self.window, needed))
+        """Take the flight's delivery rates, and move the window towards what the best rate needs."""
+        self._measure(flight.delivery_rate, flight.start_ns, flight.first_ack_ns, flight.app_limited)
+        if flight.first_lost:  # the first delivered segment of a message ends the application-limited time
+            app_limited = flight.app_limited and flight.segments == 1
+            self._measure(flight.repair_rate, flight.first_ack_ns, flight.first_ack_ns, app_limited)
+        gain = self._STARTUP_GAIN if self._phase is None else 2
+        needed = gain * self._rates[0][1] * round_trip_ns + 6
+        window, self._prior_window = max(self.window, self._prior_window), 0.0
+        # The window does not grow in the round trip after a loss (packet conservation).
+        grown = window + (flight.first_lost - 1 if flight.first_lost else flight.segments)
+        self.window = min(grown, max(window, needed) if self._phase is None else needed)
+        if self._phase is not None and (self._phase or flight.first_lost or self._probed(flight, round_trip_ns)):
+            self._phase = (self._phase + 1) % self._PHASES
+
+    def on_timeout(self, now_ns: float) -> None:
+        """See `Reno.on_timeout`. The former window returns with the first acknowledgement."""
+        self._prior_window, self._full_rate = max(self.window, self._prior_window), 0.0
+        super().on_timeout(now_ns)
+
+    def _probed(self, flight: Flight, round_trip_ns: float) -> bool:
+        """Return whether a flight of the probing phase was as large as that phase aims for."""
+        return not flight.app_limited and flight.end_ns - flight.start_ns >= round_trip_ns
+
+    def _measure(self, rate: float, sent_ns: float, acked_ns: float, app_limited: bool) -> None:
+        """Count rounds, filter a delivery rate, and end STARTUP (bbr_update_bw, bbr_check_full_bw_reached)."""
+        rates, new_round = self._rates, sent_ns >= self._round_ns
+        if new_round:
+            self._round, self._round_ns = self._round + 1, acked_ns
+        if app_limited and rate < rates[0][1]:
+            return
+        oldest = self._round - self._FILTER_ROUNDS
+        rates[:] = [*(each for each in rates if each[0] >= oldest and each[1] > rate), (self._round, rate)]
+        if new_round and not app_limited and self._phase is None:
+            if rates[0][1] >= self._PROBE_GAIN * self._full_rate:
+                self._full_rate, self._stalled_rounds = rates[0][1], 0
+            else:
+                self._stalled_rounds += 1
+                self._phase = 1 if self._stalled_rounds == 3 else None
 
     def _reduce(self, now_ns: float) -> None:
         return

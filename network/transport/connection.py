@@ -17,13 +17,16 @@ import math
 import random
 from collections.abc import Callable
 from dataclasses import dataclass
+from itertools import chain
 from typing import Final
 
 from quorbit.network.transport.congestion import CONTROLS, LONG_AGO_NS, Flight
-from quorbit.network.transport.rules import TransportRules
+from quorbit.network.transport.rules import TICK_NS, TransportRules
 
 SPARSE_PER_ROUND_TRIP: Final = 4
 """Number of one-segment messages in a round trip that are not counted against the window; see `send_sparse`."""
+MOST_EXPECTED_MESSAGES: Final = 64
+"""Limit on the later messages that a connection expects while its path is down. It bounds the work."""
 FIRST_TIMEOUT_NS: Final = 1e9
 """Retransmission timeout before a round trip has been measured (RFC 6298, 2.1)."""
 LONGEST_TIMEOUT_NS: Final = 120e9
@@ -58,7 +61,10 @@ class Connection:
 
     __slots__ = (
         "_ack_clock_ns",
+        "_acked",
+        "_acked_ns",
         "_broken_until_ns",
+        "_busy_from_ns",
         "_flight_sent_ns",
         "_flights",
         "_gap_ns",
@@ -98,6 +104,12 @@ class Connection:
         self._known_lost = self._small_message = False
         self._gap_ns = math.inf
         self._flight_sent_ns = self._handed_ns = self._small_acked_ns = self._ack_clock_ns = LONG_AGO_NS
+        self._acked: Flight | None = None
+        """The flight whose acknowledgements began to arrive last."""
+        self._acked_ns = LONG_AGO_NS
+        """Time of the last sparse message's acknowledgement, or at which an idle connection began to send."""
+        self._busy_from_ns = LONG_AGO_NS
+        """Time at which a message last found nothing waiting to be sent."""
         self._broken_until_ns = self.clock_ns = until_ns
         """`clock_ns` is the earliest time at which the next flight can leave."""
         # `send_sparse` uses these four alone, so that `SparseRow` can keep them in arrays.
@@ -164,8 +176,8 @@ class Connection:
             return
         rules, self.path, self._known_lost = self.rules, path, lost
         if self.sent_ns != self._flight_sent_ns:  # the last message was a sparse one
-            self._handed_ns, self._room_bytes = self.sent_ns, 0
-            self._small_acked_ns = self.sent_ns + path.round_trip_ns
+            self._handed_ns, self._room_bytes = self.sent_ns, max(0, rules.segment_bytes - size_bytes)
+            self._small_acked_ns = self._acked_ns = self.sent_ns + path.round_trip_ns
             self.clock_ns = max(self.clock_ns, self.sent_ns)
         self._gap_ns, self._handed_ns = max(0.0, now_ns - self._handed_ns), now_ns
         size_bytes = max(size_bytes, 1)
@@ -180,10 +192,14 @@ class Connection:
         self.clock_ns = max(now_ns, self.clock_ns)
         if self.sent_ns == LONG_AGO_NS:
             self._shake_hands()
+            self._busy_from_ns = self._acked_ns = self.clock_ns
             return
-        while self._flights and self._flights[0].first_ack_ns <= self.clock_ns:
-            self._acknowledge()
+        if now_ns >= self.sent_ns:
+            self._busy_from_ns = self.clock_ns
+        self._take_acks()
         if not self._flights:
+            if self._acked is None or self._acked.last_ack_ns <= self.clock_ns:
+                self._acked_ns = max(self._acked_ns, self.clock_ns)
             timeouts = self.idle_timeouts + max(0.0, self.clock_ns - self.sent_ns) // self._timeout_ns
             self.control.on_idle(self.clock_ns - self._flight_sent_ns, timeouts)
         self.idle_timeouts = 0.0
@@ -197,26 +213,29 @@ class Connection:
     def step(self) -> Flight | None:
         """Send the next flight at `clock_ns` and return it, or advance `clock_ns` to what it has to wait for."""
         control, rules, start_ns = self.control, self.rules, self.clock_ns
+        if control.measures_rate:
+            self._take_acks()
         room = int(min(control.window, rules.buffer_segments)) - self._in_flight
         if room <= 0:
             oldest = self._flights[0]
             self.clock_ns, self._ack_clock_ns = max(start_ns, oldest.first_ack_ns), oldest.last_ack_ns
-            control.on_window_full(self.clock_ns + self.path.round_trip_ns)
+            if control.window <= rules.buffer_segments:
+                control.on_window_full(self.clock_ns + self.path.round_trip_ns)
             self._acknowledge()
             return None
         path = self.path = self.path.at(start_ns)
         if path.loss >= 1:
             self._time_out(min(self.unsent_bytes, room * rules.segment_bytes))
             return None
-        size_bytes = min(self.unsent_bytes, room * rules.segment_bytes)
-        segments = -(-size_bytes // rules.segment_bytes)
+        segments = min(room, -(-self.unsent_bytes // rules.segment_bytes))
+        segments, pacing_ns = control.pace(segments, path.round_trip_ns, start_ns > self._busy_from_ns)
+        size_bytes = min(self.unsent_bytes, segments * rules.segment_bytes)
         self.unsent_bytes -= size_bytes
-        pacing_ns = control.pacing_ns(segments, path.round_trip_ns, self.sent_ns != LONG_AGO_NS)
         self.clock_ns = end_ns = start_ns + max(size_bytes * path.ns_per_byte, pacing_ns)
         if self._ack_clock_ns > start_ns:  # segments leave no faster than the acknowledgements that make room for them
             share = 1 if self.unsent_bytes else min(1, segments / control.window)
             end_ns = max(end_ns, start_ns + (self._ack_clock_ns - start_ns) * share)
-        flight = Flight(start_ns, end_ns, segments, size_bytes, path.round_trip_ns, control.acked)
+        flight = Flight(start_ns, end_ns, segments, size_bytes, path.round_trip_ns)
         if not self.unsent_bytes:
             self._ack_clock_ns = LONG_AGO_NS
             if rules.holds_small_segments and self._room_bytes:
@@ -225,6 +244,9 @@ class Connection:
         self._in_flight += segments
         self._flights.append(flight)
         control.on_sent(flight, self._in_flight)
+        if control.measures_rate:
+            flight.app_limited = start_ns < self._busy_from_ns + path.round_trip_ns
+            flight.delivery_rate = self._delivery_rate(flight.end_ns)
         if not self.unsent_bytes:
             awaited = self.awaited
             self.sparse_from_ns = max(self.sparse_from_ns, end_ns if awaited is None else awaited.first_ack_ns)
@@ -240,8 +262,26 @@ class Connection:
         assert self._rng is not None, "a path with random loss needs a generator"
         return self._rng.random()
 
+    def _take_acks(self) -> None:
+        while self._flights and self._flights[0].first_ack_ns <= self.clock_ns:
+            self._acknowledge()
+
+    def _delivery_rate(self, sent_ns: float) -> float:
+        """Return the rate that the acknowledgement of the segment sent last will measure: the segments in flight, over
+        a round trip and the time since the acknowledgement before it left (Linux, tcp_rate.c)."""
+        segments, acked_ns = float(self._in_flight), self._acked_ns if self._acked_ns <= sent_ns else self._busy_from_ns
+        if self._acked is not None:
+            segments += self._acked.segments
+        for flight in chain(() if self._acked is None else (self._acked,), self._flights):
+            if flight.first_ack_ns > sent_ns:
+                break
+            until_ns, spread_ns = min(sent_ns, flight.last_ack_ns), flight.last_ack_ns - flight.first_ack_ns
+            segments -= flight.segments * ((until_ns - flight.first_ack_ns) / spread_ns if spread_ns > 0 else 1)
+            acked_ns = max(acked_ns, until_ns)
+        return max(segments, 1) / (self.path.round_trip_ns + max(0.0, sent_ns - acked_ns))
+
     def _acknowledge(self) -> None:
-        flight = self._flights.pop(0)
+        flight = self._acked = self._flights.pop(0)
         self._in_flight -= flight.segments
         self.control.on_ack(flight, self.path.round_trip_ns)
 
@@ -261,15 +301,21 @@ class Connection:
         return left_ns
 
     def _lose(self, flight: Flight) -> None:
-        """Draw the first lost segment of a flight, and find when the flight is repaired (RFC 8985; RFC 9002, 6)."""
+        """Draw the first and last lost segment of a flight, and find when it is repaired (RFC 8985; RFC 9002, 6)."""
         rules, loss, round_trip_ns = self.rules, self.path.loss, self.path.round_trip_ns
         position = 0.0 if self._known_lost else math.log(1 - self._random()) / math.log1p(-loss)
         self._known_lost = False
         if position >= flight.segments:
             return
         flight.first_lost = int(position) + 1
-        sent_ns = flight.start_ns + (flight.end_ns - flight.start_ns) * flight.first_lost / flight.segments
-        following = flight.segments - flight.first_lost + -(-self.unsent_bytes // rules.segment_bytes)
+        later, unsent = flight.segments - flight.first_lost, -(-self.unsent_bytes // rules.segment_bytes)
+        # The retransmission is in flight together with what left in the round trip after the lost segment.
+        in_flight = min(1 + later + unsent, max(flight.delivery_rate * round_trip_ns, flight.segments))
+        flight.repair_rate = in_flight / round_trip_ns
+        following = int(min(later, math.log(1 - self._random()) / math.log1p(-loss)))  # segments behind the last loss
+        sent_ns = flight.end_ns - (flight.end_ns - flight.start_ns) * following / flight.segments
+        lost = 1 if following == later else 2 + (later - following - 1) * loss
+        following += unsent
         reordering_ns = round_trip_ns / (8 if rules.quic else 4)
         if following:
             again_ns = sent_ns + round_trip_ns + (reordering_ns if following < 3 else 0)
@@ -277,7 +323,6 @@ class Connection:
             lone = flight.segments == 1 or rules.quic
             probe_ns = self._timeout_ns if lone else min(2 * round_trip_ns, self._timeout_ns)
             again_ns = sent_ns + min(probe_ns, self._gap_ns + round_trip_ns + reordering_ns)
-        lost = 1 + (flight.segments - flight.first_lost) * loss
         segment_bytes = min(rules.segment_bytes, flight.size_bytes)
         self.retransmitted_bytes += lost * segment_bytes
         if self._random() < 1 - (1 - loss) ** lost:  # a retransmission is lost too
@@ -289,21 +334,50 @@ class Connection:
         flight.repaired_ns = max(flight.end_ns, again_ns)
 
     def _time_out(self, size_bytes: int) -> None:
-        """Wait until a path that is down carries a retransmission of the flight that was lost on it."""
-        timeout_ns, quic = self._timeout_ns, self.rules.quic
+        """Wait until a path that is down carries a retransmission of the flight that was lost on it.
+
+        Until the window is full or the timeout shrinks it, later messages leave too. The first one that arrives
+        reveals the loss, and the retransmission follows a round trip later.
+        """
+        rules, lost_ns, gap_ns = self.rules, self.clock_ns, self._gap_ns
         self.retransmitted_bytes += size_bytes
-        # TCP sends a loss probe before the first timeout, so that its pauses begin to double one step later.
-        first_ns = self.clock_ns + timeout_ns
-        at_ns = self._back_off(
-            first_ns, 2 * timeout_ns if quic else timeout_ns, min(size_bytes, self.rules.segment_bytes)
-        )
-        if not self.unsent_bytes:
-            return
-        self.clock_ns = at_ns
-        if quic or at_ns > first_ns:
-            self._flights.clear()
+        room = self.control.sparse_window - self._in_flight
+        # QUIC counts its window in bytes, Linux in segments.
+        used = self.unsent_bytes / rules.segment_bytes if rules.quic else -(-self.unsent_bytes // rules.segment_bytes)
+        messages = min(int(room / used) - 1, MOST_EXPECTED_MESSAGES) if 0 < gap_ns < math.inf else 0
+        last_ns = messages * gap_ns if messages > 0 else 0.0
+        probe_ns, timeout_ns, pause_ns = self._timers_ns(size_bytes, last_ns)
+        for after_ns in sorted([probe_ns, *(number * gap_ns for number in range(1, messages + 1))]):
+            if after_ns >= timeout_ns or lost_ns + after_ns > self.path.end_ns:
+                break
+            self.path = self.path.at(lost_ns + after_ns)
+            if self.path.loss < 1:
+                # A probe repeats the last segment, which is enough if that is the only one.
+                alone = size_bytes <= rules.segment_bytes and not (messages > 0 and gap_ns <= after_ns)
+                self.clock_ns = lost_ns + after_ns + (0 if alone else self.path.round_trip_ns)
+                self.control.on_loss(lost_ns, self.clock_ns)
+                return
+        at_ns = self._back_off(lost_ns + timeout_ns, pause_ns, min(size_bytes, rules.segment_bytes))
+        if self.unsent_bytes:
+            self.clock_ns = self._acked_ns = at_ns
             self._in_flight = 0
+            self._flights.clear()
             self.control.on_timeout(at_ns)
+
+    def _timers_ns(self, size_bytes: int, last_ns: float) -> tuple[float, float, float]:
+        """Return the times from a lost flight to the loss probe and to the first timeout, and the pause after that.
+
+        Further messages leave after each gap until `last_ns`, and each sets the probe's timer anew (RFC 9002, 6.2.1;
+        Linux, tcp_schedule_loss_probe and tcp_send_loss_probe).
+        """
+        gap_ns, timeout_ns, silence_ns = self._gap_ns, self._timeout_ns, 2 * self.path.round_trip_ns
+        if self.rules.quic:
+            return timeout_ns, last_ns + 3 * timeout_ns, 4 * timeout_ns
+        probe_ns = min(timeout_ns, silence_ns + (gap_ns if size_bytes <= self.rules.segment_bytes else 0))
+        next_ns = (probe_ns // gap_ns + 1) * gap_ns if last_ns else math.inf
+        if next_ns > min(last_ns, probe_ns + timeout_ns):
+            return probe_ns, probe_ns + timeout_ns, 2 * timeout_ns
+        return probe_ns, max(timeout_ns, (last_ns if gap_ns < silence_ns else next_ns) + silence_ns), 2 * timeout_ns
 
     def _back_off(self, at_ns: float, pause_ns: float, size_bytes: int, *, random_loss: bool = False) -> float:
         """Return the time of the first attempt that gets through, with pauses that double (RFC 6298, 5.5). Close the
@@ -317,4 +391,14 @@ class Connection:
                 self._close(math.inf if give_up_ns == path.end_ns else give_up_ns)
                 return at_ns
             self.retransmitted_bytes += size_bytes
-            at_ns, pause_ns = at_ns + pause_ns, min(2 * pause_ns, LONGEST_TIMEOUT_NS)
+            at_ns += pause_ns if self.rules.quic else pause_ns + timer_slack_ns(pause_ns)
+            pause_ns = min(2 * pause_ns, LONGEST_TIMEOUT_NS)
+
+
+def timer_slack_ns(pause_ns: float) -> float:
+    """Return how late a timer of Linux fires on average: half a slot of its timer wheel, whose levels have 64 slots
+    and are each eight times as coarse as the one before (kernel/time/timer.c)."""
+    slot_ns = TICK_NS
+    while pause_ns >= 63 * slot_ns:
+        slot_ns *= 8
+    return slot_ns / 2

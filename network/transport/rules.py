@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Literal
+from typing import Final, Literal
 
 Control = Literal["cubic", "bbr", "reno"]
+TICK_NS: Final = 4e6
+"""The resolution of Linux's timers with its default of HZ = 250."""
 
 
 @dataclass(frozen=True)
@@ -42,8 +44,9 @@ class TransportRules:
 
     @cached_property
     def timeout_margin_ns(self) -> float:
-        """Time that the retransmission timeout exceeds the round trip: Linux's TCP_RTO_MIN, or QUIC's max_ack_delay."""
-        return 25e6 if self.quic else 200e6
+        """Time that the retransmission timeout exceeds the round trip: QUIC's max_ack_delay, or Linux's TCP_RTO_MIN
+        and the tick to which it rounds up."""
+        return 25e6 if self.quic else 200e6 + TICK_NS
 
     @cached_property
     def restarts(self) -> bool:
