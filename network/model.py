@@ -36,7 +36,9 @@ from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.routes.timetable import Timetable
 from quorbit.network.space.constants import DAY_S, SECOND_NS
 from quorbit.network.space.terrestrial import MILLISECOND_NS
-from quorbit.network.usage import ContactCounter, CopyCounts, NetworkUsage, RouteCounter, fabric_usage
+from quorbit.network.transport.connections import Connections
+from quorbit.network.transport.over_links import LinkTransport, Lost
+from quorbit.network.usage import ContactCounter, CopyCounts, NetworkUsage, RouteCounter, fabric_usage, transport_usage
 
 DAY_NS: Final = round(DAY_S) * SECOND_NS
 AHEAD_NS: Final = 10 * DAY_NS
@@ -65,6 +67,8 @@ class DeliveryParts:
     meter: Meter | None = None
     lost: Callable[[object, str, int], None] = unheard
     """Called for each copy that is dropped after it has left; see `Fabric`."""
+    connections: Connections | None = None
+    """The connections of the transport, if there is one."""
 
 
 class Delivery(NamedTuple):
@@ -245,8 +249,18 @@ class QueuedLinks(NetworkModel):
         return Timetable.without_routes(self.delays)
 
     def delivery(self, parts: DeliveryParts) -> Delivery:
+        if parts.connections is None:
+            fabric = self._fabric(parts, parts.lost)
+            return Delivery(HopByHop(fabric, parts.channel, parts.meter), partial(fabric_usage, fabric), fabric)
+        buffer_bytes = min(self.isl_buffer_bytes, self.gsl_buffer_bytes)
+        transport = LinkTransport(
+            parts.clock, partial(self._fabric, parts), parts.connections, buffer_bytes, parts.meter, parts.lost
+        )
+        return Delivery(transport, partial(transport_usage, transport), transport.fabric)
+
+    def _fabric(self, parts: DeliveryParts, lost: Lost) -> Fabric:
         to_ground = LinkClass.GSL_UP, LinkClass.GSL_DOWN
-        fabric = Fabric(
+        return Fabric(
             parts.clock,
             self.mesh(),
             self.duration_ns,
@@ -256,9 +270,8 @@ class QueuedLinks(NetworkModel):
             vanished=self.vanished,
             dice=parts.rng,
             meter=parts.meter,
-            lost=parts.lost,
+            lost=lost,
         )
-        return Delivery(HopByHop(fabric, parts.channel, parts.meter), partial(fabric_usage, fabric), fabric)
 
 
 @dataclass(frozen=True, eq=False)

@@ -16,6 +16,8 @@ from quorbit.network.delivery.relay_buffers import Waiting
 from quorbit.network.delivery.store_and_forward import StoreAndForward
 from quorbit.network.delivery.traffic import NO_LOADS, Loads, Traffic
 from quorbit.network.spreading.gossip import GossipAccount
+from quorbit.network.transport.connections import TransportAccount
+from quorbit.network.transport.over_links import LinkTransport
 
 
 @dataclass(frozen=True)
@@ -52,6 +54,9 @@ class NetworkUsage:
     """None over real nodes, which cannot count them."""
     delays: Delays | None = None
     """The parts of one-way delay; only in the `links` model."""
+    bursts: int | None = None
+    """Number of bursts over which `delays` are summed, where connections send bursts instead of whole copies."""
+    transport: TransportAccount | None = None
     gossip: GossipAccount | None = None
     sent_bytes: Sequence[int] = ()
     received_bytes: Sequence[int] = ()
@@ -128,3 +133,10 @@ def fabric_usage(fabric: Fabric, until_ns: int) -> NetworkUsage:
     copies = CopyCounts(account.entered, account.delivered, account.drops.total(), fabric.under_way())
     digest = np.array(queues, dtype="<i8").tobytes()
     return NetworkUsage(links, account.drops, copies, account.delays, loads=fabric.loads(), digest=digest)
+
+
+def transport_usage(transport: LinkTransport, until_ns: int) -> NetworkUsage:
+    """Return what `fabric_usage` does for the bursts of connections, with the counts of whole messages."""
+    copies = CopyCounts(transport.sent, transport.delivered, transport.drops.total(), transport.under_way())
+    usage, bursts = fabric_usage(transport.fabric, until_ns), transport.fabric.account.delivered
+    return replace(usage, drops=transport.drops, copies=copies, bursts=bursts)

@@ -97,11 +97,13 @@ def _with_transport(
 ) -> ChannelStack:
     """Build the channel in which connections deal with rates, losses and faults."""
     rng, internet = chance("transport"), conditions.internet
-    connections = Connections(config, random.Random(rng.bytes(16)))
     paths = Paths(plan, tuple(faults.values()), conditions.loss, config.end_ns)
+    connections = Connections(config, paths, random.Random(rng.bytes(16)))
+    if conditions.by_links:
+        return ChannelStack(Entrance(), faults, connections)
     rates = RouteRates(plan) if conditions.transmission else Rates(len(plan.endpoints))
     if internet is not None:
         rates = RegionRates(internet)
         internet = replace(internet, small_below_bytes=sys.maxsize, small_message_ns=0)  # the latency alone
     latency = _delays(replace(conditions, internet=internet, transmission=False), plan, chance)
-    return ChannelStack(TransportChannel(latency, paths, rates, connections, rng), faults, connections)
+    return ChannelStack(TransportChannel(latency, rates, connections, rng), faults, connections)

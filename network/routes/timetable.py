@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Final
 
@@ -35,6 +35,9 @@ class Timetable(DelayMap):
     hops: IntArray
     ns_per_byte: FloatArray
     jitter: Jitter | None = None
+    returns: tuple[int, IntArray] | None = None
+    """The one member whose routes are known, and the mean delays back to it, int64[steps, n]. Only connections need
+    them, for their acknowledgements."""
     _snapshots: dict[int, Snapshot] = field(default_factory=dict, init=False)
 
     @cached_property
@@ -54,6 +57,11 @@ class Timetable(DelayMap):
             np.stack([row.ns_per_byte[source] for row in rows]),
             _stacked([row.jitter for row in rows], source),
         )
+
+    def with_returns(self, plan: DelayMap, source: int) -> Timetable:
+        """Add the delays from all members back to `source`, whose timetable this is."""
+        back_ns = [plan.at(time_ns).mean_delay_ns[:, source] for time_ns in self._times_ns]
+        return replace(self, returns=(source, np.rint(back_ns).astype(np.int64)))
 
     @classmethod
     def without_routes(cls, plan: DelayMap) -> Timetable:
@@ -80,8 +88,12 @@ class Timetable(DelayMap):
 
     def _snapshot(self, step: int) -> Snapshot:
         shape, jitter = (len(self.endpoints), len(self.endpoints)), self.jitter
+        delay_ns = np.broadcast_to(self.delay_ns[step], shape)
+        if self.returns is not None:
+            delay_ns = delay_ns.copy()
+            delay_ns[:, self.returns[0]] = self.returns[1][step]
         return Snapshot(
-            np.broadcast_to(self.delay_ns[step], shape),
+            delay_ns,
             np.broadcast_to(self.hops[step], shape),
             np.broadcast_to(self.ns_per_byte[step], shape),
             jitter=None

@@ -16,7 +16,6 @@ from quorbit.network.arrays import AFTER_ANY_RUN_NS, IntArray
 from quorbit.network.delivery.channel import Channel, Drop
 from quorbit.network.transport.connection import Path
 from quorbit.network.transport.connections import Connections
-from quorbit.network.transport.paths import Paths
 from quorbit.network.transport.sparse import SparseRow
 from quorbit.network.transport.uplinks import Rates, Uplinks
 
@@ -27,12 +26,10 @@ ARRAYS_FROM: Final = 16
 class TransportChannel(Channel):
     """Computes when a message is delivered over its connection; see `Channel`."""
 
-    def __init__(
-        self, latency: Channel, paths: Paths, rates: Rates, connections: Connections, rng: np.random.Generator
-    ) -> None:
+    def __init__(self, latency: Channel, rates: Rates, connections: Connections, rng: np.random.Generator) -> None:
         """`latency` gives the one-way delay of each message, whatever its size."""
         self._latency = latency
-        self._paths = paths
+        self._paths = paths = connections.paths
         self._rates = rates
         self._connections = connections
         self._segment_bytes = connections.rules.segment_bytes
@@ -67,54 +64,70 @@ class TransportChannel(Channel):
         between, small = self._paths.between, size_bytes <= self._segment_bytes
         if self._paths.phase(now_ns).impairments:
             self._paths.count_affected(source, np.array(targets, np.int64), now_ns)
-        wait_ns = step_ns = shared_ns_per_byte = 0.0
-        if own_ns_per_byte:
-            copy_ns = own_ns_per_byte * size_bytes
+        wait_ns, copy_ns = 0.0, own_ns_per_byte * size_bytes
+        if copy_ns:
             wait_ns = self._uplinks.reserve(source, copy_ns * len(targets), now_ns, small=small)
-            step_ns, shared_ns_per_byte = (copy_ns, 0.0) if small else (0.0, own_ns_per_byte * len(targets))
         found = []
-        for index, (target, at_ns) in enumerate(zip(targets, ideal_ns, strict=True)):
-            path = between(source, target, now_ns, max(ns_per_byte.item(target), shared_ns_per_byte), at_ns - now_ns)
+        for index, target in enumerate(targets):
+            path = between(source, target, now_ns, ns_per_byte.item(target), ideal_ns[index] - now_ns)
             if small:
-                path.delay_ns += wait_ns + index * step_ns
-            found.append(self._send(source, target, size_bytes, now_ns, path, 0.0 if small else wait_ns))
+                found.append(self._send(source, target, size_bytes, now_ns, path, wait_ns + index * copy_ns))
+            else:
+                shared_ns_per_byte = own_ns_per_byte * len(targets)
+                found.append(self._send(source, target, size_bytes, now_ns, path, wait_ns, shared_ns_per_byte))
         return found
 
     def _send(
-        self, source: int, target: int, size_bytes: int, now_ns: int, path: Path, wait_ns: float, *, lost: bool = False
+        self,
+        source: int,
+        target: int,
+        size_bytes: int,
+        now_ns: int,
+        path: Path,
+        wait_ns: float,
+        shared_ns_per_byte: float = 0.0,
+        *,
+        lost: bool = False,
     ) -> int:
-        """Send one copy, which can begin to leave after `wait_ns`, and return its due time or why it is dropped."""
+        """Send one copy that waits `wait_ns` for the sender's link and then gets a share of it. Return its due time, or
+        why it is dropped."""
         connections = self._connections
         crashes = source in connections.crashes_ns or target in connections.crashes_ns
         if crashes and connections.is_down(target, now_ns):
             due_ns = now_ns + round(path.delay_ns)
-            return due_ns if connections.is_down(target, due_ns) else int(Drop.RESET)
+            return int(Drop.RESET) if connections.restarts_between(target, now_ns, due_ns) else due_ns
         connection = connections.between(source, target, now_ns)
         row = None if crashes or not self._rows else self._rows.get((source, connections.lane))
         if row is not None:
             row.load(target, connection)
-        if wait_ns:
+        idle_ns, large = path.delay_ns + size_bytes * path.ns_per_byte, size_bytes > self._segment_bytes
+        if not large:
+            path.delay_ns += wait_ns
+        elif shared_ns_per_byte:
             connection.clock_ns = max(connection.clock_ns, now_ns + wait_ns)
+            path.ns_per_byte = max(path.ns_per_byte, shared_ns_per_byte)
+            path.later = self._paths.later(source, target, path.ns_per_byte)
         arrival_ns = connection.send(now_ns, size_bytes, path, lost=lost)
         if row is not None:
             row.store(target, connection)
         if connection.retransmitted_bytes:
-            connections.account.retransmitted_bytes += connection.retransmitted_bytes
-            connection.retransmitted_bytes = 0.0
+            connections.account.take_retransmissions(connection)
         if arrival_ns == math.inf:
             return int(self._paths.why_down(source, target, now_ns))
         if crashes and self._is_reset(source, target, now_ns, arrival_ns, path):
             return int(Drop.RESET)
         # A later route may be shorter, but the lower bounds know only the route at the time of sending.
-        least_ns = path.delay_ns + size_bytes * path.ns_per_byte if path.loss < 1 else 0.0
-        return now_ns + round(min(max(arrival_ns - now_ns, least_ns), AFTER_ANY_RUN_NS))
+        delay_ns = max(arrival_ns - now_ns, idle_ns)
+        if arrival_ns > path.end_ns:
+            return now_ns + math.ceil(min(delay_ns, AFTER_ANY_RUN_NS))
+        connections.account.count(large, 1, delay_ns, idle_ns)
+        return now_ns + round(delay_ns)
 
     def _is_reset(self, source: int, target: int, now_ns: int, arrival_ns: float, path: Path) -> bool:
         """Return whether the sender crashes before a message has left, or the receiver restarts before it arrives."""
-        connections = self._connections
-        if connections.next_crash_ns(source, now_ns) < arrival_ns - path.delay_ns:
-            return True
-        return connections.next_crash_ns(target, now_ns) <= arrival_ns and not connections.is_down(target, arrival_ns)
+        connections, left_ns = self._connections, arrival_ns - path.delay_ns
+        crash_ns = connections.next_crash_ns(source, now_ns)
+        return crash_ns < min(left_ns, path.end_ns) or connections.restarts_between(target, now_ns, arrival_ns)
 
     def _send_small(self, source: int, targets: IntArray, ideal_ns: IntArray, size_bytes: int, now_ns: int) -> IntArray:
         """Do what `_send_each` does for a message of one segment, with arrays wherever it is a sparse one."""
@@ -129,14 +142,18 @@ class TransportChannel(Channel):
         sparse = row.ready(targets, now_ns) & (loss < 1) & self._never_crashes.take(targets)
         lost = sparse & (self._rng.random(len(targets)) < loss if loss.any() else False)
         sparse ^= lost
-        travel_ns = (ideal_ns - now_ns) + added_ns + waits_ns + size_bytes * ns_per_byte
-        arrival_ns = row.send(targets, sparse, now_ns, travel_ns, round_trip_ns, paths.phase(now_ns).until_ns)
-        due_ns: IntArray = np.rint(np.clip(arrival_ns - now_ns, travel_ns, AFTER_ANY_RUN_NS)).astype(np.int64) + now_ns
-        for index in np.flatnonzero(~sparse).tolist():
+        idle_ns = (ideal_ns - now_ns) + added_ns + size_bytes * ns_per_byte
+        arrival_ns = row.send(targets, sparse, now_ns, idle_ns + waits_ns, round_trip_ns, paths.phase(now_ns).until_ns)
+        delay_ns = np.minimum(np.maximum(arrival_ns - now_ns, idle_ns), AFTER_ANY_RUN_NS)
+        due_ns: IntArray = np.rint(delay_ns).astype(np.int64) + now_ns
+        counted = sparse & (arrival_ns <= paths.end_ns)
+        sums_ns = float(delay_ns[counted].sum()), float(idle_ns[counted].sum())
+        self._connections.account.count(False, int(np.count_nonzero(counted)), *sums_ns)
+        for index in (~sparse).nonzero()[0].tolist():
             target = targets.item(index)
             path = paths.between(source, target, now_ns, ns_per_byte.item(index), ideal_ns.item(index) - now_ns)
-            path.delay_ns += waits_ns.item(index)
-            due_ns[index] = self._send(source, target, size_bytes, now_ns, path, 0.0, lost=lost.item(index))
+            wait_ns = waits_ns.item(index)
+            due_ns[index] = self._send(source, target, size_bytes, now_ns, path, wait_ns, lost=lost.item(index))
         return due_ns
 
     def _row(self, source: int) -> SparseRow:

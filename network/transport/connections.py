@@ -6,9 +6,10 @@ import math
 import random
 from bisect import bisect_right
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from quorbit.network.transport.connection import Connection
+from quorbit.network.transport.paths import Paths
 from quorbit.network.transport.rules import TransportRules
 
 Windows = tuple[tuple[int, int | None], ...]
@@ -30,12 +31,37 @@ class TransportAccount:
     """What the connections of a run have done so far."""
 
     retransmitted_bytes: float = 0.0
+    messages: list[int] = field(default_factory=lambda: [0, 0])
+    """Number of copies delivered within the run: those of one segment, and larger ones. So are the next two."""
+    delay_ns: list[float] = field(default_factory=lambda: [0.0, 0.0])
+    """Sum of their times from sending to delivery."""
+    added_ns: list[float] = field(default_factory=lambda: [0.0, 0.0])
+    """The part of that sum that exceeds propagation and transmission on an idle route."""
+
+    def count(self, large: bool, copies: int, delay_ns: float, idle_ns: float) -> None:
+        """Count delivered copies with the sum of their delays, and the sum that an idle route would have taken."""
+        self.messages[large] += copies
+        self.delay_ns[large] += delay_ns
+        self.added_ns[large] += delay_ns - idle_ns
+
+    def take_retransmissions(self, connection: Connection) -> None:
+        """Move a connection's count of retransmitted bytes here."""
+        self.retransmitted_bytes += connection.retransmitted_bytes
+        connection.retransmitted_bytes = 0.0
+
+    def add(self, other: TransportAccount) -> None:
+        """Add the account of another node."""
+        self.retransmitted_bytes += other.retransmitted_bytes
+        for large in (False, True):
+            delay_ns = other.delay_ns[large]
+            self.count(large, other.messages[large], delay_ns, delay_ns - other.added_ns[large])
 
 
 class Connections:
     """Opens connections when they are first used, and replaces them after a crash."""
 
-    def __init__(self, config: TransportConfig, rng: random.Random) -> None:
+    def __init__(self, config: TransportConfig, paths: Paths, rng: random.Random) -> None:
+        self.paths = paths
         self.rules = config.rules
         self.account = TransportAccount()
         self.lane = 0
@@ -45,7 +71,7 @@ class Connections:
         }
         """When each member that ever crashes does so."""
         self._down = config.down
-        self._rng = rng
+        self.rng = rng
         self._open: dict[tuple[int, int], dict[int, Connection]] = {}
         self._reset_ns: dict[Connection, float] = {}
 
@@ -62,7 +88,7 @@ class Connections:
             del self._reset_ns[connection]
             connection = None
         if connection is None:
-            connection = by_target[target] = Connection(self.rules, self._rng)
+            connection = by_target[target] = Connection(self.rules, self.rng)
             if source in self.crashes_ns or target in self.crashes_ns:
                 self._reset_ns[connection] = min(self.next_crash_ns(source, now_ns), self.next_crash_ns(target, now_ns))
         return connection
@@ -80,3 +106,8 @@ class Connections:
             return False
         end_ns = self._down[member][index - 1][1]
         return end_ns is None or at_ns < end_ns
+
+    def restarts_between(self, member: int, sent_ns: float, arrival_ns: float) -> bool:
+        """Return whether a message finds its receiver running, but as another process than the one it was sent to."""
+        was_down = self.is_down(member, sent_ns) or self.next_crash_ns(member, sent_ns) <= arrival_ns
+        return was_down and not self.is_down(member, arrival_ns)

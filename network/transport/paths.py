@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from bisect import bisect_right
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -74,9 +74,13 @@ class Paths:
                 round_trip_ns += each.delay_ns
             if back:
                 loss, round_trip_ns = 1.0 if each.loss >= 1 else loss, round_trip_ns + each.delay_ns
-        later = partial(self._later, source, target, ns_per_byte)
+        later = self.later(source, target, ns_per_byte)
         round_trip_ns = max(round_trip_ns, LEAST_ROUND_TRIP_NS)
         return Path(one_way_ns, round_trip_ns, ns_per_byte, loss, phase.until_ns, later, self.end_ns)
+
+    def later(self, source: int, target: int, ns_per_byte: float) -> Callable[[float], Path]:
+        """Make the function that finds a connection's path at a later time."""
+        return partial(self._later, source, target, ns_per_byte)
 
     def _later(self, source: int, target: int, ns_per_byte: float, at_ns: float) -> Path:
         # One snapshot stands for a whole phase: routes of the future take long to compute.

@@ -39,6 +39,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     jitter_draws: bytes
     """Empty where no delay is random, like the next one."""
     jitter_mean_ns: bytes
+    return_ns: bytes = b""
+    """The delays back to this node; empty without a transport."""
 
     def timetable(self) -> Timetable:
         """The delays from this node to all others, for the whole run."""
@@ -52,6 +54,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
             np.frombuffer(self.hops, dtype="<i8").reshape(-1, count),
             np.frombuffer(self.ns_per_byte, dtype="<f8").reshape(-1, count),
             Jitter(draws, mean_ns) if len(draws) else None,
+            (self.replica, np.frombuffer(self.return_ns, dtype="<i8").reshape(-1, count)) if self.return_ns else None,
         )
 
     def boot_ns(self, passed_ns: int) -> int | None:
@@ -90,6 +93,7 @@ def node_config_for(
         ns_per_byte=timetable.ns_per_byte.astype("<f8").tobytes(),
         jitter_draws=b"" if jitter is None else jitter.draws.astype("<i8").tobytes(),
         jitter_mean_ns=b"" if jitter is None else jitter.mean_ns.astype("<f8").tobytes(),
+        return_ns=b"" if timetable.returns is None else timetable.returns[1].astype("<i8").tobytes(),
     )
 
 

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 
 import msgspec
 
+from quorbit.network.transport.connections import TransportAccount
 from quorbit.node.cpu import Work
 
 _DIGITS = 3
@@ -26,6 +27,8 @@ class NodeCounters(msgspec.Struct, kw_only=True):
     """Work of the modelled CPU."""
     resent: int = 0
     """Messages sent again because a receiver had missed them."""
+    transport: TransportAccount = msgspec.field(default_factory=TransportAccount)
+    """What the modelled connections from this node have done."""
     outages: list[tuple[int, int]] = msgspec.field(default_factory=list)
     """Periods without a broker: beginning and end, as Unix times in ns."""
     cpu_s: float = 0.0
@@ -77,6 +80,7 @@ def total(several: Iterable[NodeCounters]) -> NodeCounters:
         result.verifications += counters.verifications
         result.work += counters.work
         result.resent += counters.resent
+        result.transport.add(counters.transport)
         result.cpu_s += counters.cpu_s
         refused.update(counters.refused)
         affected.update(counters.affected)

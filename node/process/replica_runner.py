@@ -16,6 +16,8 @@ from quorbit.network.bus import Directions
 from quorbit.network.delivery.channel import Channel
 from quorbit.network.delivery.stack import channels
 from quorbit.network.mqtt.realtime import RealTimeClock
+from quorbit.network.transport.connections import Connections
+from quorbit.node.connection_lanes import lane_of
 from quorbit.node.contract import Contract
 from quorbit.node.host import Host
 from quorbit.node.keys import Ed25519, Modelled, Notary, SignatureScheme
@@ -58,9 +60,17 @@ class NodeBus:
     Messages wait for `flush`, which first makes durable what they depend on.
     """
 
-    def __init__(self, n: int, channel: Channel, stream: ReliableStream, commit: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        n: int,
+        channel: Channel,
+        stream: ReliableStream,
+        commit: Callable[[], None],
+        connections: Connections | None = None,
+    ) -> None:
         """`commit` makes durable what has been persisted and traced so far."""
         self._channel = channel
+        self._connections = connections
         self._stream = stream
         self._commit = commit
         self._directions = Directions(n)
@@ -87,6 +97,8 @@ class NodeBus:
         targets = self._directions.targets(source, target)
         if not len(targets):
             return targets
+        if self._connections is not None and self._connections.rules.lanes == "by_type":
+            self._connections.lane = lane_of(parcel)
         due_ns = self._channel.carry(source, targets, size_bytes, now_ns)
         # Receivers learn only that a message was dropped, and the sender's trace also why. It is sent all the same,
         # because its sequence number would be missed.
@@ -131,7 +143,9 @@ class ReplicaRunner:
         self._notary = Notary(scheme, domain(run))
         stack = channels(config.run.conditions, config.timetable(), self._chance)
         self._network_faults = stack.faults
-        self._bus = NodeBus(n, stack.channel, self.stream, self.commit)
+        self._bus = NodeBus(n, stack.channel, self.stream, self.commit, stack.connections)
+        if stack.connections is not None:
+            stack.connections.account = counters.transport
         self._trace_log = TraceLog(store.append)
         self._misbehaviours = Counter[int]()
         self._lateness_us: list[int] = []

@@ -26,6 +26,7 @@ LOSSES: Final = {
     "partition": "a partition cut it off",
     "fault_loss": "a fault dropped them",
     "receiver_down": "the replica to which it sent them was down",
+    "reset": "a crash reset the connection that carried them",
     "buffer_full": "the buffers of links on the route were full",
     "link_lost": "links on the route ended while they carried them",
     "storage_full": "network.storage_mb was used up",

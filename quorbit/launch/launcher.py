@@ -170,10 +170,13 @@ class _Run:
 
     def _node_configs(self) -> Iterator[NodeConfig]:
         for i in range(self._n):
+            timetable = self._network.timetable(i)
+            if self._config.conditions.transport is not None:
+                timetable = timetable.with_returns(self._network.delays, i)
             yield node_config_for(
                 ReplicaId(i),
                 self._config,
-                self._network.timetable(i),
+                timetable,
                 self._members,
                 self._down[i],
                 self._time_scale,

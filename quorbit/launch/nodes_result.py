@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -122,7 +122,7 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
             verifications=account.verifications,
             work=[each.work for each in accounts],
             receiver_down=missed.down,
-            carried=counter.usage(),
+            carried=replace(counter.usage(), transport=config.conditions.transport and account.transport),
             effects=fault_effects(setup.world, account.affected, gathered.executed_ns),
             more={"name": "nodes", **_engine(mqtt, gathered, account, outages, lateness, missed.missing)},
             warnings=list(_late_starts(traces, gathered.windows_down)),

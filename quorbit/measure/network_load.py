@@ -13,6 +13,7 @@ import numpy as np
 from quorbit.measure.ledger import Ledger
 from quorbit.measure.report_part import GERVAIS16, NEITHER, AtMost, Beside, ReportPart, Source, Unit
 from quorbit.measure.statistics import MS, Summary, summary
+from quorbit.measure.transport_cost import TransportCost, transport_cost
 from quorbit.network.delivery.relay_buffers import Waiting
 from quorbit.network.routes.handover import Turn
 from quorbit.network.routes.mesh import LinkClass
@@ -209,6 +210,8 @@ class NetworkMetrics(ReportPart, frozen=True, kw_only=True):
     """Load of each class of links that carried anything; only in the `links` model."""
     gossip: Annotated[GossipLoad | None, Source("Vyzovitis et al., arXiv 2007.02754")] = None
     """Messages of gossip by what they were for; only where broadcasts spread by gossip."""
+    transport: TransportCost | None = None
+    """What connections added to the delay and the traffic; only with `[network.transport]`."""
     storage: Annotated[Mapping[str, PlaceStorage] | None, Source("contact graph routing, CCSDS 734.3-B-1")] = None
     """Messages that waited for a contact, by place; only with `store_and_forward`."""
     handovers: int | None
@@ -256,6 +259,7 @@ def network_metrics(
         delays_ms=_delay_parts(carried),
         by_link_class=None if carried.delays is None else _by_class(links),
         gossip=None if carried.gossip is None else _gossip(carried.gossip, len(carried.sent_bytes)),
+        transport=None if carried.transport is None else transport_cost(carried.transport),
         storage=None if carried.waiting is None else _storage(carried.waiting),
         handovers=None if turns is None else sum(turn.handovers for turn in turns.values()),
         acquisitions=None if turns is None else sum(turn.acquisitions for turn in turns.values()),
@@ -306,13 +310,14 @@ def _delay_parts(carried: NetworkUsage) -> DelayParts | None:
     delays, copies = carried.delays, carried.copies
     if delays is None or copies is None:
         return None
+    arrived = copies.delivered if carried.bursts is None else carried.bursts
     total_ns = delays.propagation_ns + delays.transmission_ns + delays.queueing_ns + delays.processing_ns
     return DelayParts(
-        propagation=_mean_ms(delays.propagation_ns, copies.delivered),
-        transmission=_mean_ms(delays.transmission_ns, copies.delivered),
-        queueing=_mean_ms(delays.queueing_ns, copies.delivered),
-        processing=_mean_ms(delays.processing_ns, copies.delivered),
-        one_way=_mean_ms(total_ns, copies.delivered),
+        propagation=_mean_ms(delays.propagation_ns, arrived),
+        transmission=_mean_ms(delays.transmission_ns, arrived),
+        queueing=_mean_ms(delays.queueing_ns, arrived),
+        processing=_mean_ms(delays.processing_ns, arrived),
+        one_way=_mean_ms(total_ns, arrived),
         longest_queueing=delays.longest_queueing_ns / MS,
     )
 

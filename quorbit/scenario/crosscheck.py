@@ -332,8 +332,6 @@ def check_transport(places: Places) -> Iterator[Mistake]:
     elif DISSEMINATIONS[network.dissemination].over_links:
         text = f'connects two members, and dissemination = "{network.dissemination}" makes its copies in the network'
         yield Mistake(path, f'{text}; use "none", or dissemination = "unicast" or "gossip"', kind)
-    elif network.model == "links":
-        yield Mistake(path, 'does not go with model = "links"; use "latency"', kind)
 
 
 def check_references(places: Places) -> Iterator[Mistake]:

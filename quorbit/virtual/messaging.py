@@ -20,6 +20,7 @@ from quorbit.network.delivery.stack import ChannelStack
 from quorbit.network.model import Delivery, DeliveryParts, NetworkModel
 from quorbit.network.spreading.compact import Compact
 from quorbit.network.spreading.dissemination import Dissemination, Medium
+from quorbit.network.transport.connections import TransportAccount
 from quorbit.network.transport.lanes import ByLane
 from quorbit.node.client_intake import Intake
 from quorbit.node.connection_lanes import lane_of
@@ -41,6 +42,7 @@ class Messaging:
     channel: Channel
     """The outermost channel, which every passage enters."""
     compact: Compact | None
+    transport: TransportAccount | None
 
 
 class ProposalMeter:
@@ -94,7 +96,8 @@ def messaging_of(
         return Direct(clock, stack.channel, meter=meter, idle_below_bytes=network.idle_below_bytes)
 
     lost = unheard if intake is None else intake.lost
-    delivery = network.delivery(DeliveryParts(clock, stack.channel, direct, python_random(seed, "jitter"), meter, lost))
+    parts = DeliveryParts(clock, stack.channel, direct, python_random(seed, "jitter"), meter, lost, stack.connections)
+    delivery = network.delivery(parts)
     between = doubled(delivery.forwarding, stack.faults.values())
     if stack.connections is not None and stack.connections.rules.lanes == "by_type":
         between = ByLane(between, stack.connections, lane_of)
@@ -115,7 +118,8 @@ def messaging_of(
     chosen = () if rules.spreading is None else (rules.spreading, python_random(seed, way.name))
     dissemination = way(medium, *chosen)
     bus = ProposalMeter(VirtualBus(between, receivers, dissemination), dissemination, compact)
-    return Messaging(bus, delivery, dissemination, meter, stack.channel, compact)
+    transport = None if stack.connections is None else stack.connections.account
+    return Messaging(bus, delivery, dissemination, meter, stack.channel, compact, transport)
 
 
 def _compact(blocks: CompactBlocks, seed: int, transport: Forwarding, hosts: Sequence[Host]) -> Compact:

@@ -249,6 +249,7 @@ def carried_by(machine: Machine, reached_ns: int) -> NetworkUsage:
     usage, meter, n = messaging.delivery.usage(reached_ns), messaging.meter, len(machine.hosts)
     return replace(
         usage,
+        transport=messaging.transport,
         gossip=messaging.dissemination.account if isinstance(messaging.dissemination, Gossip) else None,
         # After the replicas come the clients.
         sent_bytes=meter.sent[:n],

@@ -1,0 +1,298 @@
+"""Connections over links with queues, where the arrival of a message is not known when it is sent.
+
+`Connection` plans each flight as on an idle route. The flight then enters the links in bursts, and whatever time they
+lose there is added to its acknowledgement and to the delivery of its message. So a queue slows the sender down, and on
+an idle network the result is that of `TransportChannel`. A burst that a link drops is sent again and reduces the
+window. Random losses and faults are left to `Connection`, and their retransmissions take no room on the links.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter, deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Final
+
+import numpy as np
+
+from quorbit.network.arrays import AFTER_ANY_RUN_NS, IntArray
+from quorbit.network.clock import Actions, Cargo, KeptAction, VirtualClock
+from quorbit.network.delivery.channel import Drop
+from quorbit.network.delivery.fabric import Fabric
+from quorbit.network.delivery.forwarding import UNDER_WAY, Forwarding
+from quorbit.network.delivery.meter import Meter
+from quorbit.network.transport.congestion import Flight
+from quorbit.network.transport.connection import LONGEST_TIMEOUT_NS, Connection, Path
+from quorbit.network.transport.connections import Connections
+
+BURST_BYTES: Final = 65_536
+"""Most bytes that enter the links at once: what Linux hands to a network card with segmentation offload."""
+FAST_RETRANSMISSIONS: Final = 3
+"""Number of times that a dropped burst is sent again after one round trip, before the pauses begin to double."""
+
+Lost = Callable[[object, str, int], None]
+"""`lost(parcel, reason, now_ns)`; see `Fabric`."""
+
+
+@dataclass(eq=False, slots=True)
+class _Message:
+    parcel: object
+    action: KeptAction
+    size_bytes: int
+    handed_ns: int
+    path: Path
+    due_ns: float = 0.0
+    """Earliest time of delivery, as far as it is known."""
+    missing: int = 1
+    """Bursts that have not arrived, and one more until the last has been planned."""
+
+
+@dataclass(eq=False, slots=True)
+class _Stream:
+    """A connection with the messages that it has not delivered."""
+
+    source: int
+    target: int
+    connection: Connection
+    reset_ns: float
+    unsent: deque[_Message] = field(default_factory=deque)
+    undelivered: dict[_Message, None] = field(default_factory=dict)
+    unconfirmed: dict[Flight, int] = field(default_factory=dict)
+    """Flights whose first acknowledgement waits for bursts, with their number; the oldest first."""
+    delivered_ns: float = 0.0
+    asleep: bool = False
+
+
+@dataclass(eq=False, slots=True)
+class _Burst:
+    stream: _Stream
+    message: _Message
+    size_bytes: int
+    planned_ns: float
+    """Time at which the connection has planned to deliver the flight."""
+    flight: Flight | None = None
+    confirms: bool = False
+    """True if the first acknowledgement of the flight waits for this burst."""
+    expected_ns: float = math.inf
+    """Time at which the burst would arrive over idle links."""
+    entered_ns: int = 0
+    drops: int = 0
+
+
+class LinkTransport(Forwarding):
+    """Carries each copy over its connection, and the connection's bursts through the fabric."""
+
+    def __init__(
+        self,
+        clock: VirtualClock,
+        make_fabric: Callable[[Lost], Fabric],
+        connections: Connections,
+        buffer_bytes: float,
+        meter: Meter | None,
+        lost: Lost,
+    ) -> None:
+        """`buffer_bytes` is the smallest buffer of a link. A link drops a burst as a whole, so bursts must fit."""
+        self.fabric = make_fabric(self._on_drop)
+        self.sent = self.delivered = 0
+        self.drops: Counter[str] = Counter()
+        self._clock = clock
+        self._connections = connections
+        self._paths = connections.paths
+        self._most_bytes = min(BURST_BYTES, buffer_bytes / 2)
+        self._meter = meter
+        self._lost = lost
+        self._streams: dict[Connection, _Stream] = {}
+        self._on_arrival = [self._arrive] * len(self._paths.plan.endpoints)
+
+    def under_way(self) -> int:
+        """Count the copies that are neither delivered nor dropped."""
+        waiting = sum(action in (self._accept, self._deliver) for action, _ in self._clock.pending())
+        return waiting + sum(len(stream.undelivered) for stream in self._streams.values())
+
+    def carry(
+        self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
+    ) -> IntArray:
+        """See `Forwarding.carry`."""
+        connections, snapshot = self._connections, self._paths.plan.at(now_ns)
+        self._paths.count_affected(source, targets, now_ns)
+        self.sent += len(targets)
+        for target in targets.tolist():
+            rate, delay_ns = snapshot.ns_per_byte.item(source, target), snapshot.delay_ns.item(source, target)
+            path = self._paths.between(source, target, now_ns, rate, delay_ns)
+            message = _Message(parcel, actions[target], size_bytes, now_ns, path)
+            if connections.is_down(target, now_ns):
+                self._clock.at(now_ns + round(path.delay_ns), self._deliver, (target, message))
+                continue
+            connection = connections.between(source, target, now_ns)
+            if connection not in self._streams:
+                reset_ns = min(connections.next_crash_ns(source, now_ns), connections.next_crash_ns(target, now_ns))
+                self._streams[connection] = _Stream(source, target, connection, reset_ns)
+            self._clock.at(max(now_ns, self._clock.now_ns), self._accept, (self._streams[connection], message))
+        return np.full(len(targets), UNDER_WAY, np.int64)
+
+    # The sender
+
+    def _accept(self, handed: tuple[_Stream, _Message], now_ns: int) -> None:
+        stream, message = handed
+        stream.unsent.append(message)
+        stream.undelivered[message] = None
+        self._send(stream, now_ns)
+
+    def _wake(self, stream: _Stream, now_ns: int) -> None:
+        stream.asleep = False
+        self._send(stream, now_ns)
+
+    def _send(self, stream: _Stream, now_ns: int) -> None:
+        """Take the steps of a connection that are due, until it has to wait for a time or for a burst."""
+        connection = stream.connection
+        while stream.unsent and not stream.asleep and not self._is_reset(stream, now_ns):
+            message = stream.unsent[0]
+            if connection.broken(message.handed_ns):
+                self._drop(stream, message, self._paths.why_down(stream.source, stream.target, message.handed_ns))
+                stream.unsent.popleft()
+                continue
+            if connection.clock_ns > now_ns:
+                stream.asleep = True
+                self._clock.at(_whole_ns(connection.clock_ns), self._wake, stream)
+                return
+            if (oldest := next(iter(stream.unconfirmed), None)) is not None:
+                oldest.first_ack_ns = max(oldest.first_ack_ns, now_ns + 1)
+            if not connection.unsent_bytes:
+                self._begin(stream, message)
+            elif connection.awaited in stream.unconfirmed:
+                return
+            elif (flight := connection.step()) is not None:
+                self._enter_flight(stream, message, flight)
+            self._connections.account.take_retransmissions(connection)
+            if not connection.unsent_bytes and not connection.broken(message.handed_ns):
+                stream.unsent.popleft()
+                self._note_arrival(stream, message)
+
+    def _begin(self, stream: _Stream, message: _Message) -> None:
+        """Hand a message to its connection. One that needs no flight of its own leaves with the last segment."""
+        connection, path, lost = stream.connection, message.path, False
+        sparse = message.size_bytes <= connection.rules.segment_bytes and message.handed_ns >= connection.sparse_from_ns
+        if sparse:
+            lost = 0 < path.loss < 1 and self._connections.rng.random() < path.loss
+        if not sparse or lost or connection.send_sparse(message.handed_ns, path) is None:
+            connection.begin(message.handed_ns, message.size_bytes, path, lost=lost)
+        if not connection.unsent_bytes and not connection.broken(message.handed_ns):
+            planned_ns = connection.sent_ns + path.delay_ns + message.size_bytes * path.ns_per_byte
+            self._plan(_Burst(stream, message, message.size_bytes, planned_ns), connection.sent_ns)
+
+    def _enter_flight(self, stream: _Stream, message: _Message, flight: Flight) -> None:
+        """Spread a flight over bursts, each so short that the first arrives before the flight is acknowledged."""
+        path, size_bytes = stream.connection.path, flight.size_bytes
+        most_bytes = min(self._most_bytes, path.round_trip_ns / 4 / path.ns_per_byte if path.ns_per_byte else math.inf)
+        burst_bytes = max(stream.connection.rules.segment_bytes, int(most_bytes))
+        for before_bytes in range(0, size_bytes, burst_bytes):
+            burst = _Burst(
+                stream, message, min(burst_bytes, size_bytes - before_bytes), flight.repaired_ns + path.delay_ns, flight
+            )
+            enter_ns = flight.start_ns + (flight.end_ns - flight.start_ns) * before_bytes / size_bytes
+            burst.confirms = enter_ns + burst.size_bytes * path.ns_per_byte + path.delay_ns < flight.first_ack_ns
+            if burst.confirms:
+                stream.unconfirmed[flight] = stream.unconfirmed.get(flight, 0) + 1
+            self._plan(burst, enter_ns)
+
+    def _plan(self, burst: _Burst, enter_ns: float) -> None:
+        burst.message.missing += 1
+        self._clock.at(max(_whole_ns(enter_ns), self._clock.now_ns), self._enter, burst)
+
+    # The links
+
+    def _enter(self, burst: _Burst, now_ns: int) -> None:
+        stream = burst.stream
+        if self._is_reset(stream, now_ns):
+            return
+        if not burst.drops:
+            route_ns = max(0, self._paths.plan.at(now_ns).delay_ns.item(stream.source, stream.target))
+            burst.expected_ns = now_ns + burst.size_bytes * burst.message.path.ns_per_byte + route_ns
+        burst.entered_ns = now_ns
+        if self._meter is not None:
+            self._meter.send(stream.source, burst.size_bytes, now_ns)
+        self.fabric.send(stream.source, stream.target, burst.size_bytes, burst, self._on_arrival, now_ns)
+
+    def _on_drop(self, burst: object, reason: str, now_ns: int) -> None:
+        assert isinstance(burst, _Burst), "the fabric carries nothing else"
+        connection, round_trip_ns = burst.stream.connection, burst.message.path.round_trip_ns
+        burst.drops += 1
+        pause_ns = round_trip_ns
+        if burst.drops > FAST_RETRANSMISSIONS or burst.flight is None:
+            doublings = min(max(0, burst.drops - FAST_RETRANSMISSIONS - 1), 30)
+            pause_ns = min((round_trip_ns + connection.rules.timeout_margin_ns) * 2**doublings, LONGEST_TIMEOUT_NS)
+        again_ns = max(burst.entered_ns + pause_ns, now_ns + 1)
+        connection.control.on_loss(burst.entered_ns if burst.flight is None else burst.flight.start_ns, again_ns)
+        self._connections.account.retransmitted_bytes += burst.size_bytes
+        self._clock.at(_whole_ns(again_ns), self._enter, burst)
+
+    # The receiver
+
+    def _arrive(self, burst: _Burst, now_ns: int) -> None:
+        stream, message, flight = burst.stream, burst.message, burst.flight
+        late_ns = max(0.0, now_ns - burst.expected_ns)
+        message.due_ns = max(message.due_ns, burst.planned_ns + late_ns, now_ns)
+        if flight is not None:
+            round_trip_ns = message.path.round_trip_ns
+            flight.last_ack_ns = max(flight.last_ack_ns, flight.end_ns + round_trip_ns + late_ns)
+            if burst.confirms:
+                flight.first_ack_ns = max(flight.first_ack_ns, flight.start_ns + round_trip_ns + late_ns)
+                stream.unconfirmed[flight] -= 1
+                if not stream.unconfirmed[flight]:
+                    del stream.unconfirmed[flight]
+        self._note_arrival(stream, message)
+        self._send(stream, now_ns)
+
+    def _note_arrival(self, stream: _Stream, message: _Message) -> None:
+        message.missing -= 1
+        if message.missing or message not in stream.undelivered:
+            return
+        if stream.connection.rules.quic:
+            self._release(stream, message)
+        else:
+            self._release_in_order(stream)
+
+    def _release_in_order(self, stream: _Stream) -> None:
+        while (first := next(iter(stream.undelivered), None)) is not None and not first.missing:
+            stream.delivered_ns = first.due_ns = max(first.due_ns, stream.delivered_ns)
+            self._release(stream, first)
+
+    def _release(self, stream: _Stream, message: _Message) -> None:
+        del stream.undelivered[message]
+        self._clock.at(max(_whole_ns(message.due_ns), self._clock.now_ns), self._deliver, (stream.target, message))
+
+    def _deliver(self, delivery: tuple[int, _Message], now_ns: int) -> None:
+        (target, message), connections = delivery, self._connections
+        if connections.restarts_between(target, message.handed_ns, now_ns):
+            self._count_drop(message, Drop.RESET)
+            return
+        self.delivered += 1
+        idle_ns = message.path.delay_ns + message.size_bytes * message.path.ns_per_byte
+        large = message.size_bytes > connections.rules.segment_bytes
+        connections.account.count(large, 1, now_ns - message.handed_ns, idle_ns)
+        message.action(message.parcel, now_ns)
+
+    # Messages that are given up
+
+    def _is_reset(self, stream: _Stream, now_ns: int) -> bool:
+        """Return whether either end has crashed. Then the messages that are not complete are dropped."""
+        if now_ns < stream.reset_ns:
+            return False
+        for message in stream.undelivered:
+            self._count_drop(message, Drop.RESET)
+        stream.undelivered.clear()
+        stream.unsent.clear()
+        return True
+
+    def _drop(self, stream: _Stream, message: _Message, reason: Drop) -> None:
+        del stream.undelivered[message]
+        self._count_drop(message, reason)
+
+    def _count_drop(self, message: _Message, reason: Drop) -> None:
+        self.drops[reason.name.lower()] += 1
+        self._lost(message.parcel, reason.name.lower(), self._clock.now_ns)
+
+
+def _whole_ns(at_ns: float) -> int:
+    return math.ceil(min(at_ns, AFTER_ANY_RUN_NS))
