@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 
 from quorbit.checks.client_causes import backlog_cause, client_warnings
+from quorbit.checks.transport_warnings import missing_transport, slow_transport
 from quorbit.measure.ledger import NOT_YET
 from quorbit.measure.statistics import MS, reached_at
 from quorbit.measure.throughput import workload_warnings
@@ -48,7 +49,9 @@ def cause_warnings(
 ) -> Iterator[str]:
     """Warn of what kept blocks or transactions from becoming final. The load is blamed only if nothing else is."""
     oversized = list(_oversized_block(setup, metrics))
-    yield from oversized or _short_timeout(setup, metrics, lossy=bool(network.drops))
+    timeouts = oversized or list(_slow_transport(setup, metrics))
+    yield from timeouts or _short_timeout(setup, metrics, lossy=bool(network.drops))
+    yield from missing_transport(setup, metrics)
     if isinstance(pool, Lanes):
         yield from client_warnings(setup, pool, effects, metrics.duration_ns)
     if workload.stable is False:
@@ -65,6 +68,14 @@ def _stall(metrics: BlockMetrics) -> str | None:
     if 2 * longest_ns <= half_ns:
         return None
     return f"no block became final for {length_text(round(longest_ns / 1e9, 2))} of that time"
+
+
+def _slow_transport(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
+    """Warn if views failed, or none led to a final block, and cold connections explain it."""
+    ledger = metrics.ledger
+    failed = len(ledger.view_changes_ns) >= FEW_VIEW_CHANGES or metrics.finality_ms is None
+    if failed and setup.facts.timeout_deltas is not None and setup.config.conditions.transport is not None:
+        yield from slow_transport(setup, ledger, _round_trip_ns(setup))
 
 
 def _short_timeout(setup: Setup, metrics: BlockMetrics, *, lossy: bool) -> Iterator[str]:

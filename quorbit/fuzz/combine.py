@@ -37,6 +37,8 @@ IN_ORBIT = 0.6
 LENGTHS = (20, 60)
 """The least and the greatest length of a run, in multiples of the protocol campaign's Δ. Miners take longer."""
 MINING = 5
+TRANSPORTS = ("tcp", "tcp", "quic", *[None] * 7)
+"""The transport of a scenario is one of these; None leaves it to the schema, like any other key."""
 SETTLED = ("seed", "duration_s", "consensus", "client", "fault", "expect", "mqtt")
 """Keys of a scenario that are drawn otherwise than from the schema, or not at all."""
 SHARES = (0.05, 0.2, 0.5)
@@ -83,6 +85,8 @@ def combine(protocols: Sequence[str], seed: int, number: int) -> Tables:
     if "shell" in tables:
         _add_places(dice_of("places"), tables)
     _choose_network(dice_of("network"), tables["network"])
+    if (kind := dice_of("transport").choice(TRANSPORTS)) is not None:
+        tables["network"]["transport"] = {"kind": kind}
     _add_clients(dice_of("clients"), tables)
     _add_faults(dice_of, tables)
     _add_censor(dice_of("censor"), tables)

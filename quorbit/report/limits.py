@@ -1,12 +1,13 @@
 """What limits a run: how much of the time until a block is final is light, and how much is everything else.
 
 Light is each block's own bound. Processors are measured by taking them away: the first blocks of the run are made once
-more by replicas that compute in no time. What then remains above the bound is the links' doing. Where the run's routes
-take long to find again, nobody tells processors and links apart.
+more by replicas that compute in no time. The transport is measured in the same way. What then remains above the bound
+is the links' doing. Where the run's routes take long to find again, nobody tells processors and links apart.
 """
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
@@ -18,11 +19,13 @@ from quorbit.measure.statistics import MS
 from quorbit.network.arrays import BoolArray, FloatArray
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.report.repeating import finds_routes, setup_of
+from quorbit.scenario.transport_keys import TransportTable
 from quorbit.virtual.simulation import Progress, simulate
 from quorbit.world.run_settings import cpu_of
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
+    from quorbit.scenario import Scenario
 
 ENOUGH_BLOCKS: Final = 40
 """Number of blocks that are made again without processors' time."""
@@ -40,6 +43,8 @@ class Limits(NamedTuple):
     """What view changes, faults and fetched ancestors add."""
     others: float = 0.0
     """Links and processors together, where only a repetition that takes long could tell them apart."""
+    transport: float = 0.0
+    """What connections add: handshakes, windows, retransmissions, and the link that a sender's connections share."""
 
 
 def limits(result: Result) -> Limits | None:
@@ -54,12 +59,19 @@ def limits(result: Result) -> Limits | None:
     lost_ns = max(0.0, pc.mean(result.blocks["finality_ns"]).as_py() - float(calm_ns.mean()))
     if not finds_routes(result):
         return Limits(light_ns / MS, 0.0, 0.0, 0.0, lost_ns / MS, above_ns / MS)
-    processors_ns = above_ns * _share_of_processors(result)
-    links_ns = above_ns - processors_ns
+    scenario = result.scenario
+    processors_ns = transport_ns = 0.0
+    if cpu_of(scenario).takes_time:
+        scenario = _without_processors(scenario)
+        processors_ns = above_ns * _share_saved(result, scenario)
+    if result.network.transport is not None:
+        transport_ns = max(0.0, above_ns * _share_saved(result, _without_transport(scenario)) - processors_ns)
+    links_ns = max(0.0, above_ns - processors_ns - transport_ns)
     if _under_faults(result, result.blocks.filter(result.blocks["finality_ns"].is_valid())).all():
         links_ns, lost_ns = 0.0, lost_ns + links_ns  # which of the two it was cannot be told
     queues_ns = links_ns * _share_of_queues(result)
-    return Limits(*(part_ns / MS for part_ns in (light_ns, links_ns - queues_ns, queues_ns, processors_ns, lost_ns)))
+    parts_ns = light_ns, links_ns - queues_ns, queues_ns, processors_ns, lost_ns, 0.0, transport_ns
+    return Limits(*(part_ns / MS for part_ns in parts_ns))
 
 
 def _calm(result: Result, apart_from_faults: bool = False) -> tuple[FloatArray, FloatArray]:
@@ -89,27 +101,35 @@ def _under_faults(result: Result, blocks: pa.Table) -> BoolArray:
     return hit
 
 
-def _share_of_processors(result: Result) -> float:
-    """The share of what calm blocks take above their bound that goes when computing takes no time."""
-    if not cpu_of(result.scenario).takes_time:
-        return 0.0
+def _without_processors(scenario: Scenario) -> Scenario:
+    no_time = {key: 0.0 for key, value in scenario.compute if isinstance(value, float)}  # messages keep their sizes
+    compute = scenario.compute.model_copy(update={"signatures": "modelled", **no_time})
+    return scenario.model_copy(update={"compute": compute})
+
+
+def _without_transport(scenario: Scenario) -> Scenario:
+    """Return the scenario on an ideal network. That has no random loss, as nothing would repair it."""
+    network = scenario.network.model_copy(update={"transport": TransportTable(), "loss": 0.0})
+    return scenario.model_copy(update={"network": network})
+
+
+def _share_saved(result: Result, free: Scenario) -> float:
+    """Return the share of what calm blocks take above their bound that they no longer take in another scenario."""
     made = 0
 
     def count(progress: Progress) -> None:
         nonlocal made
         made = progress.blocks
 
+    # Neither the transport nor the loss changes a route, so the run's own world serves.
     world = setup_of(result).world
-    compute = result.scenario.compute
-    no_time = {key: 0.0 for key, value in compute if isinstance(value, float)}  # messages keep their sizes
-    free = result.scenario.model_copy(
-        update={"compute": compute.model_copy(update={"signatures": "modelled", **no_time})}
-    )
+    world = replace(world, scenario=world.scenario.model_copy(update={"network": free.network}))
     try:
         again_ns, least_ns = _calm(simulate(free, sky=world, progress=count, enough=lambda: made >= ENOUGH_BLOCKS))
     except TimeStandsStillError:
         return 1.0  # as for a replica alone: nothing else took any time
     calm_ns, bound_ns = (each[: len(again_ns)] for each in _calm(result))
+    again_ns, least_ns = again_ns[: len(calm_ns)], least_ns[: len(calm_ns)]
     measured_ns = float((calm_ns - bound_ns).sum())
     return float(np.clip(1 - (again_ns - least_ns).sum() / measured_ns, 0.0, 1.0)) if measured_ns > 0 else 0.0
 

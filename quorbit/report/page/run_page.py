@@ -35,6 +35,11 @@ _STYLES: Final = ("../figures/figures.css", "report.css")
 _PARTS: Final = {
     "light": ("light", "The least that the network's delays allow."),
     "transmission": ("transmission", ""),
+    "transport": (
+        "transport",
+        "The time saved when the first blocks are repeated without TCP or QUIC: handshakes, slow start, retransmissions"
+        " and the sender's shared link.",
+    ),
     "queues": ("queues", ""),
     "processors": (
         "processors",

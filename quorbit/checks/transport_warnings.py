@@ -1,0 +1,66 @@
+"""Warnings about the transport: that a run needs one, or that its timeouts are too short for the one it has."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator
+from math import ceil
+from statistics import median
+from typing import TYPE_CHECKING, Final
+
+from quorbit.consensus.replica import Lottery
+from quorbit.measure.statistics import MS
+from quorbit.network.transport.connection import Connection, Path
+from quorbit.network.transport.rules import TransportRules
+from quorbit.world.features import Feature
+
+if TYPE_CHECKING:
+    from quorbit.measure.ledger import Ledger
+    from quorbit.measure.metrics import BlockMetrics
+    from quorbit.world.run_settings import Setup
+
+INITIAL_WINDOW_BYTES: Final = TransportRules().initial_window * TransportRules().segment_bytes
+NO_TRANSPORT: Final = (
+    "this run has no transport, and its messages exceed TCP's initial window of 14 kB, so a real network may be several"
+    ' times slower; set network.transport.kind = "tcp" to include that'
+)
+_SENT_OTHERWISE: Final = (
+    *(Feature.STORE_AND_FORWARD, Feature.MULTICAST, Feature.FLOODING),
+    *(Feature.SHREDS, Feature.COMPACT_BLOCKS),
+)
+"""Features with which a block does not cross a connection in one piece."""
+_DRAWS: Final = 5
+"""Number of transfers whose median stands for a lossy path."""
+
+
+def missing_transport(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
+    """Warn if there is no transport, and a kind of message that is sent for most final blocks exceeds the initial
+    window on average. Mined blocks are left out: the time between them decides their finality."""
+    if Feature.TRANSPORT in setup.features or isinstance(setup.facts.shape, Lottery):
+        return
+    if any(feature in setup.features for feature in _SENT_OTHERWISE):
+        return
+    ledger, final = metrics.ledger, len(metrics.finality_ns[0])
+    regular = [kind for kind, count in ledger.messages.items() if 2 * count >= final * (ledger.n - 1) > 0]
+    if any(ledger.bytes[kind] > INITIAL_WINDOW_BYTES * ledger.messages[kind] for kind in regular):
+        yield NO_TRANSPORT
+
+
+def slow_transport(setup: Setup, ledger: Ledger, round_trip_ns: int) -> Iterator[str]:
+    """Warn if the largest block needs longer than Δ over a new connection with this round trip. The caller has seen
+    views fail."""
+    network, delta_ms = setup.scenario.network, setup.scenario.consensus.delta_ms
+    rules = network.transport.rules
+    if rules is None or not round_trip_ns or network.loss == 1:
+        return
+    size_bytes = max((block.payload.size_bytes for block in ledger.blocks), default=0)
+    path = Path(round_trip_ns / 2, round_trip_ns, loss=network.loss, end_ns=10 * setup.config.duration_ns)
+    takes_ns = median(Connection(rules, random.Random(seed)).send(0, size_bytes, path) for seed in range(_DRAWS))
+    takes_ms = float(f"{min(takes_ns, path.end_ns) / MS:.2g}")
+    if takes_ms > delta_ms:
+        timeout = "" if setup.scenario.consensus.timeout_ms is None else " and leave out timeout_ms"
+        yield (
+            f"the transport is too slow for the timeouts: a block of {size_bytes:,} bytes takes about"
+            f" {takes_ms:,.0f} ms over a cold connection, and consensus.delta_ms is {delta_ms:g}; set it to"
+            f" {ceil(1.5 * takes_ms)} or more{timeout}, or use smaller blocks"
+        )
