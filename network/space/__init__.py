@@ -1,1 +1,1 @@
-"""Space: the places of satellites and ground stations, and the links that they have for each other."""
+"""Geometry: the positions of satellites and ground stations, and the links between them."""

@@ -1,4 +1,4 @@
-"""The menu of conditions that the orbit lays on satellites, such as darkness, and the times at which they hold.
+"""Orbital conditions that affect satellites, such as eclipse, and the time windows in which they hold.
 
 A condition is declared by its class: to add one, write the class and put it into `CONDITIONS`. The fields of the class
 are its keys in a scenario (see `network.menu.keys_of`).
@@ -23,42 +23,44 @@ if TYPE_CHECKING:
     )  # brings skyfield; a scenario is read without it
 
 SAMPLE_S: Final = 30
-"""Time between two looks at the satellites. A window that is shorter may be missed."""
+"""Interval at which a condition is sampled. A shorter window may be missed."""
 LOOKED_BACK_S: Final = 7200
-"""How long before the time asked for a window's beginning is looked for: no shadow of the Earth lasts longer."""
+"""How far back to search for the start of a window that is already open. No eclipse lasts longer."""
 
 _MS_NS: Final = 1_000_000
 _CUBIC: Final = np.linalg.inv(np.vander(np.arange(4.0)))
-"""Makes the coefficients of a cubic, the highest power first, from its values at 0, 1, 2 and 3."""
+"""Matrix that maps a cubic's values at 0, 1, 2 and 3 to its coefficients, highest power first."""
 
 
 class Condition(ABC):
-    """Something that holds for a satellite on a part of its way."""
+    """A condition that holds for a satellite on part of its orbit, such as being in eclipse."""
 
     name: ClassVar[str]
-    """Its name in a scenario."""
+    """The condition's name in a scenario file."""
     does: ClassVar[str]
-    """A clause for the reference: the satellites for which it holds."""
+    """Clause for the reference page that says when the condition holds for a satellite."""
 
     @abstractmethod
     def excess(self, constellation: Flying, satellites: IntArray, at_s: float) -> FloatArray:
-        """By how much each of these satellites meets the condition, float64[n]: above 0 where it holds, and without
-        jumps over time. NaN where a satellite does not fly."""
+        """Return the margin by which each satellite meets the condition, float64[n].
+
+        The margin is positive where the condition holds, and continuous in time. It is NaN where SGP4 fails.
+        """
 
     def holds(self, constellation: Flying, satellites: IntArray, at_s: float) -> BoolArray:
-        """True for each of these satellites for which the condition holds `at_s` seconds after the start, bool[n]."""
+        """Return whether the condition holds for each satellite `at_s` seconds after the start, bool[n]."""
         return np.greater(self.excess(constellation, satellites, at_s), 0)
 
 
 @dataclass(frozen=True)
 class Shadow(Condition):
-    """Half of the Sun or more is behind the Earth."""
+    """Eclipse: the Earth hides at least half of the Sun."""
 
     name = "shadow"
     does = "the Earth hides at least half of the Sun from it"
 
     def excess(self, constellation: Flying, satellites: IntArray, at_s: float) -> FloatArray:
-        """See `Condition.excess`; in radians."""
+        """Return how far the Sun's centre is behind the Earth's limb, in radians."""
         from quorbit.network.space.sunlight import shadow_depth_rad, sun_itrs_km
 
         position_km = constellation.positions_itrs_km(at_s)[satellites]
@@ -67,16 +69,16 @@ class Shadow(Condition):
 
 @dataclass(frozen=True)
 class Belt(Condition):
-    """Strong radiation: the inner Van Allen belt, and where it comes down, the South Atlantic Anomaly."""
+    """Strong radiation: the inner Van Allen belt, including its low part, the South Atlantic Anomaly."""
 
     name = "belt"
     does = "it is in strong radiation, as over the South Atlantic"
 
     protons_per_cm2_s: Annotated[FromOne, "Proton flux threshold"] = 100
-    """Flux of trapped protons over 30 MeV, per cm² and second, from which on radiation counts as strong."""
+    """Flux of trapped protons over 30 MeV, per cm² and second, above which radiation counts as strong."""
 
     def excess(self, constellation: Flying, satellites: IntArray, at_s: float) -> FloatArray:
-        """See `Condition.excess`; in square roots of the flux, which change more evenly."""
+        """Return sqrt(flux) - sqrt(threshold). The square root is smoother than the flux itself."""
         from quorbit.network.space.radiation import trapped_protons
 
         flux = trapped_protons(constellation.positions_itrs_km(at_s)[satellites])
@@ -94,12 +96,11 @@ def windows(
     end_ns: int,
     looked_back_s: float = LOOKED_BACK_S,
 ) -> list[list[tuple[int, int]]]:
-    """For each of these satellites the times [begin, end) in ns at which a condition holds between `begin_ns` and
-    `end_ns`.
+    """Return, for each satellite, the windows [begin, end) in ns in which `condition` holds.
 
-    A window that is open at `begin_ns` has its true beginning, up to `looked_back_s` before; one that is open at
-    `end_ns` ends there. Edges are in whole milliseconds, so that the last bit of a cosine moves none; those
-    of shadows are right to 5 ms, those of radiation to a second.
+    Only windows that overlap [`begin_ns`, `end_ns`) are returned. One that is open at `begin_ns` keeps its true start,
+    up to `looked_back_s` earlier. One that is open at `end_ns` is cut there. Edges are rounded to milliseconds, so that
+    floating-point differences do not move them. They are accurate to 5 ms for eclipses, and to 1 s for radiation.
     """
     flying, everybody = constellation.few(satellites), np.arange(len(satellites))
     first, last = begin_ns // (SAMPLE_S * SECOND_NS) - 1, -(-end_ns // (SAMPLE_S * SECOND_NS)) + 1
@@ -124,14 +125,15 @@ def windows(
 
 
 def _edges(excess: FloatArray) -> tuple[IntArray, FloatArray]:
-    """Where float64[t, n] changes its sign, satellite after satellite: their numbers, and the times in samples.
+    """Find the sign changes in each column of `excess`, float64[samples, satellites].
 
-    What is above 0 at the first sample begins there, and at the last it ends there, so that edges come in pairs.
+    Returns their satellite indices and fractional sample indices, sorted by satellite. A positive first or last sample
+    also counts as an edge, so edges come in pairs.
     """
     held = excess > 0
     changes = np.diff(held, axis=0, prepend=False, append=False)
     satellite, after = np.nonzero(changes.T)
-    # Between two samples the cubic through the four nearest ones is cut in half again and again.
+    # Bisect the cubic through the four nearest samples.
     nearest = np.clip(after - 2, 0, len(excess) - 4)
     cubic = _CUBIC @ excess[nearest + np.arange(4)[:, None], satellite]
     low, high = (np.clip(after + step, 0, len(excess) - 1) - nearest for step in (-1.0, 0.0))

@@ -1,4 +1,4 @@
-"""Physical constants, each with its source, and the one place where kilometres become nanoseconds."""
+"""Physical constants with their sources, and the conversion from distance to propagation delay."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ import numpy as np
 from quorbit.network.arrays import FloatArray, IntArray
 
 SPEED_OF_LIGHT_KM_S: Final = 299_792.458
-"""Light in vacuum, exact by the definition of the metre (SI). Every radio and laser link runs at it."""
+"""Speed of light in vacuum, exact by the SI definition of the metre. Used for all radio and laser links."""
 
 EARTH_EQUATORIAL_RADIUS_KM: Final = 6_378.137
-"""WGS84 semi-major axis (NIMA TR8350.2); altitudes of satellites and grazing altitudes count from it."""
+"""WGS84 semi-major axis (NIMA TR8350.2). Satellite altitudes and grazing altitudes are measured from it."""
 
 EARTH_FLATTENING: Final = 1 / 298.257223563
 """WGS84 flattening (NIMA TR8350.2)."""
@@ -28,5 +28,5 @@ DAY_S: Final = 86_400.0
 
 
 def propagation_ns(length_km: FloatArray) -> IntArray:
-    """Time of light over each length, rounded once to whole nanoseconds; lengths must be finite."""
+    """Return the propagation delay in vacuum for each length, rounded to nanoseconds. Lengths must be finite."""
     return np.rint(length_km * (SECOND_NS / SPEED_OF_LIGHT_KM_S)).astype(np.int64)

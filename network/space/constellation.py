@@ -1,4 +1,4 @@
-"""The satellites of a scenario: Walker shells and element sets of mixed epochs, moved by SGP4 in one call."""
+"""The satellites of a scenario, from Walker shells and element sets, and their propagation with SGP4."""
 
 from __future__ import annotations
 
@@ -37,12 +37,13 @@ Shell = WalkerShell | ElementShell
 
 
 PORTION: Final = 20_000
-"""Number of satellites whose models are made, and moved, together: a model by itself takes a kilobyte more."""
+"""Number of SGP4 models that are built and propagated in one batch. An unbatched model needs an extra kilobyte."""
 
 
 @dataclass(frozen=True, eq=False)
 class _Fleet:
-    """The satellites of one shell on their way into the constellation; see there."""
+    """The satellites of one shell, before `Constellation` concatenates all shells. Its docstring explains the
+    fields."""
 
     names: WalkerNames | tuple[str, ...]
     models: Iterable[SatrecArray]
@@ -54,15 +55,16 @@ class _Fleet:
 
 
 TIMES_KEPT: Final = 4
-"""Number of times whose positions are remembered. A choice of lasers looks ahead to a time at which there will be
-another."""
+"""Number of times for which positions are cached. Link selection looks ahead to a time that is requested
+again later."""
 
 
 class Flying:
-    """Satellites that SGP4 moves from an epoch on."""
+    """A set of satellites whose positions SGP4 computes for any time after an epoch."""
 
     def __init__(self, epoch: Epoch, models: Iterable[SatrecArray], count: int) -> None:
-        """The `models` of `count` satellites are taken when they first fly: making a million takes seconds."""
+        """Store the `models` of `count` satellites. They are consumed lazily, because building a million
+        takes seconds."""
         self.epoch = epoch
         self._portions = models
         self._count = count
@@ -77,8 +79,7 @@ class Flying:
         return list(self._portions)
 
     def positions_teme_km(self, at_s: float) -> FloatArray:
-        """Positions in SGP4's own inertial frame, float64[n, 3], read-only; NaN where SGP4 refuses (a satellite that
-        decays)."""
+        """Return positions in SGP4's inertial frame, float64[n, 3], read-only. NaN where SGP4 fails, as after decay."""
         position_km = self._teme_km.get(at_s)
         if position_km is None:
             position_km = self._moved_km(at_s)
@@ -98,12 +99,13 @@ class Flying:
         return position_km
 
     def positions_itrs_km(self, at_s: float, axes_s: float | None = None) -> FloatArray:
-        """Earth-fixed positions `at_s` seconds after the start, float64[n, 3], read-only; NaN where SGP4 refuses.
+        """Return Earth-fixed positions `at_s` seconds after the start, float64[n, 3], read-only. NaN where SGP4 fails.
 
-        `axes_s` stops the Earth at another time: positions of several times in the same axes show how satellites fly.
+        `axes_s` uses the Earth's orientation at that time instead, so that positions at different times can be compared
+        in one non-rotating frame.
         """
         times_s = at_s, at_s if axes_s is None else axes_s
-        # ISLs and GSLs of one time are asked for one after the other.
+        # Cached, because ISLs and GSLs need the same positions in succession.
         position_km = self._itrs_km.get(times_s)
         if position_km is None:
             position_km = itrs_from_teme(self.positions_teme_km(at_s), self.epoch.sidereal_angle_rad(times_s[1]))
@@ -111,8 +113,10 @@ class Flying:
         return position_km
 
     def courses_itrs(self, at_s: Sequence[float] | FloatArray) -> Iterator[tuple[slice, FloatArray, FloatArray]]:
-        """For each portion of the satellites which they are, their Earth-fixed places in km at several times, and their
-        velocities in km/s beside the turning Earth, float64[k, times, 3] each; NaN where SGP4 refuses."""
+        """Yield (satellite slice, positions in km, velocities in km/s) for each batch of satellites.
+
+        Both arrays are Earth-fixed and float64[k, times, 3]. Positions are NaN where SGP4 fails.
+        """
         times_s = np.array(at_s, dtype=np.float64)
         day, fraction = self.epoch.all_utc_days(times_s)
         angle_rad = self.epoch.sidereal_angles_rad(times_s)
@@ -127,7 +131,7 @@ class Flying:
             begin += len(errors)
 
     def tracks_itrs_km(self, times_s: FloatArray) -> FloatArray:
-        """Earth-fixed places at many times, float64[n, times, 3]; NaN where SGP4 refuses."""
+        """Return Earth-fixed positions at many times, float64[n, times, 3]. NaN where SGP4 fails."""
         return np.concatenate([np.empty((0, len(times_s), 3)), *(place for _, place, _ in self.courses_itrs(times_s))])
 
 
@@ -138,17 +142,17 @@ class Constellation(Flying):
     `endpoints`       sat/SHELL/PLANE/INDEX with two digits at least, or sat/SHELL/NORAD
     `shell_of`        int64[n], index into `shells`
     `plane_of`        int64[n]; for element sets the plane that was recognised, or `NO_PLANE`
-    `index_in_plane`  int64[n]; for element sets the place in the file, dropped satellites counted
-    `planes`          by shell: what was recognised in element sets, None for a Walker shell
-    `left_out`        by shell: the endpoints, and the places in the file, of satellites that do not fly
-    `warnings`        sentences on satellites left out and on stale epochs
+    `index_in_plane`  int64[n]; for element sets the index in the file, counting dropped satellites
+    `planes`          by shell: the planes recognised in element sets, None for a Walker shell
+    `left_out`        by shell: the endpoints and file indices of dropped satellites
+    `warnings`        messages about dropped satellites and stale epochs
     """
 
     def __init__(self, shells: Sequence[Shell], start: datetime | None = None) -> None:
-        """`start` defaults to the median epoch of the element sets.
+        """Build the satellites of all `shells`. `start` defaults to the median epoch of the element sets.
 
-        Raises ValueError if two shells share a name, if a file is broken, if no satellite is left of a shell,
-        or if `start` is neither given nor to be had from element sets; OSError if a file cannot be read.
+        Raises ValueError if two shells share a name, a file is invalid, a shell has no usable satellite, or there is
+        neither a `start` nor an element set. Raises OSError if a file cannot be read.
         """
         self.shells = tuple(shells)
         self._number = {shell.name: number for number, shell in enumerate(self.shells)}
@@ -178,22 +182,22 @@ class Constellation(Flying):
 
     @property
     def start(self) -> datetime:
-        """The time, UTC, from which `at_s` counts."""
+        """The start of the run in UTC. All `at_s` arguments are seconds after it."""
         return self.epoch.start
 
     def number_of(self, shell: str) -> int:
-        """The place of a shell in `shells`. Raises ValueError for an unknown name."""
+        """Return the index of the named shell in `shells`. Raises ValueError for an unknown name."""
         if shell not in self._number:
             raise ValueError(f"shell {shell!r} is unknown, where there are {', '.join(self._number)}")
         return self._number[shell]
 
     def satellites_of(self, shell: str) -> IntArray:
-        """Indices of a shell's satellites, ascending. Raises ValueError for an unknown name."""
+        """Return the indices of a shell's satellites, ascending. Raises ValueError for an unknown name."""
         number = self.number_of(shell)
         return np.arange(self._first[number], self._first[number + 1])
 
     def few(self, satellites: IntArray) -> Flying:
-        """These satellites by themselves, in this order: moving them takes no time for all others."""
+        """Return only these satellites, in this order, so that they can be propagated without the others."""
         return Flying(self.epoch, _portions(self._models_of(satellites)), len(satellites))
 
     def _models_of(self, satellites: IntArray) -> Iterator[Satrec]:
@@ -207,7 +211,7 @@ class Constellation(Flying):
 
 
 def _portions(models: Iterable[Satrec]) -> Iterator[SatrecArray]:
-    """Models as arrays, which keep copies: so the objects of a portion go before those of the next are made."""
+    """Batch SGP4 models into arrays. An array copies its models, so each batch is freed before the next is built."""
     models = iter(models)
     while portion := list(islice(models, PORTION)):
         yield SatrecArray(portion)

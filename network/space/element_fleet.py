@@ -1,4 +1,4 @@
-"""The satellites of a file of element sets at a scenario's start: which of them fly, and in which planes."""
+"""Select the satellites of a TLE or OMM file that are usable at a scenario's start, and find their planes."""
 
 from __future__ import annotations
 
@@ -22,23 +22,23 @@ STALE_EPOCH_DAYS: Final = 14.0
 """SGP4 elements drift by kilometres a day; beyond two weeks positions are only indicative."""
 
 GREATEST_CHANGE: Final = 0.015
-"""Greatest change of a semi-major axis since the epoch, 100 km in a low orbit. Where it is more, the satellite was
-being raised or lowered, and SGP4 went on with that for too long."""
+"""Largest accepted relative change of the semi-major axis since the epoch (100 km in a low orbit). A larger change
+means that SGP4 has extrapolated a raising or lowering manoeuvre for too long."""
 
 NAMED: Final = 3
-"""Number of satellites that a warning names of those that it counts."""
+"""Number of satellites that a warning lists by name."""
 
 
 @dataclass(frozen=True, eq=False)
 class ElementFleet:
-    """The satellites of one file that fly at the start, in the order of the file.
+    """The satellites of one element file that are usable at the start, in file order.
 
     `names`     the last part of each endpoint: a catalogue number
     `models`    the element set of each that is nearest to the start
-    `place`     the place of that set in the file
+    `place`     the index of that set in the file
     `planes`    the orbital planes that were recognised
-    `left_out`  names of the satellites that do not fly
-    `unused`    places of the element sets that are not flown
+    `left_out`  names of the dropped satellites
+    `unused`    file indices of the unused element sets
     """
 
     names: tuple[str, ...]
@@ -52,9 +52,9 @@ class ElementFleet:
 
 @once
 def fleet_at(file: Path, start: datetime) -> ElementFleet:
-    """The satellites of a file that can fly at the start.
+    """Load the satellites of an element file that have a valid orbit at `start`.
 
-    Raises ValueError if the file is broken or none of its satellites can, and OSError if it cannot be read.
+    Raises ValueError if the file is invalid or no satellite is usable, and OSError if it cannot be read.
     """
     found = read_elements(file)
     nearest = _nearest(found.names, found.models, start)
@@ -71,7 +71,7 @@ def fleet_at(file: Path, start: datetime) -> ElementFleet:
         names=tuple(flying),
         models=models,
         place=tuple(flying.values()),
-        # The models still hold the elements of the start, for which they were asked last.
+        # The models were last propagated to the start, so they hold the mean elements of that time.
         planes=recognise_planes(MeanElements.of(models)),
         left_out=frozenset(nearest.keys() - flying.keys()),
         unused=frozenset(range(len(found.models))) - frozenset(flying.values()),
@@ -80,8 +80,10 @@ def fleet_at(file: Path, start: datetime) -> ElementFleet:
 
 
 def _nearest(names: tuple[str, ...], models: tuple[Satrec, ...], start: datetime) -> dict[str, int]:
-    """For each satellite the place of its element set with the epoch nearest to the start, ascending; of equal ones
-    the last."""
+    """Map each satellite to the index of its element set whose epoch is nearest to `start`.
+
+    The result is sorted by index. On a tie, the later set in the file wins.
+    """
     nearest: dict[str, tuple[float, int]] = {}
     for place, (name, model) in enumerate(zip(names, models, strict=True)):
         apart_s = abs((epoch_of(model) - start).total_seconds())
@@ -92,7 +94,7 @@ def _nearest(names: tuple[str, ...], models: tuple[Satrec, ...], start: datetime
 
 
 def _why_not(model: Satrec, day: float, fraction: float) -> str:
-    """Why an element set gives no orbit at a time; empty if it does."""
+    """Return the reason why an element set is unusable at the given Julian date, or "" if it is usable."""
     refused = "refused by SGP4"
     if model.sgp4(model.jdsatepoch, model.jdsatepochF)[0]:
         return refused
@@ -126,7 +128,7 @@ def _warnings(
 
 
 def _why(grounded: Mapping[str, str]) -> str:
-    """Each cause for which satellites are left out, with their number and the first of them."""
+    """Format the reasons for dropping satellites, each with a count and the first few names."""
     causes: dict[str, list[str]] = {}
     for name, cause in grounded.items():
         causes.setdefault(cause, []).append(name)

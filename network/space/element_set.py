@@ -1,4 +1,4 @@
-"""One element set of a satellite, in whatever form it was written: what makes it no orbit, and when it holds."""
+"""Validation and epoch of a single element set, shared by the TLE and OMM readers."""
 
 from __future__ import annotations
 
@@ -11,16 +11,15 @@ from sgp4.api import Satrec
 
 MINUTES_PER_DAY: Final = 1440.0
 ROUNDING: Final = 1e-9
-"""Degrees by which rounding, on the way into radians and back, may exceed 180."""
+"""Tolerance in degrees for an inclination that was converted to radians and back."""
 
 OTHER_THEORIES: Final = 4
-"""The first ephemeris type that is not flown by SGP4: 4 is SGP4-XP, whose elements mean something else."""
+"""Lowest ephemeris type that SGP4 cannot propagate. Type 4 is SGP4-XP, whose elements have another meaning."""
 
 
 @dataclass(frozen=True)
 class Findings:
-    """What a text of element sets holds. Mistakes and warnings are sentences, each with its place in the text: the
-    number of a line, or that of a record."""
+    """The result of parsing element sets. Mistakes and warnings are (line or record number, message) pairs."""
 
     models: list[Satrec] = field(default_factory=list)
     mistakes: list[tuple[str, str]] = field(default_factory=list)
@@ -28,14 +27,13 @@ class Findings:
 
 
 def epoch_of(satellite: Satrec) -> datetime:
-    """The epoch of an element set, UTC, to the microsecond."""
+    """Return the epoch of an element set in UTC, to the microsecond."""
     days = (satellite.jdsatepoch - 2440587.5) + satellite.jdsatepochF
     return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(days=days)
 
 
 def orbit_mistake(satellite: Satrec) -> str:
-    """Say what makes an element set no orbit, or nothing. Written so that a value that is not a number passes no
-    test."""
+    """Return an error message if the elements are not a valid orbit, else "". NaN fails every check."""
     inclination_deg = math.degrees(satellite.inclo)
     mean_motion = satellite.no_kozai * MINUTES_PER_DAY / math.tau
     if not -ROUNDING <= inclination_deg <= 180 + ROUNDING:
@@ -54,7 +52,7 @@ def orbit_mistake(satellite: Satrec) -> str:
 
 
 def theory_mistake(ephemeris_type: int) -> str:
-    """Say that elements belong to another theory than SGP4, or nothing."""
+    """Return an error message if the ephemeris type is not for SGP4, else ""."""
     if ephemeris_type < OTHER_THEORIES:
         return ""
     which = "SGP4-XP" if ephemeris_type == OTHER_THEORIES else "another theory"

@@ -1,6 +1,6 @@
-"""Files of element sets: in which form one is, and which of its sets belong to one satellite.
+"""Read files of element sets (TLE or OMM) and assign each set to a satellite.
 
-The content of a file decides its form, not its name: addresses such as gp.php give any form to any name.
+The format is detected from the content, because downloads such as gp.php use one file name for all formats.
 """
 
 from __future__ import annotations
@@ -26,10 +26,10 @@ from quorbit.network.table_files import TableError, TableFile
 from quorbit.network.text_files import once, read_text
 
 FORMS: Final = "TLE with two or three lines for each satellite, and OMM as CSV, JSON, XML or KVN"
-"""The forms in which element sets are read."""
+"""The supported file formats, worded for error messages."""
 
 MISTAKES_SHOWN: Final = 5
-"""Number of a file's mistakes that are shown: a wrong file is often wrong everywhere."""
+"""Maximum number of errors shown per file. A file in the wrong format often has one on every line."""
 
 _TLE: Final = re.compile(r"^1 .{67}[ \t]*\n2 .{67}[ \t]*$", re.MULTILINE)
 _WEB_PAGE: Final = re.compile(r"<(!doctype\s+)?html", re.IGNORECASE)
@@ -39,10 +39,10 @@ _TABLE: Final = re.compile(r"^(?=.*\bMEAN.?MOTION\b)(?=.*\bINCLINATION\b)", re.M
 
 @dataclass(frozen=True, eq=False)
 class ElementSets:
-    """The element sets of a file, in its order.
+    """The element sets of a file, in file order.
 
-    `names` says whose each set is: the satellite's catalogue number. Where several satellites share a number, as 0 and
-    99999 are shared by those that have none yet, the second is called 99999-2, the third 99999-3.
+    `names` gives the satellite of each set: its catalogue number. Uncatalogued satellites often share 0 or 99999; the
+    second is then called 99999-2, and the third 99999-3.
     """
 
     models: tuple[Satrec, ...]
@@ -52,7 +52,7 @@ class ElementSets:
 
 @once
 def read_elements(file: Path) -> ElementSets:
-    """All element sets of a file.
+    """Read all element sets of a file.
 
     Raises ValueError naming the file and every broken line or record (the first few, with a count of the rest), and
     OSError if the file cannot be read.
@@ -74,8 +74,7 @@ def read_elements(file: Path) -> ElementSets:
 
 
 def median_epoch(files: Iterable[Path]) -> datetime:
-    """The median epoch of all satellites in the files, each with its newest element set, to the second: the start if
-    none is given."""
+    """Return the median, over all satellites, of their newest epoch, rounded to seconds. This is the default start."""
     epochs: list[float] = []
     for file in files:
         found, newest = read_elements(file), dict[str, float]()
@@ -86,11 +85,13 @@ def median_epoch(files: Iterable[Path]) -> datetime:
 
 
 def _findings(file: Path) -> tuple[Findings, Sequence[str]]:
-    """Read a file in the form that its content shows, with sentences on what had to be guessed. Raises ValueError if it
-    cannot be read as a whole."""
+    """Detect the format of an element file and parse it. Returns the result and warnings about guesses made in reading.
+
+    Raises ValueError if the file as a whole is unreadable.
+    """
     content = read_text(file)
     begin = content.text.lstrip()
-    if _TLE.search(begin):  # whatever names and remarks stand around the lines
+    if _TLE.search(begin):  # names and remarks may surround the two lines
         found = read_tle(content.text)
     elif _WEB_PAGE.match(begin):
         raise ValueError("is a web page; if it shows element sets, save the page as text, not as HTML")
@@ -109,7 +110,7 @@ def _findings(file: Path) -> tuple[Findings, Sequence[str]]:
 
 
 def _warnings(file: Path, found: Findings, names: Iterable[str]) -> Iterator[str]:
-    """Which records lack something, and which catalogue numbers several satellites have."""
+    """Yield warnings about incomplete records and about catalogue numbers that several satellites share."""
     yield from (f"{file}:{place}: {what}" for place, what in found.warnings[:MISTAKES_SHOWN])
     if len(found.warnings) > MISTAKES_SHOWN:
         yield f"{file}: {len(found.warnings) - MISTAKES_SHOWN} more warnings like these"

@@ -1,4 +1,4 @@
-"""Names of endpoints, made when somebody asks for one: a million of them would fill a hundred megabytes."""
+"""Endpoint names, generated on demand because a million strings would take 100 MB."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import overload
 
 @dataclass(frozen=True)
 class WalkerNames:
-    """The endpoints sat/SHELL/PLANE/INDEX of a shell with planes, plane-major, with two digits at least."""
+    """The endpoint names sat/SHELL/PLANE/INDEX of a Walker shell, in plane-major order, padded to two digits."""
 
     shell: str
     planes: int
@@ -30,7 +30,8 @@ class WalkerNames:
             yield from (f"{before}{index:02d}" for index in range(self.satellites_per_plane))
 
     def find(self, plane: str, index: str) -> int | None:
-        """The place of a satellite by the last two parts of its name; None if there is none."""
+        """Return a satellite's index in the shell, given the last two parts of its name, or None if it does
+        not exist."""
         if not (plane.isdecimal() and index.isdecimal()) or int(index) >= self.satellites_per_plane:
             return None
         place = int(plane) * self.satellites_per_plane + int(index)
@@ -38,9 +39,9 @@ class WalkerNames:
 
 
 class Endpoints(Sequence[str]):
-    """Names in a row, part after part: those of shells with planes are made when asked for, others are kept.
+    """A concatenation of sequences of endpoint names. Names in Walker shells are generated on demand.
 
-    Where a name stands twice, it is found at its first place.
+    Looking up a duplicate name returns its first index.
     """
 
     def __init__(self, *parts: WalkerNames | Sequence[str]) -> None:
@@ -67,7 +68,7 @@ class Endpoints(Sequence[str]):
     def __getitem__(self, place: int | slice) -> str | tuple[str, ...]:
         if isinstance(place, slice):
             return tuple(self[each] for each in range(*place.indices(len(self))))
-        place = int(place)  # numpy's numbers are slow to count with
+        place = int(place)  # arithmetic on numpy integers is slow
         if not -len(self) <= place < len(self):
             raise IndexError(f"there are {len(self)} endpoints, and none at {place}")
         place %= len(self)
@@ -81,14 +82,14 @@ class Endpoints(Sequence[str]):
         return isinstance(name, str) and self.find(name) is not None
 
     def index(self, name: str, start: int = 0, stop: int | None = None) -> int:
-        """The place of a name between two others. Raises ValueError if it is not there."""
+        """Return the index of `name`, which must lie in [start, stop). Raises ValueError otherwise."""
         place = self.find(name)
         if place is None or not start <= place < (len(self) if stop is None else stop):
             raise ValueError(f"{name!r} is no endpoint here")
         return place
 
     def find(self, name: str) -> int | None:
-        """The place of a name; None if it is not there."""
+        """Return the index of the endpoint `name`, or None if it is unknown."""
         place = self._others.get(name)
         if place is not None or not self._shells:
             return place

@@ -1,6 +1,6 @@
-"""Time and frames: seconds after the start, and the Earth turning under the orbits.
+"""Time scales and reference frames.
 
-SGP4 speaks TEME and UTC days; places on the ground are ITRS. TEME is turned into ITRS by the sidereal angle
+SGP4 uses TEME and UTC days; ground positions are in ITRS. TEME is turned into ITRS by the sidereal angle
 GMST1982 of UT1 (AIAA 2006-6753, appendix C). Polar motion, under 15 m, is left out as in Skyfield's default.
 Leap seconds and the length of days come from `earth_rotation.npz`: nothing is downloaded.
 """
@@ -17,18 +17,19 @@ import numpy as np
 from quorbit.network.arrays import FloatArray
 from quorbit.network.space.constants import DAY_S
 
-if TYPE_CHECKING:  # Skyfield is loaded when there is an epoch: networks without satellites have none
+if TYPE_CHECKING:  # Skyfield is imported lazily: networks without satellites do not need it
     from skyfield.timelib import Time, Timescale
 
 ROTATION: Final = Path(__file__).with_name("earth_rotation.npz")
-"""How far the Earth has turned by each day from 1973 to 2027, measured and predicted by the IERS, and all leap seconds:
-`iers.npz` of Skyfield 1.55, by Brandon Rhodes, under the MIT licence. Each release of Skyfield brings a newer one,
-which moves ground stations by up to 15 m, and with them every digest."""
+"""Earth rotation for each day from 1973 to 2027, measured and predicted by the IERS, and all leap seconds. This is
+`iers.npz` of Skyfield 1.55, by Brandon Rhodes, under the MIT licence. It is bundled because each Skyfield release has a
+newer table, which would move ground stations by up to 15 m and change every digest."""
 
 
 @cache
 def time_scale() -> Timescale:
-    """Skyfield's time scale with a table of our own, so that it is the same with all releases of Skyfield."""
+    """Return a Skyfield time scale built from the bundled table, so that results do not depend on Skyfield's
+    version."""
     from skyfield.timelib import Timescale
 
     with np.load(ROTATION) as table:
@@ -38,7 +39,7 @@ def time_scale() -> Timescale:
 
 
 class Epoch:
-    """The scenario's start: converts SI seconds after it into the times that orbits and the Earth need."""
+    """The start time of a scenario. Converts SI seconds after the start to Julian dates and sidereal angles."""
 
     def __init__(self, start: datetime) -> None:
         """Raises ValueError if `start` has no time zone."""
@@ -48,26 +49,26 @@ class Epoch:
         self._time = time_scale().from_datetime(self.start)
 
     def skyfield_time(self, at_s: float | FloatArray) -> Time:
-        """Skyfield's Time `at_s` seconds after the start."""
+        """Return the Skyfield `Time` that is `at_s` seconds after the start."""
         return time_scale().tt_jd(self._time.whole, self._time.tt_fraction + at_s / DAY_S)
 
     def utc_days(self, at_s: float) -> tuple[float, float]:
-        """UTC as a Julian day and a fraction, as SGP4 takes it."""
+        """Return the UTC time `at_s` seconds after the start as (Julian day, fraction), the form that SGP4 takes."""
         time = self.skyfield_time(at_s)
         return float(time.whole), float(time.tai_fraction - time._leap_seconds() / DAY_S)
 
     def all_utc_days(self, times_s: FloatArray) -> tuple[FloatArray, FloatArray]:
-        """The same for many times, float64[t] each."""
+        """Return UTC Julian days and fractions for many times, float64[t] each. Vectorised `utc_days`."""
         time = self.skyfield_time(times_s)
         fraction = time.tai_fraction - time._leap_seconds() / DAY_S
         return np.broadcast_to(time.whole, fraction.shape).astype(np.float64), np.asarray(fraction)
 
     def sidereal_angle_rad(self, at_s: float) -> float:
-        """Greenwich mean sidereal time of UT1: how far ITRS is turned from TEME."""
+        """Return Greenwich mean sidereal time of UT1, which is the rotation angle from TEME to ITRS."""
         return float(self._turned_rad(at_s))
 
     def sidereal_angles_rad(self, times_s: FloatArray) -> FloatArray:
-        """The same for many times, float64[t]."""
+        """Return the rotation angle from TEME to ITRS for many times, float64[t]."""
         return np.asarray(self._turned_rad(times_s))
 
     def _turned_rad(self, at_s: float | FloatArray) -> float | FloatArray:

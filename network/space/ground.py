@@ -1,4 +1,4 @@
-"""Ground stations: WGS84 places and what they see.
+"""Ground stations: their WGS84 positions, and range and elevation to satellites.
 
 Elevation is the geometric angle above the plane normal to the ellipsoid at the station, as in Skyfield's
 `altaz`: no refraction, no aberration.
@@ -17,15 +17,15 @@ from quorbit.network.arrays import FloatArray, IntArray, dots
 from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM, EARTH_FLATTENING
 
 LONGEST_ACCESS_MS: Final = 10_000.0
-"""Longest access delay, and longest mean jitter, of a station."""
+"""Upper limit for a station's access delay and for its mean jitter."""
 
 
 @dataclass(frozen=True)
 class GroundStation:
-    """A place on the WGS84 ellipsoid, the elevation under which it sees nothing, and what its links to satellites cost.
+    """A ground station: its WGS84 location, its elevation mask and the access delay of its satellite links.
 
-    A message that crosses such a link, up or down, takes `access_delay_ms` longer than light, and a random time on top
-    that has a mean of `access_jitter_ms`. Raises ValueError for a number that cannot be.
+    Each uplink or downlink adds `access_delay_ms` to the propagation delay, plus random jitter with mean
+    `access_jitter_ms`. Raises ValueError for a value out of range.
     """
 
     name: str
@@ -52,7 +52,7 @@ class GroundStation:
 
 
 def positions_itrs_km(stations: Sequence[GroundStation]) -> FloatArray:
-    """Earth-fixed positions on WGS84, float64[m, 3] (Bowring; exact in this direction)."""
+    """Convert the stations' geodetic coordinates to Earth-fixed positions, float64[m, 3] (Bowring; exact)."""
     latitude, longitude, altitude_km = _places(stations)
     e2 = EARTH_FLATTENING * (2 - EARTH_FLATTENING)
     normal_km = EARTH_EQUATORIAL_RADIUS_KM / np.sqrt(1 - e2 * np.sin(latitude) ** 2)
@@ -62,36 +62,36 @@ def positions_itrs_km(stations: Sequence[GroundStation]) -> FloatArray:
 
 
 def up_vectors(stations: Sequence[GroundStation]) -> FloatArray:
-    """Earth-fixed unit vectors normal to the ellipsoid, float64[m, 3]."""
+    """Return each station's Earth-fixed unit vector normal to the ellipsoid, float64[m, 3]."""
     latitude, longitude, _ = _places(stations)
     across = np.cos(latitude)
     return np.column_stack((across * np.cos(longitude), across * np.sin(longitude), np.sin(latitude)))
 
 
 def look(station_itrs_km: FloatArray, up: FloatArray, satellite_itrs_km: FloatArray) -> tuple[FloatArray, FloatArray]:
-    """Slant ranges in km and sines of the elevation, float64[k] each, from k stations to as many satellites."""
+    """Return the slant range in km and the sine of the elevation for k station-satellite pairs, float64[k] each."""
     line_km = satellite_itrs_km - station_itrs_km
     range_km = np.sqrt(dots(line_km, line_km))
     return range_km, dots(up, line_km) / range_km
 
 
 def above_horizon(station_itrs_km: FloatArray, up: FloatArray, satellite_itrs_km: FloatArray) -> IntArray:
-    """Pairs of a station and a satellite that may see each other, int64[k, 2], by at most a metre too many.
+    """Return the (station, satellite) pairs with the satellite above the horizon, to within 1 m, int64[k, 2].
 
-    A coarse sieve of all m times n pairs: what passes is to be looked at with `look`.
+    This is a cheap prefilter over all pairs. Use `look` for the exact range and elevation.
     """
     horizon_km = dots(up, station_itrs_km) - 0.001
     return np.argwhere(up @ satellite_itrs_km.T > horizon_km[:, None])
 
 
 def elevation_deg(station: GroundStation, satellite_itrs_km: FloatArray) -> FloatArray:
-    """Elevations of satellites above a station's horizon, float64[n]."""
+    """Return the elevation of each satellite above a station's horizon, float64[n]."""
     _, sine = look(positions_itrs_km([station]), up_vectors([station]), satellite_itrs_km)
     return np.asarray(np.degrees(np.arcsin(np.clip(sine, -1.0, 1.0))))
 
 
 def _places(stations: Sequence[GroundStation]) -> tuple[FloatArray, FloatArray, FloatArray]:
-    """Latitudes and longitudes in radians, altitudes in km."""
+    """Return the stations' latitudes and longitudes in radians, and their altitudes in km."""
     latitude = np.radians(np.array([station.latitude_deg for station in stations], dtype=np.float64))
     longitude = np.radians(np.array([station.longitude_deg for station in stations], dtype=np.float64))
     return latitude, longitude, np.array([station.altitude_m for station in stations]) / 1000

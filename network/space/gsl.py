@@ -20,22 +20,22 @@ LOOKS_AT_ONCE: Final = 4_000_000
 """Number of station-satellite pairs held in memory together: about 100 MB."""
 
 LOOK_AHEAD_S: Final = 10.0
-"""The step in which passes are followed. Settings in between are interpolated: right to a fifth of a second, except
-where a satellite only grazes the mask."""
+"""Time step for predicting when a pass ends. The end is interpolated between steps and is accurate to 0.2 s, unless the
+satellite only grazes the elevation mask."""
 
 LONGEST_PASS_S: Final = 1200.0
-"""Time after which a pass is not followed any further; a satellite that stays longer counts as staying this long."""
+"""Limit of the prediction of a pass. A longer remaining time is reported as this value."""
 
 
 @dataclass(frozen=True)
 class GslPolicy:
-    """Rule by which a station chooses among the satellites it sees.
+    """The rule by which a ground station chooses among the visible satellites.
 
-    `kind` is a name from `GSL_RULES`: all of them, or the `best` by some measure. Equals go to the nearer one, then to
-    the lower index. With `max_range_km` a satellite is visible within that slant range and above the horizon, without
-    it above the station's elevation mask. With `terminals` a satellite serves that many stations: the links best by the
-    policy's measure come first (for `all`, the shortest), and who is refused asks its next best.
-    `shells` are those that serve the ground, None for all.
+    `kind` is a key of `GSL_RULES`: link to all of them, or to the `best` ones by some cost. Ties go to the nearer
+    satellite, then to the lower index. With `max_range_km`, a satellite is visible within that slant range and above
+    the horizon; otherwise it must be above the station's elevation mask. `terminals` limits the stations per satellite:
+    links are granted in order of cost (for `all`, of length), and a refused station tries its next choice. `shells`
+    names the shells that serve the ground; None means all.
     """
 
     kind: str = "all"
@@ -47,7 +47,7 @@ class GslPolicy:
 
 @dataclass(frozen=True, eq=False)
 class _Sight:
-    """Stations and satellites that see each other: pairs in ascending order, ranges, sines of the elevation."""
+    """Visible (station, satellite) pairs in ascending order, with their ranges and the sines of their elevations."""
 
     pairs: IntArray
     range_km: FloatArray
@@ -82,15 +82,15 @@ class GroundSegment:
         return self._rule.everything and self._policy.terminals is None
 
     def in_sight(self, station: int, track_km: FloatArray) -> tuple[BoolArray, FloatArray]:
-        """Whether a station sees a satellite at several times, bool[t], and their distances, float64[t], by where the
-        satellite is then, float64[t, 3]."""
+        """Return a satellite's visibility, bool[t], and range, float64[t], from `station` along its track, float64[t,
+        3]."""
         range_km, sine = look(self.position_km[station], self.up[station], track_km)
         seen: BoolArray = self._margin(range_km, sine, np.array(station)) >= 0.0
         return seen, range_km
 
     def links(self, at_s: float, satellite_km: FloatArray) -> IntArray:
-        """Station and satellite of each link, int64[m, 2] ascending, with the satellites at `satellite_km`, float64[n,
-        3]."""
+        """Choose the ground links, given satellite positions, float64[n, 3]. Returns sorted (station,
+        satellite) pairs."""
         sight = self._sight(satellite_km)
         if self.all_in_sight:
             return sight.pairs
@@ -110,8 +110,7 @@ class GroundSegment:
         return np.asarray(sight.pairs[np.sort(order)])
 
     def remaining_s(self, at_s: float, pairs: IntArray) -> FloatArray:
-        """Time for which pairs that see each other at `at_s` will go on doing so, float64[k], at most
-        `LONGEST_PASS_S`."""
+        """Return how long each pair that is visible at `at_s` stays visible, float64[k], capped at `LONGEST_PASS_S`."""
         left_s = np.full(len(pairs), LONGEST_PASS_S)
         still = np.arange(len(pairs))
         before = self._margin(*self._looks(pairs, at_s), pairs[:, 0])
@@ -120,32 +119,35 @@ class GroundSegment:
                 break
             now = self._margin(*self._looks(pairs[still], at_s + step * LOOK_AHEAD_S), pairs[still, 0])
             sets = ~(now >= 0.0)
-            # A satellite that SGP4 gives up is gone from the step before.
+            # If SGP4 fails for a satellite, its pass ends at the previous step.
             share = np.nan_to_num(before[sets] / (before[sets] - now[sets]))
             left_s[still[sets]] = (step - 1 + share) * LOOK_AHEAD_S
             still, before = still[~sets], now[~sets]
         return left_s
 
     def serving(self, satellites: int) -> BoolArray:
-        """True for each satellite that serves the ground, bool[satellites]."""
+        """Return a mask of the satellites that may link to ground stations, bool[satellites]."""
         found = np.full(satellites, self._chosen is None)
         if self._chosen is not None:
             found[self._chosen] = True
         return found
 
     def least_height_km(self, station: int, radius_km: FloatArray) -> FloatArray:
-        """Satellites so far from the Earth's centre are out of view of a station unless they are at least this high
-        above the plane of its horizon, float64[n]."""
+        """Return the minimum height above a station's horizontal plane at which a satellite can be visible, float64[n].
+
+        `radius_km` is each satellite's distance from the Earth's centre.
+        """
         if self._policy.max_range_km is not None:
             return np.zeros(len(radius_km))
-        # The plane is level with the ellipsoid, which leans by up to a fifth of a degree from that of a sphere.
+        # The horizontal plane of the ellipsoid is tilted by up to 0.2 degrees from that of a sphere.
         sine = max(0.0, float(self._lowest_sine[station]) - 0.005)
         here_km = float(np.linalg.norm(self.position_km[station]))
         range_km = np.sqrt(np.maximum(0.0, radius_km**2 - here_km**2 * (1 - sine**2))) - here_km * sine
         return np.maximum(0.0, range_km * sine)
 
     def margin(self, satellite_km: FloatArray, station: int) -> FloatArray:
-        """The distance of satellites at places, float64[k, 3], from losing sight of one station; see `_margin`."""
+        """Return the visibility margin from `station` for satellite positions, float64[k, 3]. Negative means out of
+        view."""
         range_km, sine = look(self.position_km[station], self.up[station], satellite_km)
         return self._margin(range_km, sine, np.full(len(satellite_km), station))
 
@@ -155,8 +157,8 @@ class GroundSegment:
         return look(self.position_km[station], self.up[station], position_km)
 
     def _margin(self, range_km: FloatArray, sine: FloatArray, station: IntArray) -> FloatArray:
-        """The distance of each pair from losing sight, float64[k], negative once it has lost it. Only its sign and its
-        zero matter, so it has no unit."""
+        """Return a unitless visibility margin for each station-satellite pair, float64[k]. Negative means out
+        of view."""
         if self._policy.max_range_km is None:
             return sine - self._lowest_sine[station]
         return np.minimum(1.0 - range_km / self._policy.max_range_km, sine)
@@ -178,7 +180,8 @@ class GroundSegment:
         return _Sight(pairs, range_km, sine)
 
     def _visible(self, block: IntArray, satellite_km: FloatArray) -> tuple[IntArray, FloatArray, FloatArray]:
-        """Pairs of a station of the block and a satellite that see each other, with range and sine of elevation."""
+        """Return the visible (station, satellite) pairs for the stations in `block`, with range and sine of
+        elevation."""
         pairs = above_horizon(self.position_km[block], self.up[block], satellite_km)
         pairs[:, 0] = block[pairs[:, 0]]
         station, satellite = pairs.T
@@ -192,13 +195,13 @@ class GroundSegment:
 
 @dataclass(frozen=True)
 class GslRule:
-    """A measure by which stations choose satellites, as scenarios name it (see `network.menu`)."""
+    """A named cost function by which stations choose satellites (see `network.menu`)."""
 
     name: str
     does: str
-    """A clause for the reference: the satellites it chooses."""
+    """Clause for the reference page that says which satellites the rule chooses."""
     cost: Callable[[GroundSegment, float, _Sight], FloatArray]
-    """`cost(ground, at_s, sight)`: float64[k], what pairs in sight are compared by; less is better."""
+    """`cost(ground, at_s, sight)` returns the cost of each visible pair, float64[k]. Lower is better."""
     everything: bool = False
     """True if stations link to all the satellites that they see, not to `gsl_best` of them."""
 

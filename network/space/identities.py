@@ -1,7 +1,7 @@
-"""Which element sets belong to one satellite: not all that have the same catalogue number.
+"""Decide which element sets describe the same satellite. An equal catalogue number is not enough.
 
-Satellites that have no number yet share 0, 99999, or whatever their publisher gives them. They differ in their
-international designators or, where these say nothing, in where they fly.
+Uncatalogued satellites share 0, 99999 or another placeholder. They are distinguished by their international designators
+or, without those, by their orbits.
 """
 
 from __future__ import annotations
@@ -17,20 +17,20 @@ from quorbit.network.arrays import FloatArray, IntArray
 from quorbit.network.space.element_set import MINUTES_PER_DAY
 
 AT_ONCE_DAYS: Final = 1 / 1440
-"""Greatest difference between epochs that count as one."""
+"""Epochs that differ by at most this much count as equal."""
 FORESEEN_DAYS: Final = 1.0
-"""Longest time over which an element set says where on its orbit the satellite still is."""
+"""Longest time for which an element set predicts the satellite's position well enough to identify it."""
 TILT_RAD: Final = radians(0.3)
-"""Greatest angle between its orbital plane and the one that was foreseen."""
+"""Largest accepted angle between a satellite's predicted and actual orbital plane."""
 APART_RAD: Final = radians(0.5)
 APART_RAD_PER_DAY: Final = radians(10)
-"""How far drag and manoeuvres take a satellite from where it was foreseen: at once, and more with time."""
+"""Growth per day of the accepted position error `APART_RAD`, which allows for drag and manoeuvres."""
 INCLINED_RAD: Final = radians(5)
-"""Greatest change of an inclination, at any time: satellites have no fuel for more."""
+"""Largest accepted change of inclination over any time span. Satellites lack the fuel for more."""
 
 
 def satellite_names(models: Sequence[Satrec]) -> tuple[str, ...]:
-    """The satellite to which each element set belongs: 99999, and 99999-2 for the second one that has this number."""
+    """Name the satellite of each element set by catalogue number. A second satellite numbered 99999 is 99999-2."""
     places: dict[int, list[int]] = {}
     for place, model in enumerate(models):
         places.setdefault(model.satnum, []).append(place)
@@ -43,10 +43,10 @@ def satellite_names(models: Sequence[Satrec]) -> tuple[str, ...]:
 
 
 def _tell_apart(models: Sequence[Satrec]) -> IntArray:
-    """The satellite of each set, int64[n], numbered in the order in which they first appear.
+    """Assign element sets that share a catalogue number to satellites, int64[n], numbered by first appearance.
 
-    In the order of their epochs, each set goes to the satellite with its designator or, where it has none, to the one
-    whose last set foresaw it best. Several sets of one epoch that say different things are of several satellites.
+    In epoch order, each set joins the satellite with the same designator or, without one, the satellite whose previous
+    set predicts it best. Sets with the same epoch and different orbits are different satellites.
     """
     orbits = _orbits(models)
     _, designators = np.unique(["", *(model.intldesg.strip() for model in models)], return_inverse=True)
@@ -66,8 +66,8 @@ def _tell_apart(models: Sequence[Satrec]) -> IntArray:
 
 
 def _orbits(models: Sequence[Satrec]) -> FloatArray:
-    """For each set, float64[n, 6]: the epoch in days, inclination, node, phase from the node on, and how much node and
-    phase turn a day."""
+    """Return one row per set, float64[n, 6]: epoch in days, inclination, RAAN, argument of latitude, and the rates per
+    day of the last two. Angles are in radians."""
     return np.array([
         (
             model.jdsatepoch + model.jdsatepochF,
@@ -82,7 +82,7 @@ def _orbits(models: Sequence[Satrec]) -> FloatArray:
 
 
 def _misfit(before: FloatArray, after: FloatArray) -> FloatArray:
-    """How badly earlier sets foresaw a later one, float64[n]: more than 1 is another satellite."""
+    """Return each earlier set's normalised error in predicting `after`, float64[n]. Above 1 means another satellite."""
     days = after[0] - before[:, 0]
     node_rad, phase_rad = (before[:, 2:4] + before[:, 4:] * days[:, None]).T
     here, pole = _directions(before[:, 1], node_rad, phase_rad)
@@ -94,14 +94,14 @@ def _misfit(before: FloatArray, after: FloatArray) -> FloatArray:
 
 
 def _angles_rad(one: FloatArray, other: FloatArray) -> FloatArray:
-    """The angle between each of some unit vectors, float64[n, 3], and another one."""
+    """Return the angle between each unit vector in `one`, float64[n, 3], and the unit vector `other`."""
     return np.asarray(np.arccos(np.clip(one @ other, -1, 1)))
 
 
 def _directions(
     inclination_rad: FloatArray, node_rad: FloatArray, phase_rad: FloatArray
 ) -> tuple[FloatArray, FloatArray]:
-    """Where satellites and the poles of their orbits are, seen from the Earth's centre: unit vectors."""
+    """Return unit vectors from the Earth's centre to the satellites, and the unit normals of their orbits."""
     across, along = np.sin(phase_rad) * np.cos(inclination_rad), np.cos(phase_rad)
     here = (
         np.cos(node_rad) * along - np.sin(node_rad) * across,

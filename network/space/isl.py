@@ -1,6 +1,6 @@
-"""Inter-satellite link policies: which pairs of satellites have lasers for each other.
+"""Inter-satellite link (ISL) policies: which pairs of satellites are linked.
 
-A policy names pairs; whether a pair is linked at a given time is for the limits: its length, and how deep
+A policy proposes pairs. `IslLimits` decides whether a pair is linked at a given time, from its length and from how deep
 its line of sight dips into the atmosphere.
 """
 
@@ -35,10 +35,10 @@ class IslPolicy:
     """Rule by which satellites of a shell are linked with each other, and with other shells.
 
     `kind` is a name from `ISL_RULES`, or `pairs` for those of `pairs_file`. Under `plus_grid` a satellite's neighbour
-    in an adjacent plane is `cross_plane_shift` places on. From the last plane of a delta to the first it is `phasing`
-    places more, which continues the same pattern; with `seam` "open" those two planes are not adjacent. In a star they
-    fly in opposite directions. Under `nearest` a link exists if either end picked it, so that a popular satellite may
-    hold more. Under `planes`, for element sets, see `plane_links`.
+    in an adjacent plane is `cross_plane_shift` slots ahead. From the last plane of a delta to the first it is `phasing`
+    slots more, which continues the same pattern; with `seam` "open" those two planes are not adjacent. In a star they
+    fly in opposite directions. Under `nearest` a link exists if either end picked it, so a satellite may have more than
+    `isl_per_satellite` links. Under `planes`, for element sets, see `plane_links`.
 
     `in_plane_stride`, `cross_plane_strides` and `altitude_strides` are for `strides`: see `Strides`.
 
@@ -65,12 +65,12 @@ class IslPolicy:
 
     @property
     def strides(self) -> bool:
-        """True if partners follow from strides over planes."""
+        """True for the `strides` policy, which computes link partners from plane and slot offsets."""
         return self.kind == STRIDES
 
     @property
     def searches(self) -> bool:
-        """True if each satellite looks for its nearest ones, again and again."""
+        """True if each satellite picks its nearest neighbours again at every topology update."""
         return self.kind in ISL_RULES and ISL_RULES[self.kind].nearest
 
     @property
@@ -81,22 +81,21 @@ class IslPolicy:
 
 @dataclass(frozen=True)
 class IslLimits:
-    """The limits of a link between two satellites: not too long, and not through the air or the Earth."""
+    """Geometric limits of an inter-satellite link: its maximum range, and the minimum altitude of its line of sight."""
 
     max_range_km: float = inf
     grazing_altitude_km: float = 80.0
 
     def allow(self, one_km: FloatArray, other_km: FloatArray) -> BoolArray:
-        """True for each pair of ends, float64[n, 3] in one frame, that can be linked, bool[n]; false where a position
-        is NaN."""
+        """Return whether each pair of positions, float64[n, 3] in one frame, can be linked, bool[n]. NaN
+        gives False."""
         lengths = lengths_km(one_km, other_km)
         lowest_km = EARTH_EQUATORIAL_RADIUS_KM + self.grazing_altitude_km
         allowed: BoolArray = (lengths <= self.max_range_km) & (closest_approach_km(one_km, other_km) >= lowest_km)
         return allowed
 
     def widest_rad(self, one_km: FloatArray, other_km: FloatArray) -> FloatArray:
-        """The widest angle at the Earth's centre between satellites that can be linked, float64[n], by their distances
-        from it."""
+        """Return the largest geocentric angle at which satellites with these orbit radii can be linked, float64[n]."""
         lowest_km = EARTH_EQUATORIAL_RADIUS_KM + self.grazing_altitude_km
         horizon_rad = sum(np.arccos(np.minimum(lowest_km / km, 1.0)) for km in (one_km, other_km))
         cosine = (one_km**2 + other_km**2 - self.max_range_km**2) / (2 * one_km * other_km)
@@ -104,13 +103,13 @@ class IslLimits:
 
 
 def lengths_km(one_km: FloatArray, other_km: FloatArray) -> FloatArray:
-    """Distances between positions in one frame, float64[n] for float64[n, 3]."""
+    """Return the distance between corresponding rows of two position arrays, float64[n, 3], in the same frame."""
     apart = one_km - other_km
     return np.asarray(np.sqrt(apart[:, 0] ** 2 + apart[:, 1] ** 2 + apart[:, 2] ** 2))
 
 
 def closest_approach_km(one_km: FloatArray, other_km: FloatArray) -> FloatArray:
-    """The least distance from the Earth's centre to the straight line between two positions, float64[n]."""
+    """Return the minimum distance from the Earth's centre to the segment between each pair of positions, float64[n]."""
     along = other_km - one_km
     share = np.clip(-dots(one_km, along) / np.maximum(dots(along, along), 1e-12), 0.0, 1.0)
     closest_km = one_km + share[:, None] * along
@@ -118,10 +117,10 @@ def closest_approach_km(one_km: FloatArray, other_km: FloatArray) -> FloatArray:
 
 
 def standing_pairs(constellation: Constellation, shell: int, policy: IslPolicy) -> IntArray:
-    """The pairs of satellite indices that a policy names once and for all, int64[k, 2]; none for `nearest`, for
-    `planes` those within a plane.
+    """Return the satellite pairs that a policy fixes for the whole run, int64[k, 2].
 
-    Raises ValueError if the shell cannot have the policy, or for mistakes in a file of pairs.
+    `nearest` has none, and `planes` has only those within a plane. Raises ValueError if the policy does not apply to
+    the shell, or if a file of pairs has errors.
     """
     definition = constellation.shells[shell]
     if policy.kind == "pairs" and policy.pairs_file is not None:
@@ -142,9 +141,9 @@ def standing_pairs(constellation: Constellation, shell: int, policy: IslPolicy) 
 
 
 def unique_pairs(pairs: IntArray) -> IntArray:
-    """Pairs in ascending order, the smaller index first, each once, none of a satellite with itself."""
+    """Normalise pairs: put the smaller index first, sort them, and remove duplicates and self-links."""
     apart = pairs[pairs[:, 0] != pairs[:, 1]]
-    # As one number each: numpy takes far longer to sort rows.
+    # Encode each pair as one integer, because numpy sorts rows far more slowly.
     count = 1 + int(apart.max(initial=0))
     number = np.sort(np.minimum(apart[:, 0], apart[:, 1]) * count + np.maximum(apart[:, 0], apart[:, 1]))
     first = np.ones(len(number), dtype=np.bool_)
@@ -161,7 +160,7 @@ def _strided_pairs(shell: WalkerShell, policy: IslPolicy) -> IntArray:
 
 
 def strides_of(shell: WalkerShell, policy: IslPolicy) -> Strides:
-    """The strides by which a policy links the satellites of a shell."""
+    """Build the `Strides` link pattern of a shell from its policy."""
     return Strides(shell, policy.in_plane_stride, policy.cross_plane_strides, policy.altitude_strides, policy.links_to)
 
 
@@ -177,30 +176,29 @@ def _cross_plane_pairs(shell: WalkerShell, policy: IslPolicy) -> IntArray:
     plane, index = np.divmod(np.arange(shell.count), shell.satellites_per_plane)
     level, plane = np.divmod(plane, shell.planes)
     last = plane == shell.planes - 1
-    # Once round a delta, phasing adds up to F places: leaving them out would skew the grid at its seam alone.
+    # Around a delta, the phasing adds up to F slots. Ignoring them would skew the grid at the seam.
     gained = last * (shell.phasing if shell.pattern == "walker_delta" else 0)
     abreast = (index + policy.cross_plane_shift + gained) % shell.satellites_per_plane
     following = level * shell.planes + (plane + 1) % shell.planes
     pairs = np.column_stack((np.arange(shell.count), following * shell.satellites_per_plane + abreast))
-    # With two planes the way round is the way back: the one adjacent pair is linked once.
+    # With two planes, closing the seam would link the same two planes a second time.
     closed = policy.seam == "closed" and shell.planes > 2 and shell.plane_spacing_deg is None
     return pairs if closed else pairs[~last]
 
 
 @dataclass(frozen=True)
 class IslRule:
-    """A pattern in which the satellites of a shell are linked, as scenarios name it (see `network.menu`)."""
+    """A named pattern of links within a shell, such as `plus_grid` (see `network.menu`)."""
 
     name: str
     does: str
-    """A clause for the reference: the links it makes."""
+    """Clause for the reference page that says which links the rule makes."""
     standing: Callable[[WalkerShell, IslPolicy], IntArray] | None = None
-    """The pairs of a shell's satellites that are linked for good, int64[k, 2], by their place in the shell. Only a
-    shell with planes has such pairs."""
+    """Function that returns the permanent links of a Walker shell, int64[k, 2], as indices within the shell."""
     nearest: bool = False
-    """True if each satellite looks for its nearest ones, again and again."""
+    """True if each satellite picks its nearest neighbours again at every topology update."""
     recognises: bool = False
-    """True if it is for element sets alone, whose planes have to be recognised."""
+    """True if the rule applies only to element sets, whose orbital planes must first be recognised."""
 
 
 ISL_RULES: dict[str, IslRule] = {
@@ -229,7 +227,7 @@ ISL_RULES: dict[str, IslRule] = {
 
 
 def crosses_planes(constellation: Constellation, pairs: IntArray) -> BoolArray:
-    """True for each pair that joins two planes of one shell, bool[k]."""
+    """Return a mask of the pairs that join two different planes of one shell, bool[k]."""
     one, other = pairs[:, 0], pairs[:, 1]
     return np.asarray(
         (constellation.shell_of[one] == constellation.shell_of[other])
@@ -238,7 +236,7 @@ def crosses_planes(constellation: Constellation, pairs: IntArray) -> BoolArray:
 
 
 def within_plane(constellation: Constellation, pairs: IntArray) -> BoolArray:
-    """True for each pair that stays within one plane, bool[k]."""
+    """Return a mask of the pairs whose satellites are in the same plane, bool[k]."""
     one, other = pairs[:, 0], pairs[:, 1]
     same_shell = constellation.shell_of[one] == constellation.shell_of[other]
     plane = constellation.plane_of[one]
@@ -246,7 +244,7 @@ def within_plane(constellation: Constellation, pairs: IntArray) -> BoolArray:
 
 
 def among(pairs: IntArray, others: IntArray) -> BoolArray:
-    """True for each pair that is among others, bool[k]; both as `unique_pairs` gives them."""
+    """Return a mask of the `pairs` that occur in `others`, bool[k]. Both must be normalised by `unique_pairs`."""
     if not len(others):
         return np.zeros(len(pairs), dtype=np.bool_)
     count = 1 + max(int(pairs.max(initial=0)), int(others.max()))
@@ -256,15 +254,15 @@ def among(pairs: IntArray, others: IntArray) -> BoolArray:
 
 
 def nearest_pairs(position_km: FloatArray, here: IntArray, there: IntArray, count: int, limits: IslLimits) -> IntArray:
-    """Each satellite of `here` with its `count` nearest in `there` that the limits allow, int64[k, 2].
+    """Pair each satellite in `here` with the `count` nearest in `there` that `limits` allow, int64[k, 2].
 
-    Of equal distances the lower index counts. A k-d tree is asked for twice as many candidates until each satellite has
-    its `count`, or there are no more.
+    Ties go to the lower index. The k-d tree query doubles in size until each satellite has `count` partners or no
+    candidates are left.
     """
     here, there = (side[~np.isnan(position_km[side]).any(axis=1)] for side in (here, there))
     if not len(here) or not len(there):
         return NO_PAIRS
-    from scipy.spatial import cKDTree  # a third of a second to load, and few policies ask for it
+    from scipy.spatial import cKDTree  # imported lazily: it takes 0.3 s, and few policies need it
 
     tree = cKDTree(position_km[there])
     wanted, found, asked = here, [], min(2 * count + 2, len(there))
@@ -280,8 +278,10 @@ def nearest_pairs(position_km: FloatArray, here: IntArray, there: IntArray, coun
 def _candidates(
     tree: cKDTree, position_km: FloatArray, here: IntArray, there: IntArray, asked: int, limits: IslLimits
 ) -> tuple[IntArray, IntArray, BoolArray]:
-    """Allowed pairs among the `asked` nearest, nearest first: rows of `here`, pairs, and whether each row has no
-    more."""
+    """Query the `asked` nearest neighbours of each satellite in `here`, and keep those within `limits`.
+
+    Returns the row in `here` of each pair, the pairs (nearest first), and a mask of rows without further candidates.
+    """
     reach_km = limits.max_range_km * (1 + 1e-9)  # the tree's bound is exclusive
     answer = tree.query(position_km[here], k=np.arange(1, asked + 1), distance_upper_bound=reach_km)
     distance, choice = np.asarray(answer[0]), np.asarray(answer[1])
@@ -295,15 +295,15 @@ def _candidates(
 
 
 def read_pairs(file: Path, constellation: Constellation, shell: int) -> IntArray:
-    """Pairs from a file with two endpoints, or two indices of the shell's satellites, per line.
+    """Read inter-satellite links from a file with two endpoints, or two satellite indices, per line.
 
-    `read_pair_rows` says how they may be written. An index counts in plane-major order, in element sets in file order;
-    links of satellites that were left out are left out too. Raises ValueError with the first mistakes, each naming file
-    and line.
+    See `read_pair_rows` for the syntax. Indices are in plane-major order for a Walker shell, and in file order for
+    element sets. Links of dropped satellites are skipped. Raises ValueError with the first errors, each naming file and
+    line.
     """
     own = constellation.satellites_of(constellation.shells[shell].name)
     walker = isinstance(constellation.shells[shell], WalkerShell)
-    # In a file of pairs a satellite may go by its place: in element sets that in their file, gaps included.
+    # For element sets, an index is the position in the element file, counting dropped satellites.
     indices = range(len(own)) if walker else constellation.index_in_plane[own].tolist()
     number_at = {str(index): int(number) for index, number in zip(indices, own, strict=True)}
     mistakes, pairs = [], []
@@ -321,7 +321,7 @@ def read_pairs(file: Path, constellation: Constellation, shell: int) -> IntArray
             mistakes.append(f"{file}:{line}: {unknown[0]!r} must be a satellite's endpoint or its index")
         elif not strange:
             pairs.append(numbers)
-    if mistakes and not pairs:  # no file of pairs, so what is in it is not shown
+    if mistakes and not pairs:  # not a file of pairs at all, so do not echo its content
         raise ValueError(f"{file}: no line of it names two satellites of this shell")
     if mistakes:
         rest = [f"and {len(mistakes) - 5} more like these"] if len(mistakes) > 5 else []

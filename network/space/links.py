@@ -35,10 +35,10 @@ from quorbit.network.space.walker import WalkerShell
 
 @dataclass(frozen=True)
 class LinkRules:
-    """All link policies of a network. `isl` is by shell name; a shell that is left out has no ISLs.
+    """All link policies of a network. `isl` is keyed by shell name; a shell without an entry has no ISLs.
 
-    `isl_terminals` is how many lasers each satellite has, None for as many as its links need, and for `LASERS` under
-    the policy `planes`.
+    `isl_terminals` is the number of ISL terminals per satellite. None means unlimited, except under the policy
+    `planes`, where it means `LASERS`.
     """
 
     isl: Mapping[str, IslPolicy] = field(default_factory=dict)
@@ -49,10 +49,10 @@ class LinkRules:
 
 @dataclass(frozen=True, eq=False)
 class LinkRates:
-    """Bit rates; infinite ones are legal.
+    """Bit rates of the links, which may be infinite.
 
-    Terminals may differ: then `isl_gbps` is float64[satellites], where a laser has the lower rate of its two ends, and
-    the rates of ground links are float64[stations].
+    If terminals differ, `isl_gbps` is float64[satellites] and an ISL has the lower rate of its two ends. Likewise, the
+    rates of ground links may be float64[stations].
     """
 
     isl_gbps: float | FloatArray = inf
@@ -63,7 +63,7 @@ class LinkRates:
 
 @dataclass(frozen=True, eq=False)
 class Links:
-    """The links of one time.
+    """The links that exist at one instant.
 
     `isl`     int64[k, 2], pairs of satellite indices, the smaller first, ascending
     `isl_km`  float64[k], their lengths
@@ -80,9 +80,9 @@ class Links:
 class Topology:
     """A constellation, its ground stations, and the rules by which they are linked.
 
-    `ground`     its stations, and what they see
-    `permanent`  int64[k, 2], pairs within a plane that stand
-    `warnings`   sentences on shells that cannot have the policy that was asked for
+    `ground`     the stations and their choice of satellites
+    `permanent`  int64[k, 2], the permanent links within planes
+    `warnings`   messages about shells that could not use the requested policy
     """
 
     def __init__(
@@ -91,8 +91,8 @@ class Topology:
         stations: Sequence[GroundStation] = (),
         rules: LinkRules | None = None,
     ) -> None:
-        """Raises ValueError for a policy that its shell cannot have, for broken files of pairs and for names
-        that match no shell, OSError for files that cannot be read."""
+        """Raises ValueError for a policy that does not apply to its shell, an invalid file of pairs or an unknown shell
+        name. Raises OSError if a file cannot be read."""
         self.constellation = constellation
         self.stations = tuple(stations)
         self.rules = LinkRules() if rules is None else rules
@@ -107,28 +107,31 @@ class Topology:
         self.permanent = self._permanent()
 
     def serving(self, stations: Sequence[GroundStation]) -> Topology:
-        """The same satellites and lasers for other ground stations."""
+        """Return a copy of this topology with the same satellites and ISLs, but with other ground stations."""
         other = copy(self)
         other.stations = tuple(stations)
         other.ground = GroundSegment(self.constellation, other.stations, self.rules.gsl)
         return other
 
     def links_at(self, at_s: float, without: BoolArray | None = None, isl: IntArray | None = None) -> Links:
-        """The links `at_s` seconds after the start; satellites masked by `without`, bool[n], have none.
+        """Return all links `at_s` seconds after the start. Satellites masked by `without`, bool[n], get none.
 
-        `isl` are the ISLs if they are chosen already, as by `isl_at` with the same arguments.
+        Pass `isl` if `isl_at` has already chosen the ISLs for the same arguments.
         """
         position_km = self._positions_km(at_s, without)
         isl = self._isl(at_s, position_km, NO_PAIRS) if isl is None else isl
         return self._measured(isl, self.ground.links(at_s, position_km), position_km)
 
     def isl_at(self, at_s: float, without: BoolArray | None = None, existing: IntArray = NO_PAIRS) -> IntArray:
-        """The ISLs alone, int64[k, 2]. Where terminals are short, `existing` pairs go before new ones."""
+        """Return the ISLs at `at_s`, int64[k, 2]. If terminals are scarce, `existing` links take priority over new
+        ones."""
         return self._isl(at_s, self._positions_km(at_s, without), existing)
 
     def lasers_within_limits(self) -> IntArray | None:
-        """Pairs of satellites that are linked whenever the limits allow it, int64[k, 2] ascending; None if partners are
-        chosen anew again and again."""
+        """Return the sorted satellite pairs that are linked whenever the geometric limits allow it, int64[k, 2].
+
+        Returns None if the links depend on more than those limits, as when partners are chosen again over time.
+        """
         chosen = self.keeps_lasers or self._strides or self._meetings
         if chosen or any(policy.polar_cutoff_deg is not None for policy in self.rules.isl.values()):
             return None
@@ -144,15 +147,16 @@ class Topology:
 
     @property
     def keeps_lasers(self) -> bool:
-        """True if a choice hangs on the lasers that exist."""
+        """True if the choice of ISLs depends on which ISLs already exist."""
         return self.rules.isl_terminals is not None or bool(self._planes)
 
     def coverages(self, until_s: float) -> list[Coverage]:
-        """What each ground station sees of the satellites from the start until `until_s`."""
+        """Return each ground station's satellite coverage from the start until `until_s`."""
         return coverages(self.constellation, self.ground, until_s)
 
     def _permanent(self) -> IntArray:
-        """Pairs within a plane that stand, int64[k, 2]; none where a satellite has too few lasers to hold its own."""
+        """Return the permanent links within planes, int64[k, 2], or none if any satellite has too few terminals for
+        them."""
         pairs, lasers = self._pairs[within_plane(self.constellation, self._pairs)], self.rules.isl_terminals
         return pairs if lasers is None or np.bincount(pairs.ravel()).max(initial=0) <= lasers else NO_PAIRS
 
@@ -161,9 +165,9 @@ class Topology:
         return position_km if without is None else np.where(without[:, None], np.nan, position_km)
 
     def measured_at(self, at_s: float, links: Links) -> Links:
-        """Measure links as they are at another time.
+        """Return the same `links` with their lengths at `at_s`.
 
-        A satellite that SGP4 gives up in between keeps its links as they were: it goes when links are chosen.
+        If SGP4 fails for a satellite, its links keep their old lengths until links are next chosen.
         """
         now = self._measured(links.isl, links.gsl, self.constellation.positions_itrs_km(at_s))
         return Links(
@@ -182,7 +186,7 @@ class Topology:
         )
 
     def _add_policy(self, name: str, policy: IslPolicy) -> IntArray:
-        """Remember what a shell's policy searches for, and return the pairs that stand, int64[k, 2]."""
+        """Register the time-dependent links of a shell's policy, and return its permanent pairs, int64[k, 2]."""
         own, shell = self.constellation.satellites_of(name), self.constellation.number_of(name)
         planes = self.constellation.planes[shell]
         if policy.recognises and planes is not None:
@@ -203,7 +207,7 @@ class Topology:
         return standing_pairs(self.constellation, shell, policy)
 
     def _stride(self, own: IntArray, name: str, policy: IslPolicy) -> None:
-        """Remember what slips of a shell under `strides`: partners at other altitudes and in other shells."""
+        """Register a shell under `strides`, whose partners at other altitudes and in other shells change over time."""
         shell = self.constellation.shells[self.constellation.number_of(name)]
         if not isinstance(shell, WalkerShell):
             raise ValueError(f"shell {name}: {policy.kind} needs the planes of a Walker shell")
@@ -213,7 +217,8 @@ class Topology:
                 self._meetings.append((np.array([there, first]), Meetings(known, strides)))
 
     def _slipping(self, at_s: float) -> Iterator[IntArray]:
-        """The lasers of `strides` whose ends drift past each other."""
+        """Yield the `strides` links at `at_s` between altitudes and between shells, whose ends drift past
+        each other."""
         for first, strides in self._strides.values():
             yield from (first + pairs for pairs in strides.between_altitudes(at_s))
         for firsts, meetings in self._meetings:
@@ -230,7 +235,7 @@ class Topology:
         return self._with_terminals(pairs[allowed], position_km, existing)
 
     def _in_planes(self, at_s: float, position_km: FloatArray, existing: IntArray) -> Iterator[IntArray]:
-        """The lasers of each file whose planes were recognised."""
+        """Yield the ISLs at `at_s` of each shell that uses the policy `planes`."""
         if self._planes:
             soon_km = self.constellation.positions_itrs_km(at_s + SOON_S, axes_s=at_s)
         for own, links in self._planes:
@@ -240,7 +245,8 @@ class Topology:
             yield first + links.choose(sight, ours - first)
 
     def _with_terminals(self, pairs: IntArray, position_km: FloatArray, existing: IntArray) -> IntArray:
-        """Permanent pairs get their lasers first, then those that exist, then the shortest."""
+        """Keep the pairs that get a terminal at both ends: permanent links first, then existing ones, then the
+        shortest."""
         if self.rules.isl_terminals is None:
             return pairs
         newcomer = 2 - 2 * among(pairs, self.permanent)
@@ -251,7 +257,7 @@ class Topology:
         return pairs[np.sort(order[admitted(pairs[order], room)])]
 
     def _cut_off(self, position_km: FloatArray, pairs: IntArray) -> BoolArray:
-        """True for each cross-plane pair with an end beyond its shell's polar cut-off, bool[k]."""
+        """Return a mask of the cross-plane pairs that have an end beyond their shell's polar cut-off, bool[k]."""
         cut = np.zeros(len(pairs), dtype=np.bool_)
         for name, policy in self.rules.isl.items():
             if policy.polar_cutoff_deg is None:
@@ -265,7 +271,7 @@ class Topology:
 
 
 def _both_ways(isl: Mapping[str, IslPolicy]) -> dict[str, IslPolicy]:
-    """The policies, with each shell under `strides` linked to all those that link to it: they need a laser each."""
+    """Make `links_to` symmetric among the shells under `strides`, because a link needs a terminal at both ends."""
     linked = {(name, other) for name, policy in isl.items() if policy.strides for other in policy.links_to}
     return {
         name: replace(policy, links_to=tuple(other for other in isl if {(name, other), (other, name)} & linked))
@@ -276,7 +282,7 @@ def _both_ways(isl: Mapping[str, IslPolicy]) -> dict[str, IslPolicy]:
 
 
 def _planeless(name: str, satellites: int, policy: IslPolicy) -> str:
-    """A warning that a file has no planes."""
+    """Format the warning that no orbital planes were recognised in a shell's element file."""
     return (
         f'shell {name}: isl = "planes" needs orbital planes, and none can be told among its {satellites:,} satellites;'
         f' each links to its {policy.isl_per_satellite} nearest instead, as with isl = "nearest"'

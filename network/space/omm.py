@@ -1,7 +1,7 @@
-"""Element sets as Orbit Mean-Elements Messages (CCSDS 502.0): records of fields, however they were written down.
+"""Convert records of Orbit Mean-Elements Messages (OMM, CCSDS 502.0) to SGP4 models.
 
-What the standard calls optional may be missing. What would be flown wrongly is refused: another theory, frame, time
-system or central body than SGP4 has. Records may also hold a TLE's lines, as SatNOGS' do.
+Fields that the standard calls optional may be missing. A theory, frame, time system or central body other than SGP4's
+is rejected. A record may instead hold the two lines of a TLE, as those of SatNOGS do.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ ORBIT: Final = (
     "ARG_OF_PERICENTER",
     "MEAN_ANOMALY",
 )
-"""The fields without which there is no orbit."""
+"""The required OMM fields, which define the orbit."""
 _WHOLE_NUMBERS: Final = ("NORAD_CAT_ID", "EPHEMERIS_TYPE")
 _FRACTIONS: Final = (*ORBIT[1:], "BSTAR")
 NUMBERS: Final = (*_FRACTIONS, *_WHOLE_NUMBERS)
-"""The fields that hold numbers."""
+"""The OMM fields that hold numbers."""
 _OPTIONAL: Final[Record] = {"OBJECT_ID": "", "NORAD_CAT_ID": 0, "EPHEMERIS_TYPE": 0, "BSTAR": 0.0}
 _UNUSED: Final[Record] = {
     "CLASSIFICATION_TYPE": "U",
@@ -43,18 +43,18 @@ _UNUSED: Final[Record] = {
     "MEAN_MOTION_DOT": 0.0,
     "MEAN_MOTION_DDOT": 0.0,
 }
-"""What SGP4 is given, but takes no notice of: its drag is in BSTAR."""
+"""Placeholders for fields that the sgp4 package requires but does not use. Its drag comes from BSTAR."""
 _ONLY: Final = {
     "CENTER_NAME": ("EARTH", "399"),
     "REF_FRAME": ("TEME", "TEMEOFDATE"),
     "TIME_SYSTEM": ("UTC",),
     "MEAN_ELEMENT_THEORY": ("SGP4", "SGPSGP4", "SGP", "SDP4", "SGP4SDP4", "TLE"),
 }
-"""What SGP4 takes for granted: the first is what it is called. Only letters and digits count."""
+"""Accepted values of the fields that SGP4 assumes, canonical name first. Only letters and digits are compared."""
 _MICROSECONDS: Final = "EPOCH_MICROSECONDS"
-"""A field of Space-Track's older files. Their epochs either end at the second, or have this fraction already."""
+"""A field in older Space-Track files. Their EPOCH either has no fraction of a second, or already includes this one."""
 TEXTS: Final = ("OBJECT_NAME", "OBJECT_ID", "EPOCH", _MICROSECONDS, *_ONLY)
-"""The fields that hold something else."""
+"""The OMM fields that are read as text."""
 
 _EPOCH: Final = re.compile(
     r"(?P<year>\d{4})[-/](?:(?P<month_day>\d\d?[-/] ?\d\d?)|(?P<day>\d{3}))[T ](?P<time>\d\d?:\d\d?:\d\d?)"
@@ -66,15 +66,14 @@ _YEARS: Final = range(1001, 9999)
 
 
 class OmmSatellite(Satrec):  # type: ignore[misc]
-    """SGP4's satellite with a catalogue number of up to nine digits, where its own ends at 339,999, as TLE does."""
+    """An SGP4 model that accepts catalogue numbers of up to nine digits. `Satrec`, like TLE, stops at 339,999."""
 
     __slots__ = ("satnum",)
     satnum: int
 
 
 def read_omm(records: Iterable[tuple[str, Record | None]]) -> Findings:
-    """All element sets of these records, which come with their places; one without any orbit is left out with a
-    warning."""
+    """Build an SGP4 model from each (location, record) pair. A record without an orbit is skipped with a warning."""
     found = Findings()
     for place, fields in records:
         given = {key: value for key, value in (fields or {}).items() if _is_there(value)}
@@ -101,7 +100,7 @@ def read_omm(records: Iterable[tuple[str, Record | None]]) -> Findings:
 
 @lru_cache(maxsize=1000)
 def _key(name: str) -> str:
-    """A field's name as the standard writes it."""
+    """Normalise a field name to the OMM spelling: upper case with underscores."""
     return re.sub(r"[\s_-]+", "_", name.strip()).upper()
 
 
@@ -110,7 +109,7 @@ def _is_there(value: object) -> bool:
 
 
 def _satellite(record: Record) -> tuple[Satrec | None, list[str]]:
-    """The satellite of a record; None if it is none, with what is wrong."""
+    """Build the SGP4 model of an OMM record. Returns (model, []) or (None, error messages)."""
     wrong = [
         f"has {key} = {record[key]}, where only {allowed[0]} can be flown"
         for key, allowed in _ONLY.items()
@@ -145,7 +144,7 @@ def _number(key: str, value: object) -> float:
 
 
 def _whole(key: str, value: object) -> int:
-    """A whole number, also where a program that knows only fractions has written 25544.0."""
+    """Parse an integer field. Also accepts a float with an integer value, such as 25544.0."""
     number = _number(key, value)
     if not number.is_integer():
         raise ValueError(f"has {value!r} where {key} should be a whole number")

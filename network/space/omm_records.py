@@ -1,4 +1,4 @@
-"""Orbit Mean-Elements Messages as JSON, XML, CSV or KVN, read into records of fields with their places in the file."""
+"""Parse OMM files in JSON, XML, CSV or KVN into records of fields, each with its location in the file."""
 
 from __future__ import annotations
 
@@ -36,8 +36,10 @@ _WITHOUT_EFFECT: Final = frozenset(
 
 
 def json_records(text: str) -> Iterator[tuple[str, Record | None]]:
-    """The objects of a list, which may be the only list in an object; or a single object. Raises ValueError if the text
-    is something else."""
+    """Parse OMM records from a JSON list, an object that contains one such list, or a single object.
+
+    Raises ValueError for any other text.
+    """
     try:
         records = parse_json(text)
     except NestingError:
@@ -59,7 +61,7 @@ def _numbered(records: Iterable[Record | None]) -> Iterator[tuple[str, Record | 
 
 
 def xml_records(text: str) -> Iterator[tuple[str, Record | None]]:
-    """The fields of each segment. Raises ValueError if the text is not XML."""
+    """Parse one OMM record from each XML `segment` element. Raises ValueError if the text is not XML."""
     try:
         root = ElementTree.fromstring(text)
     except ElementTree.ParseError as error:
@@ -69,12 +71,12 @@ def xml_records(text: str) -> Iterator[tuple[str, Record | None]]:
 
 
 def _name(element: ElementTree.Element) -> str:
-    """A tag without its namespace."""
+    """Return an XML element's tag without its namespace."""
     return str(element.tag).rpartition("}")[2]
 
 
 def csv_records(table: TableFile) -> Iterator[tuple[str, Record | None]]:
-    """The rows of a table, each with its line. Raises TableError if a column is missing."""
+    """Yield (line number, OMM record) for each row of a table. Raises TableError if a required column is missing."""
     header = table.header(_COLUMNS)
     for line, cells in table.below(header):
         record: dict[str, object] = {}
@@ -89,7 +91,7 @@ def csv_records(table: TableFile) -> Iterator[tuple[str, Record | None]]:
 
 
 def kvn_records(text: str) -> Iterator[tuple[str, Record | None]]:
-    """The messages of a text with lines such as `MEAN_MOTION = 15.5 [rev/day]`."""
+    """Parse OMM records from key-value notation, with lines such as `MEAN_MOTION = 15.5 [rev/day]`."""
     return _numbered(_messages(text))
 
 

@@ -1,7 +1,7 @@
-"""Passes: from when to when satellites are in view of ground stations, found for a whole time at once.
+"""Find the passes of satellites over ground stations for a whole time span.
 
-SGP4 says every few minutes where satellites are and how fast they fly. A cubic joins these places, and only where it
-comes near a station's horizon does anybody look at all closely.
+SGP4 gives positions and velocities every few minutes, and cubic interpolation joins them. Only arcs that come near a
+station's horizon are sampled finely.
 """
 
 from __future__ import annotations
@@ -18,29 +18,28 @@ from quorbit.network.space.constellation import PORTION, Constellation
 from quorbit.network.space.gsl import GroundSegment
 
 STEP_S: Final = 240.0
-"""Longest time between two places from SGP4: in low orbits the cubic between them is less than 0.1 km off."""
+"""Longest interval between SGP4 positions. In low orbits the cubic interpolation is then accurate to 0.1 km."""
 
 LOOKS: Final = 12
-"""Number of looks at a satellite near the horizon in each step. A pass that is shorter than 20 s may be missed."""
+"""Number of samples per step for a satellite near the horizon. A pass shorter than 20 s may be missed."""
 
 PLACES_AT_ONCE: Final = 1_000_000
-"""Number of places held in memory together: about 100 MB."""
+"""Number of positions held in memory together: about 100 MB."""
 
 _HALVES: Final = 10
-"""How often the time between two looks is cut in half: to a fiftieth of a second."""
+"""Number of bisection steps that locate a rise or set, which gives 0.02 s."""
 
 _STEEPEST_KM_S2: Final = 0.012
-"""More than anything falls, or seems to fall beside a turning Earth."""
+"""Upper bound on a satellite's acceleration in the rotating Earth-fixed frame."""
 
 
 @dataclass(frozen=True)
 class Coverage:
-    """What a station sees of all satellites that it may link to, from the start until `until_s`.
+    """Visibility statistics of one ground station, from the start until `until_s`.
 
-    A satellite is in view while a link to it could stand: above the station's elevation mask or, where links have a
-    greatest length, within that and above the horizon. A *pass* lasts from when one satellite comes into view until it
-    goes out of view, and counts when it begins: whoever is in view at the start, or always, makes none. A *gap* is a
-    time without any satellite in view; one that is cut off by the start or the end counts for what is left of it.
+    A satellite is in view while it is above the station's elevation mask or, if links have a maximum range, within that
+    range and above the horizon. A *pass* is counted when a satellite comes into view, so one that is in view at the
+    start adds none. A *gap* is a time with no satellite in view. Gaps are clipped to the time span.
     """
 
     until_s: float
@@ -48,11 +47,11 @@ class Coverage:
     in_view: float
     """Share of the time in which at least one satellite is in view."""
     longest_gap_s: float
-    """0 if there is no gap."""
+    """Longest time with no satellite in view, or 0 if there is no gap."""
 
 
 def coverages(constellation: Constellation, ground: GroundSegment, until_s: float) -> list[Coverage]:
-    """The coverage of each station."""
+    """Compute the coverage of each ground station from the start until `until_s`."""
     steps = max(1, ceil(until_s / STEP_S))
     times_s = np.linspace(0.0, until_s, steps + 1)
     serving = ground.serving(len(constellation))
@@ -74,8 +73,10 @@ def coverages(constellation: Constellation, ground: GroundSegment, until_s: floa
 
 
 def _blocks(constellation: Constellation, times_s: FloatArray) -> Iterator[tuple[slice, slice, FloatArray, FloatArray]]:
-    """Times and satellites in blocks that fit into memory, with places and velocities; each block of times begins with
-    the last one of that before."""
+    """Yield (time slice, satellite slice, positions, velocities) in blocks that fit into memory.
+
+    Consecutive time slices overlap by one sample.
+    """
     at_once = max(1, PLACES_AT_ONCE // min(len(constellation), PORTION))
     for begin in range(0, len(times_s) - 1, at_once):
         block = slice(begin, min(begin + at_once + 1, len(times_s)))
@@ -84,7 +85,7 @@ def _blocks(constellation: Constellation, times_s: FloatArray) -> Iterator[tuple
 
 
 class _Arcs:
-    """The ways of satellites between neighbouring times, float64[satellites, times, 3] each."""
+    """Satellite trajectories, interpolated between sampled positions and velocities, float64[satellites, times, 3]."""
 
     def __init__(self, times_s: FloatArray, place_km: FloatArray, velocity_km_s: FloatArray) -> None:
         self._times_s = times_s
@@ -92,20 +93,20 @@ class _Arcs:
         self._place_km = place_km
         self._velocity_km_s = velocity_km_s
         self._bulge_km = _STEEPEST_KM_S2 * self._step_s**2 / 8
-        """Nobody is farther than this from the straight line between two places."""
+        """Upper bound on a satellite's distance from the chord between two consecutive positions."""
         x, y, z = np.moveaxis(place_km, -1, 0)
         self._lowest_km = np.sqrt(np.fmin.reduce(x * x + y * y + z * z, axis=1)) - self._bulge_km
-        """The least distance of each satellite from the Earth's centre."""
+        """Lower bound on each satellite's distance from the Earth's centre."""
 
     def crossings(self, ground: GroundSegment, station: int) -> tuple[FloatArray, FloatArray, int]:
-        """The times at which satellites come into view of a station and go out of view, and how many are in view at the
-        first time."""
+        """Return the rise times and set times of satellites at `station`, and the number in view at the first
+        sample."""
         height_km = self._place_km @ ground.up[station] - ground.up[station] @ ground.position_km[station]
         reach_km = np.fmax(height_km[:, :-1], height_km[:, 1:]) + self._bulge_km
         satellite, step = np.nonzero(reach_km >= ground.least_height_km(station, self._lowest_km)[:, None])
         ends = [each[satellite, step + later] for later in (0, 1) for each in (self._place_km, self._velocity_km_s)]
         margins = [ground.margin(_between(look / LOOKS, self._step_s, *ends), station) for look in range(LOOKS + 1)]
-        seen: BoolArray = np.array(margins) >= 0  # false where SGP4 has given a satellite up
+        seen: BoolArray = np.array(margins) >= 0  # false where SGP4 failed
         look, arc = np.nonzero(seen[1:] != seen[:-1])
         rising, ends = seen[look + 1, arc], [each[arc] for each in ends]
         low, high = look / LOOKS, (look + 1) / LOOKS
@@ -125,7 +126,10 @@ def _between(
     end_km: FloatArray,
     arrive: FloatArray,
 ) -> FloatArray:
-    """Places at a share of the way, on the cubic with these velocities in km/s at both ends."""
+    """Interpolate positions at the fraction `share` of a step with a cubic Hermite spline.
+
+    `leave` and `arrive` are the velocities in km/s at its two ends.
+    """
     back = 1 - share
     return (
         back**2 * (1 + 2 * share) * begin_km
@@ -135,12 +139,12 @@ def _between(
 
 
 def _coverage(until_s: float, first: int, rises_s: FloatArray, sets_s: FloatArray) -> Coverage:
-    """The coverage of a station with `first` satellites in view at the start."""
+    """Compute a station's coverage from rise and set times, given `first` satellites in view at the start."""
     at_s = np.concatenate((rises_s, sets_s))
     change = np.repeat([1, -1], [len(rises_s), len(sets_s)])
-    order = np.lexsort((-change, at_s))  # who rises when another sets leaves no gap
+    order = np.lexsort((-change, at_s))  # rises first: a simultaneous rise and set leave no gap
     in_view = np.concatenate(([first], first + np.cumsum(change[order])))
     lasted_s = np.diff(np.concatenate(([0.0], at_s[order], [until_s])))
-    # A gap is one stretch: between two satellites nothing else happens.
+    # No rise or set occurs within a gap, so each gap is a single interval.
     gaps_s = lasted_s[in_view == 0]
     return Coverage(until_s, len(rises_s), float(1 - gaps_s.sum() / until_s), float(gaps_s.max(initial=0.0)))

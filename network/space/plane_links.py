@@ -1,9 +1,10 @@
-"""Lasers between satellites in planes: neighbours keep theirs, and whoever flies along gets one that lasts.
+"""The ISL policy `planes`: permanent links within a plane, and long-lived links between satellites on similar orbits.
 
-While two satellites circle at one pace, the cosine of the angle between them is A + B cos 2x, where x goes round once
-in a revolution, and A and B follow from where both are and where they head at any one time. So the nearest and the
-farthest that two will get is known without moving them. The larger A, the nearer they are to each other in the six
-numbers of place and heading: there a k-d tree finds companions, and those who fly the other way are far off.
+For two satellites on circular orbits of equal period, the cosine of the angle between them is A + B cos 2x, where x
+advances by one turn per revolution. A and B follow from their positions and headings at any one time, so their minimum
+and maximum separation are known without propagation. The larger A, the closer they are in the six-dimensional space of
+position and heading. A k-d tree in that space finds such *companions*, and excludes satellites that fly in the opposite
+direction.
 """
 
 from __future__ import annotations
@@ -22,36 +23,36 @@ from quorbit.network.space.planes import OrbitalPlanes
 from quorbit.network.space.terminals import admitted
 
 LASERS: Final = 4
-"""Number of lasers of a satellite unless the scenario says otherwise."""
+"""Default number of ISL terminals per satellite."""
 
 IN_PLANE: Final = 2
 """Number of lasers that each satellite keeps for its neighbours in the plane."""
 
 LASERS_TO_SHELLS: Final = 3
-"""Number of lasers that each plane has to other shells. With one, a whole plane is cut off when it ends."""
+"""Target number of links from each plane to other shells. With only one, the plane is cut off when it ends."""
 
 LASTING_S: Final = 6 * 3600.0
-"""Time for which a laser between planes should last."""
+"""Minimum predicted lifetime of a link between planes."""
 
 CLOSEST_KM: Final = 100.0
-"""Satellites that pass each other closer would have to turn their lasers too fast."""
+"""Minimum separation of linked satellites. In a closer pass the terminals would have to slew too fast."""
 
 SOON_S: Final = 30.0
-"""How far a choice looks ahead: past the next one of Starlink's grid of 15 s and the 12 s that a laser takes."""
+"""How far link selection looks ahead: more than Starlink's 15 s reconfiguration interval plus 12 s of link setup."""
 
 CANDIDATES: Final = 4
-"""Number of companions among which each satellite chooses."""
+"""Number of nearest candidates that each satellite considers for a link."""
 
 APART: Final = 100.0
-"""Distance in a k-d tree that keeps planes from each other; places and headings differ by less than 3."""
+"""Offset that separates planes along an extra k-d tree axis. Position and heading vectors differ by less than 3."""
 
 
 @dataclass(frozen=True, eq=False)
 class Sight:
-    """Satellites at a choice: where they are, where they will be soon, and what they see.
+    """The geometry that link selection needs: satellite positions now and `SOON_S` later, and the link limits.
 
-    `now_km`, `soon_km`  float64[n, 3] in the same axes, which do not turn; NaN for whoever is out
-    `course`             float64[n, 6], the directions of place and heading
+    `now_km`, `soon_km`  float64[n, 3] in one non-rotating frame; NaN for unavailable satellites
+    `course`             float64[n, 6], unit vectors of position and heading
     """
 
     now_km: FloatArray
@@ -61,21 +62,22 @@ class Sight:
 
     @classmethod
     def of(cls, now_km: FloatArray, soon_km: FloatArray, limits: IslLimits) -> Sight:
-        """A heading points from where a satellite is to where it will be soon, level with the ground."""
+        """Build the geometry from two sets of positions. The heading is the horizontal direction from `now_km` to
+        `soon_km`."""
         up, next_up = (km / np.sqrt(dots(km, km))[:, None] for km in (now_km, soon_km))
         along = next_up - dots(up, next_up)[:, None] * up
         return cls(now_km, soon_km, limits, np.hstack((up, along / np.sqrt(dots(along, along))[:, None])))
 
     def sees(self, pairs: IntArray) -> BoolArray:
-        """True for each pair that can be linked now, bool[k]."""
+        """Return a mask of the satellite pairs that can be linked now, bool[k]."""
         return self.limits.allow(self.now_km[pairs[:, 0]], self.now_km[pairs[:, 1]])
 
     def keeps(self, pairs: IntArray) -> BoolArray:
-        """True for each pair that can be linked both now and soon, bool[k]."""
+        """Return a mask of the satellite pairs that can be linked both now and `SOON_S` later, bool[k]."""
         return self.sees(pairs) & self.limits.allow(self.soon_km[pairs[:, 0]], self.soon_km[pairs[:, 1]])
 
     def angles_rad(self, pairs: IntArray) -> tuple[FloatArray, FloatArray]:
-        """The least and the greatest angle between the satellites of each pair during a revolution, float64[k] each."""
+        """Return the minimum and maximum geocentric angle of each pair during one revolution, float64[k] each."""
         one, other = self.course[pairs[:, 0]], self.course[pairs[:, 1]]
         places, headings, crossed, back = (
             dots(one[:, a : a + 3], other[:, b : b + 3]) for a, b in ((0, 0), (3, 3), (0, 3), (3, 0))
@@ -84,30 +86,30 @@ class Sight:
         return np.arccos(np.clip(middle + swing, -1, 1)), np.arccos(np.clip(middle - swing, -1, 1))
 
     def companions(self, here: IntArray, there: IntArray) -> IntArray:
-        """Each satellite of `here` with those of `there` that fly most nearly along with it, int64[k, 2]."""
+        """Pair each satellite in `here` with those in `there` that are closest in position and heading, int64[k, 2]."""
         return _nearest(self.course, here, self.course, there)
 
 
 class PlaneLinks:
-    """The policy `planes` for the satellites of one file; all indices are places among these."""
+    """Chooses the ISLs of the policy `planes` for one element file. Satellite indices are local to that file."""
 
     def __init__(self, planes: OrbitalPlanes, lasers: int = LASERS) -> None:
-        """`lasers` is how many each satellite has."""
+        """Prepare link selection for satellites that have `lasers` terminals each."""
         self._lasers = lasers
         self._elements = planes.elements
         self._neighbours = unique_pairs(planes.neighbours)
         self._plane = planes.plane_of
         self._flying = planes.plane_of != NO_PLANE
         self._shell = np.append(planes.shell_of, NO_PLANE)[planes.plane_of]
-        # Where there is no next plane east stands a number that no plane has.
+        # An unused plane number marks planes without an eastern neighbour.
         none = len(planes.east_of)
         self._east = np.append(np.where(planes.east_of == NO_PLANE, none, planes.east_of), none)[planes.plane_of]
         self._grouped = NO_PAIRS, np.arange(len(planes.plane_of))
-        """The lasers whose groups were asked for last, and the group of each satellite."""
+        """Cache: the links for which connected components were last computed, and each satellite's component."""
 
     def choose(self, sight: Sight, existing: IntArray) -> IntArray:
-        """The lasers of a moment, int64[k, 2], as `unique_pairs` gives them. Of the `existing` ones stay all that
-        can."""
+        """Choose the ISLs for one instant, as normalised pairs, int64[k, 2]. `existing` links are kept where
+        possible."""
         moment = _Moment(self, sight, self._kept(sight, existing))
         for search in (self._to_shells, self._across, self._cut_off, self._spare):
             while len(new := search(moment)):
@@ -120,7 +122,8 @@ class PlaneLinks:
         return unique_pairs(pairs[admitted(pairs, np.full(len(self._plane), self._lasers))])
 
     def _to_shells(self, moment: _Moment) -> IntArray:
-        """Lasers for planes that have fewer to other shells than they should, however short they last."""
+        """Return new links, even short-lived ones, for planes with fewer than `LASERS_TO_SHELLS` links to
+        other shells."""
         lasting = moment.lasting
         ends = lasting[(self._shell[lasting[:, 0]] != self._shell[lasting[:, 1]]) & self._flying[lasting].all(axis=1)]
         planes = int(self._plane.max()) + 1
@@ -134,13 +137,14 @@ class PlaneLinks:
         return asked[admitted(asked, moment.free_sides)]
 
     def _across(self, moment: _Moment) -> IntArray:
-        """Lasers to the next planes: one east and one west."""
+        """Return new links to adjacent planes, so that each satellite has at most one to the east and one to
+        the west."""
         plane, free, sight = self._plane, moment.free_sides, moment.sight
         taken = np.zeros((2, len(plane)), dtype=np.bool_)
         west, east = self._eastward(moment.lasers)
         taken[0, west], taken[1, east] = True, True
         here, there = (np.flatnonzero((free > 0) & ~side) for side in taken)
-        # Planes lie far apart along a seventh axis, so that one tree answers for all.
+        # Separate the planes along a seventh axis, so that one k-d tree serves all of them.
         wanted, offered = (np.column_stack((sight.course, number * APART)) for number in (self._east, plane))
         asked = _nearest(wanted, here, offered, there, reach=APART / 2)
         asked = self._asked(moment, asked, lasting=True)
@@ -151,16 +155,17 @@ class PlaneLinks:
         return asked[admitted(asked, free)]
 
     def _cut_off(self, moment: _Moment) -> IntArray:
-        """A laser for each group without a way to the largest, before its last one ends."""
+        """Return one new link to the largest connected component for each component that is, or will soon be,
+        cut off."""
         free, sight = moment.free, moment.sight
-        if not np.array_equal(self._grouped[0], moment.lasting):  # for most choices they are as for the one before
+        if not np.array_equal(self._grouped[0], moment.lasting):  # usually unchanged since the last call
             self._grouped = moment.lasting, _connected(moment.lasting, len(free))
         group = self._grouped[1]
         whole = group == np.bincount(group).argmax()
         here, there = np.flatnonzero((free > 0) & ~whole), np.flatnonzero((free > 0) & whole)
         if not len(here):
             return NO_PAIRS
-        # Companions last longer, but whoever has none in sight takes a passer-by.
+        # Links to companions last longer. If none is visible, fall back to any nearby satellite.
         near = _nearest(sight.now_km, here, sight.now_km, there)
         asked = self._asked(moment, np.concatenate((sight.companions(here, there), near)))
         if not len(asked):
@@ -170,28 +175,31 @@ class PlaneLinks:
         return asked[admitted(asked, free)]
 
     def _spare(self, moment: _Moment) -> IntArray:
-        """Lasers that are left over, to other shells."""
+        """Return new long-lived links to other shells, using the terminals that are still free."""
         asked = self._asked(moment, moment.between_shells, lasting=True)
         return asked[admitted(asked, moment.free_sides)]
 
     def free(self, lasers: IntArray) -> IntArray:
-        """Number of free lasers of each satellite, int64[n]."""
+        """Return the number of free terminals of each satellite, given the links `lasers`, int64[n]."""
         return self._lasers - np.bincount(lasers.ravel(), minlength=len(self._plane))
 
     def free_sides(self, lasers: IntArray) -> IntArray:
-        """Number of free lasers of each satellite in a plane that are not for its neighbours there, int64[n]."""
+        """Return each satellite's free terminals, excluding the two reserved for its own plane, int64[n].
+
+        A satellite that is in no plane gets 0.
+        """
         sideways = lasers[self._plane[lasers[:, 0]] != self._plane[lasers[:, 1]]]
         return np.where(self._flying, np.minimum(self.free(lasers), self.free(sideways) - IN_PLANE), 0)
 
     def _eastward(self, pairs: IntArray) -> tuple[IntArray, IntArray]:
-        """The western and the eastern ends of those pairs that join a plane with the next one east."""
+        """Return the western and the eastern ends of the pairs that join adjacent planes."""
         one, other = pairs[:, 0], pairs[:, 1]
         onward, back = self._plane[other] == self._east[one], self._plane[one] == self._east[other]
         joins = onward | back
         return np.where(onward, one, other)[joins], np.where(onward, other, one)[joins]
 
     def between_shells(self, sight: Sight, free: BoolArray) -> IntArray:
-        """Each free satellite with free companions in other shells, int64[k, 2]."""
+        """Pair each satellite in the mask `free` with its free companions in other shells, int64[k, 2]."""
         found = [NO_PAIRS]
         for shell in np.unique(self._shell[free]):
             here, there = free & (self._shell == shell), free & (self._shell != shell)
@@ -199,9 +207,9 @@ class PlaneLinks:
         return np.concatenate(found)
 
     def _asked(self, moment: _Moment, pairs: IntArray, *, lasting: bool = False) -> IntArray:
-        """Those pairs that have no laser and could have one, int64[k, 2]; who stay nearest to each other come first.
+        """Return the `pairs` that are unlinked and could be linked, int64[k, 2], sorted by their maximum separation.
 
-        With `lasting`, only those that see each other for `LASTING_S` and never pass too close.
+        With `lasting`, keep only pairs that stay visible for `LASTING_S` and never come within `CLOSEST_KM`.
         """
         if not len(pairs):
             return NO_PAIRS
@@ -220,7 +228,8 @@ class PlaneLinks:
 
 
 class _Moment:
-    """The lasers there are at a choice, and what follows from them until one more is chosen."""
+    """The links chosen so far at one instant, with cached values derived from them. Rebuilt whenever links
+    are added."""
 
     def __init__(self, links: PlaneLinks, sight: Sight, lasers: IntArray) -> None:
         self.sight = sight
@@ -229,27 +238,27 @@ class _Moment:
 
     @cached_property
     def lasting(self) -> IntArray:
-        """Those lasers that see each other soon, too."""
+        """The chosen links that will still be possible `SOON_S` later."""
         return self.lasers[self.sight.keeps(self.lasers)]
 
     @cached_property
     def free(self) -> IntArray:
-        """See `PlaneLinks.free`."""
+        """Number of free terminals of each satellite."""
         return self._links.free(self.lasers)
 
     @cached_property
     def free_sides(self) -> IntArray:
-        """See `PlaneLinks.free_sides`."""
+        """Number of free terminals of each satellite that are not reserved for its own plane."""
         return self._links.free_sides(self.lasers)
 
     @cached_property
     def between_shells(self) -> IntArray:
-        """See `PlaneLinks.between_shells`."""
+        """Candidate links between shells, among satellites with a free cross-plane terminal."""
         return self._links.between_shells(self.sight, self.free_sides > 0)
 
 
 def _first_of(group: IntArray, wanted: IntArray) -> BoolArray:
-    """True for the first members of each group, bool[k]; `wanted` says by group how many."""
+    """Return a mask, bool[k], that selects the first `wanted[g]` elements of each group g."""
     order = np.argsort(group, kind="stable")
     ordered = group[order]
     first = np.empty(len(group), dtype=np.bool_)
@@ -258,8 +267,8 @@ def _first_of(group: IntArray, wanted: IntArray) -> BoolArray:
 
 
 def _connected(pairs: IntArray, count: int) -> IntArray:
-    """The group of each satellite among those that pairs join, int64[n]."""
-    from scipy.sparse import coo_array  # takes long to load, and few policies ask for it
+    """Return the connected component of each of `count` satellites in the graph with the edges `pairs`, int64[n]."""
+    from scipy.sparse import coo_array  # imported lazily: it is slow, and few policies need it
     from scipy.sparse.csgraph import connected_components
 
     graph = coo_array((np.ones(len(pairs)), (pairs[:, 0], pairs[:, 1])), shape=(count, count))
@@ -267,16 +276,18 @@ def _connected(pairs: IntArray, count: int) -> IntArray:
 
 
 def _nearest(asked: FloatArray, here: IntArray, points: FloatArray, there: IntArray, reach: float = inf) -> IntArray:
-    """Each satellite of `here`, from its row of `asked`, with the nearest rows of `points` out of `there`
-    that are nearer than `reach`, int64[k, 2]."""
-    # Whoever is out has no place; mostly there is nobody to leave out.
+    """Pair each satellite in `here` with its `CANDIDATES` nearest satellites in `there` within `reach`, int64[k, 2].
+
+    Coordinates come from `asked` for `here`, and from `points` for `there`.
+    """
+    # Skip unavailable satellites, whose rows are NaN. Usually there are none.
     here, there = (
         who[~np.isnan(rows[who]).any(axis=1)] if np.isnan(rows.sum()) else who
         for who, rows in ((here, asked), (there, points))
     )
     if not len(here) or not len(there):
         return NO_PAIRS
-    from scipy.spatial import cKDTree  # a third of a second to load, and few policies ask for it
+    from scipy.spatial import cKDTree  # imported lazily: it takes 0.3 s, and few policies need it
 
     choice = np.arange(1, min(CANDIDATES, len(there)) + 1)
     apart, found = cKDTree(points[there]).query(asked[here], k=choice, distance_upper_bound=reach)

@@ -1,8 +1,8 @@
-"""Orbital planes, recognised from the mean elements of satellites whose file names none.
+"""Recognise orbital planes from the mean elements of satellites, since element files do not name planes.
 
-Satellites share a plane if they fly equally high, equally inclined, and cross the equator at the same place; each to
-within a gap that is small beside those between planes. Four of them make a plane if they are spread over a third of the
-orbit at least: what was launched together and has not spread yet is none.
+Satellites share a plane if their altitude, inclination and ascending node agree, within gaps that are small compared
+with those between planes. A plane needs at least four satellites spread over a third of the orbit. This excludes a
+recent launch that has not dispersed yet.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ PLANE_GAP_RAD: Final = radians(0.1)
 NODE_GAP_RAD: Final = radians(0.5)
 
 NODE_SPREAD_RAD: Final = radians(2)
-"""Greatest distance of a node from the middle of its plane. Planes that lie closer to each other than `NODE_GAP_RAD`
-cannot be told apart, and the whole shell would pass for one."""
+"""Largest deviation of a satellite's ascending node from its plane's mean. Without this limit, a shell whose planes are
+closer than `NODE_GAP_RAD` would be taken for a single plane."""
 
 LEAST_IN_PLANE: Final = 4
 WIDEST_GAP_RAD: Final = radians(240)
-"""Greatest part of its orbit that a plane may leave empty."""
+"""Largest arc of the orbit without satellites that a recognised plane may have."""
 
 SHELL_GAP_KM: Final = 5.0
 """Greatest difference in altitude between neighbouring planes of one shell; in inclination it is `PLANE_GAP_RAD`."""
@@ -50,7 +50,7 @@ class MeanElements:
 
     @classmethod
     def of(cls, models: Sequence[Satrec]) -> MeanElements:
-        """The elements at the time for which each model was last asked."""
+        """Collect the mean elements of SGP4 models at the time to which each was last propagated."""
         rows = [(model.am * model.radiusearthkm, model.im, model.Om, model.om + model.mm, model.nm) for model in models]
         axis_km, inclination_rad, node_rad, phase_rad, motion_rad_min = np.array(rows).T
         altitude_km = axis_km - EARTH_EQUATORIAL_RADIUS_KM
@@ -62,9 +62,9 @@ class OrbitalPlanes:
     """The planes of one file, and the shells that they make up.
 
     `plane_of`    int64[n], the plane of each satellite, or `NO_PLANE`
-    `neighbours`  int64[k, 2], each satellite in a plane with the next one ahead of it there
+    `neighbours`  int64[k, 2], each satellite in a plane with the next one ahead in that plane
     `shell_of`    int64[p], the shell of each plane
-    `east_of`     int64[p], the next plane east in the same shell, less than half way round; or `NO_PLANE`
+    `east_of`     int64[p], the next plane east in the same shell, less than 180 degrees away; or `NO_PLANE`
     """
 
     elements: MeanElements
@@ -97,13 +97,17 @@ def recognise_planes(elements: MeanElements) -> OrbitalPlanes:
 
 
 def _from_middle_rad(group: IntArray, angle_rad: FloatArray) -> FloatArray:
-    """How far each angle is from the mean direction of its group, float64[n]."""
+    """Return each angle's absolute deviation from the circular mean of its group, float64[n]."""
     east, north = (np.bincount(group, weights=part) for part in (np.cos(angle_rad), np.sin(angle_rad)))
     return np.abs((angle_rad - np.arctan2(north, east)[group] + pi) % tau - pi)
 
 
 def _next_east(shell_of: IntArray, node_rad: FloatArray) -> IntArray:
-    """The next plane east of each, int64[p]. Half way round and beyond, satellites fly the other way: a star's seam."""
+    """Return each plane's eastern neighbour in its shell, int64[p].
+
+    A gap of 180 degrees or more is the seam of a star, where satellites fly in opposite directions. It gives
+    `NO_PLANE`.
+    """
     order, following, step_rad = _rings(shell_of, node_rad)
     east_of = np.full(len(order), NO_PLANE)
     east_of[order] = np.where(step_rad < pi, following, NO_PLANE)
@@ -111,7 +115,8 @@ def _next_east(shell_of: IntArray, node_rad: FloatArray) -> IntArray:
 
 
 def _rings(group: IntArray, angle_rad: FloatArray) -> tuple[IntArray, IntArray, FloatArray]:
-    """Go round each group by angle: who is met, int64[n], who comes next, int64[n], and how far on, float64[n]."""
+    """Sort elements by group and angle. Returns their order, each one's cyclic successor, and the angle to that
+    successor."""
     order = np.lexsort((angle_rad, group))
     size = np.bincount(group)
     last = np.cumsum(size) - 1
@@ -123,7 +128,8 @@ def _rings(group: IntArray, angle_rad: FloatArray) -> tuple[IntArray, IntArray, 
 
 
 def _cut_at_gaps(*columns: FloatArray) -> IntArray:
-    """Groups, int64[n] from 0 on, that have no gap of more than 1 in any column: cut until none is left."""
+    """Cluster the rows by splitting at every gap greater than 1 in any column. Returns cluster numbers from 0,
+    int64[n]."""
     group, count = np.zeros(len(columns[0]), dtype=np.int64), 0
     while (found := 1 + int(group.max(initial=-1))) > count:
         count = found

@@ -1,4 +1,4 @@
-"""Radiation: the protons that the Earth's magnetic field traps, at each satellite."""
+"""Radiation: the flux of geomagnetically trapped protons at a satellite's position."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ field of 1960 (Jensen and Cain), and the table shows that field for every date: 
 Anomaly is not applied. `python -m benchmarks.trapped_protons` makes the table anew."""
 
 ALSAT_PER_CM2_S: Final = 63.0
-"""Mean flux on a sun-synchronous orbit at 680 km, where commercial memory has been watched for eight years (Alsat-1):
-what radiation does to a satellite is told for this flux, and grows in proportion."""
+"""Reference flux: the mean on a sun-synchronous orbit at 680 km, where Alsat-1 monitored commercial memory for eight
+years. Rates of radiation faults are specified at this flux, and scale in proportion to the actual flux."""
 
 _ORDER: Final = 2
 _NO_FLUX_BELOW_KM, _NO_FLUX_ABOVE_KM = 140.0, 14_000.0
@@ -28,14 +28,14 @@ are fitted to the model, whose peak flux is 19 at 200 km, 9 at 13,000 km and 0 f
 
 
 def trapped_protons(position_itrs_km: FloatArray) -> FloatArray:
-    """The flux of trapped protons over 30 MeV at Earth-fixed positions, per cm² and second, float64[n] for
+    """Return the flux of trapped protons over 30 MeV at Earth-fixed positions, per cm² and second, float64[n] for
     float64[n, 3].
 
-    Between the points of the table its square root follows quadratic splines. Means over all places at one height are
-    within 2 % of the model's from 550 to 4,500 km, and within 5 % from 450 to 7,500 km. Beyond the table's
-    heights the flux falls to 0.
+    Between the points of the table its square root follows quadratic splines. Means over all positions at one height
+    are within 2 % of the model's from 550 to 4,500 km, and within 5 % from 450 to 7,500 km. Beyond the table's heights
+    the flux falls to 0.
     """
-    from scipy.ndimage import map_coordinates  # takes long to load, and few scenarios ask for it
+    from scipy.ndimage import map_coordinates  # imported lazily: it is slow, and few scenarios need it
 
     height_km, splines = _belt()
     x, y, z = position_itrs_km.T
@@ -54,7 +54,7 @@ def trapped_protons(position_itrs_km: FloatArray) -> FloatArray:
 
 @cache
 def _belt() -> tuple[FloatArray, FloatArray]:
-    """The heights of the table, and the coefficients of the splines between its points."""
+    """Load the proton flux table, and return its heights and its spline coefficients."""
     from scipy.ndimage import spline_filter
 
     with np.load(BELT) as table:

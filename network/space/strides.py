@@ -1,12 +1,12 @@
-"""Lasers by strides: a satellite's partners follow from arithmetic on planes, so a million of them need no search.
+"""The ISL policy `strides`: link partners are computed from plane and slot offsets, without any search.
 
-Every satellite has four lasers. Two are for its own plane, some places ahead and as many behind. The other two depend
-on its place there, in turn: one satellite reaches the next plane, the one after it the third, then the ninth, and so
-on; others reach other altitudes, or are gateways to other shells. So a message finds short and long steps in every
-direction close by.
+Every satellite has four terminals. Two link within its plane, a fixed number of slots ahead and behind. The use of the
+other two cycles with the slot: one satellite links to the next plane, its successor to the third, the next to the
+ninth, and so on. Others link to other altitudes, or are gateways to other shells. A message therefore finds short and
+long hops in every direction nearby.
 
-Between planes of one altitude partners stay for good. Other altitudes drift past, and so do other shells: there a
-partner is kept for as long as the next one is not much better, which follows from the time alone.
+Links between planes at one altitude are permanent. Other altitudes and other shells drift past, so those partners
+change over time, as a function of the time alone.
 """
 
 from __future__ import annotations
@@ -24,20 +24,20 @@ from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
 from quorbit.network.space.walker import WalkerShell, inclination_at, mean_orbit
 
 MEETING_S: Final = 241.0
-"""Time for which a gateway keeps its partner in another shell: they pass each other at up to 15 km a second. Half of
-all gateways change partners at once, the others in the middle between. It is prime, so that looking at a network
-every few minutes does not always find the same lasers new."""
+"""Time for which a gateway keeps its partner in another shell, which passes at up to 15 km/s. The two halves of the
+gateways switch half a period apart. The value is prime, so that sampling every few minutes does not always find the
+same links newly set up."""
 MEETING_KM: Final = 3_000.0
-"""Greatest distance of two gateways in the middle of their time. Farther ones would soon lose sight of each other."""
+"""Maximum distance between two gateways at the midpoint of their link period. Farther ones would soon lose sight."""
 
 
 @dataclass(frozen=True, eq=False)
 class Strides:
-    """The lasers of one shell; satellites are numbered by their places in it.
+    """The `strides` link pattern of one shell. Satellite indices are local to the shell.
 
-    `in_plane_stride` is the number of places from a satellite to its partners in the plane. `cross_plane_strides` and
-    `altitude_strides` are the numbers of planes and of altitudes by which satellites reach out in turn. The rest are
-    gateways to the shells in `links_to`.
+    `in_plane_stride` is the slot offset of the in-plane links. Consecutive satellites of a plane cycle through roles
+    for their other two terminals: each plane offset in `cross_plane_strides`, each altitude offset in
+    `altitude_strides`, and then gateway to the shells in `links_to`.
     """
 
     shell: WalkerShell
@@ -48,17 +48,18 @@ class Strides:
 
     @cached_property
     def turns(self) -> int:
-        """Number of different tasks that satellites have in turn for the two lasers that leave their plane."""
+        """Number of roles that consecutive satellites cycle through for their two out-of-plane terminals."""
         return len(self.cross_plane_strides) + len(self.altitude_strides) + (len(self.links_to) + 1) // 2
 
     @cached_property
     def taking_turns(self) -> int:
-        """Number of satellites of a plane that take turns; what is left over has no lasers to other planes."""
+        """Number of satellites per plane that fill complete cycles of roles. The rest have no out-of-plane links."""
         return self.shell.satellites_per_plane // self.turns * self.turns
 
     @cached_property
     def _rates_rad_s(self) -> FloatArray:
-        """How fast nodes and satellites go round at each altitude, float64[2, altitudes]."""
+        """Angular rates of the ascending node and of the argument of latitude at each altitude, float64[2,
+        altitudes]."""
         shell = self.shell
         orbits = [
             mean_orbit(altitude_km, inclination_at(shell.inclination_deg, altitude_km))
@@ -71,7 +72,7 @@ class Strides:
         return self._rates_rad_s * (self.shell.age_s + at_s)
 
     def standing(self) -> IntArray:
-        """The pairs that stand for good, int64[k, 2]: in each plane, and between planes of one altitude."""
+        """Return the permanent links, int64[k, 2]: those within planes, and those between planes at one altitude."""
         shell, places = self.shell, self.shell.satellites_per_plane
         plane, index = np.divmod(np.arange(shell.planes * places), places)
         ahead = plane * places + (index + self.in_plane_stride) % places
@@ -85,7 +86,7 @@ class Strides:
         return np.asarray((first[:, None, None] + layer).reshape(-1, 2))
 
     def between_altitudes(self, at_s: float) -> Iterator[IntArray]:
-        """The pairs between planes of different altitudes, int64[k, 2] for each stride."""
+        """Yield the links between different altitudes at `at_s`, one int64[k, 2] array per altitude stride."""
         shell, levels = self.shell, len(self.shell.altitudes_km)
         node_rad, phase_rad = self._turned_rad(at_s)
         lead = phase_rad / tau * shell.satellites_per_plane + np.arange(levels) / levels
@@ -99,9 +100,11 @@ class Strides:
             yield self._abreast(turn, low * shell.planes + plane, (low + stride) * shell.planes + above, lag)
 
     def _abreast(self, turn: int, one: IntArray, other: IntArray, lag: FloatArray) -> IntArray:
-        """Pairs between planes, int64[k, 2]: each satellite whose turn it is, and of those with the same turn in the
-        other plane the one that flies most nearly abreast of it. `lag` is the number of places by which a satellite of
-        the same index is behind there."""
+        """Link the planes `one` to the planes `other`, using the satellites with the role `turn`, int64[k, 2].
+
+        Each satellite gets the partner with the same role that is most nearly abreast of it. `lag` is the number of
+        slots by which the other plane trails.
+        """
         places = self.shell.satellites_per_plane
         index = np.arange(turn, self.taking_turns, self.turns)
         moved = self.turns * np.rint(lag / self.turns).astype(np.int64)
@@ -109,16 +112,18 @@ class Strides:
         return np.column_stack(((one[:, None] * places + index).ravel(), (other[:, None] * places + there).ravel()))
 
     def gateways(self, shell: str, half: int) -> IntArray:
-        """The satellites that link to a shell, int64[k], one `half` of them. Each has a laser for one shell of
-        `links_to` and one for the next."""
+        """Return one `half` (0 or 1) of the gateway satellites that link to `shell`, int64[k].
+
+        The two terminals of a gateway serve two consecutive shells of `links_to`.
+        """
         before = len(self.cross_plane_strides) + len(self.altitude_strides)
         turn = before + self.links_to.index(shell) // 2
         index = np.arange(turn + half * self.turns, self.taking_turns, 2 * self.turns)
         return (np.arange(self.shell.all_planes)[:, None] * self.shell.satellites_per_plane + index).ravel()
 
     def phases_rad(self, satellites: IntArray, at_s: float) -> FloatArray:
-        """The angles that satellites have flown since they crossed the equator northwards, float64[k], by mean
-        elements."""
+        """Return each satellite's argument of latitude (its angle from the ascending node) from mean elements,
+        float64[k]."""
         shell = self.shell
         planes, index = np.divmod(satellites, shell.satellites_per_plane)
         level, plane = np.divmod(planes, shell.planes)
@@ -126,7 +131,8 @@ class Strides:
         return np.asarray(tau * place / shell.satellites_per_plane + self._turned_rad(at_s)[1, level])
 
     def places_km(self, satellites: IntArray, at_s: float) -> FloatArray:
-        """Positions of satellites in axes that do not turn, float64[k, 3], by mean elements: right to some 10 km."""
+        """Return satellite positions in a non-rotating frame from mean elements, float64[k, 3], accurate to about 10
+        km."""
         shell = self.shell
         level, plane = np.divmod(satellites // shell.satellites_per_plane, shell.planes)
         node = radians(shell.first_raan_deg) + plane * radians(shell.spacing_deg) + self._turned_rad(at_s)[0, level]
@@ -139,9 +145,9 @@ class Strides:
 
 
 class Meetings:
-    """The lasers between gateways of two shells, or of one: between those that fly northwards and the others.
+    """The links between the gateways of two shells, or between the northbound and southbound gateways of one shell.
 
-    Without the latter, a message from one to the other goes along a plane to where it turns.
+    Without the latter, a message between those two groups must follow a plane to its highest latitude.
     """
 
     def __init__(self, one: Strides, other: Strides) -> None:
@@ -149,7 +155,7 @@ class Meetings:
         self._known: dict[int, tuple[int, IntArray]] = {}
 
     def pairs(self, at_s: float) -> Sequence[IntArray]:
-        """A gateway of the one shell and a gateway of the other, int64[k, 2] for each half of them."""
+        """Return the gateway links at `at_s`: one int64[k, 2] array for each half of the gateways."""
         found = []
         for half in (0, 1):
             meeting = int(at_s / MEETING_S + half / 2)
@@ -159,8 +165,8 @@ class Meetings:
         return found
 
     def _met(self, half: int, middle_s: float) -> IntArray:
-        """The gateways of one half that are nearest to each other in the middle of their time, int64[k, 2]."""
-        from scipy.spatial import cKDTree  # a third of a second to load, and few policies ask for it
+        """Pair the gateways of one `half` that are mutual nearest neighbours at `middle_s`, int64[k, 2]."""
+        from scipy.spatial import cKDTree  # imported lazily: it takes 0.3 s, and few policies need it
 
         one, other = self._sides
         here, there = one.gateways(other.shell.name, half), other.gateways(one.shell.name, half)
@@ -170,6 +176,6 @@ class Meetings:
         here_km, there_km = one.places_km(here, middle_s), other.places_km(there, middle_s)
         chosen = np.asarray(cKDTree(there_km).query(here_km, distance_upper_bound=MEETING_KM)[1])
         back = np.asarray(cKDTree(here_km).query(there_km, distance_upper_bound=MEETING_KM)[1])
-        # A gateway without a partner in reach has chosen the number after the last.
+        # The k-d tree returns an index past the end for a gateway with no partner in range.
         agreed = np.append(back, -1)[chosen] == np.arange(len(here))
         return np.column_stack((here[agreed], there[chosen[agreed]]))

@@ -1,4 +1,4 @@
-"""Sunlight: where the Sun stands, and how deep satellites are in the Earth's shadow."""
+"""The position of the Sun, and the depth of satellites in the Earth's shadow."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ _J2000_TT: Final = 2_451_545.0
 
 
 def sun_itrs_km(epoch: Epoch, at_s: float) -> FloatArray:
-    """The Earth-fixed position of the Sun, float64[3], to 0.01 degrees between 1950 and 2050.
+    """Return the Earth-fixed position of the Sun, float64[3], to 0.01 degrees between 1950 and 2050.
 
-    The short series of the Astronomical Almanac (section C, "low precision formulas for the Sun"). Its equinox is that
-    of date, from which TEME is never further than 0.005 degrees.
+    Uses the short series of the Astronomical Almanac (section C, "low precision formulas for the Sun"). Its equinox is
+    that of date, from which TEME is never further than 0.005 degrees.
     """
     days = epoch.skyfield_time(at_s).tt - _J2000_TT
     anomaly = np.radians(357.528 + 0.9856003 * days)
@@ -35,7 +35,7 @@ def sun_itrs_km(epoch: Epoch, at_s: float) -> FloatArray:
 
 
 def shadow_depth_rad(position_itrs_km: FloatArray, sun_km: FloatArray) -> FloatArray:
-    """How far the centre of the Sun is behind the Earth's limb for satellites, float64[n] for float64[n, 3].
+    """Return the angle by which the Sun's centre is behind the Earth's limb, seen from each position, float64[n].
 
     Above `SUN_RADIUS_RAD` a satellite is in the umbra, below `-SUN_RADIUS_RAD` in full light, and between them in the
     penumbra; at 0 half of the Sun is hidden. The Earth is a sphere without air, as in Skyfield's `is_sunlit`.

@@ -1,4 +1,4 @@
-"""Terminals: a satellite has only so many lasers and beams, and a station so many dishes."""
+"""Allocate the limited link terminals of satellites and ground stations."""
 
 from __future__ import annotations
 
@@ -8,15 +8,15 @@ from quorbit.network.arrays import BoolArray, IntArray
 
 
 def admitted(pairs: IntArray, room: IntArray) -> BoolArray:
-    """True for each pair of nodes, int64[k, 2], that gets a terminal at both ends, when they ask in the order given.
+    """Grant terminals to node pairs, int64[k, 2], in the order given. Returns a mask of the pairs that were granted.
 
-    `room`, int64[nodes], is how many terminals each node has. A pair is refused as soon as either end has none left.
+    `room`, int64[nodes], is the number of terminals of each node. A pair is refused if either end has none left.
     """
     found = np.ones(len(pairs), dtype=np.bool_)
     if not len(pairs):
         return found
     short = np.bincount(pairs.ravel(), minlength=len(room)) > room
-    # Whoever has room for all that ask refuses nobody: only the others need to be asked in turn.
+    # Only pairs that touch an oversubscribed node need the sequential loop.
     asking = np.flatnonzero(short[pairs].any(axis=1))
     if not len(asking):
         return found

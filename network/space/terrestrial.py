@@ -1,4 +1,4 @@
-"""Fibre between places on the ground, for networks that need no satellites or have both."""
+"""Fibre delays between ground locations, for terrestrial and hybrid networks."""
 
 from __future__ import annotations
 
@@ -13,14 +13,15 @@ from quorbit.network.space.ground import GroundStation
 
 FIBRE_RTT_MS: Final = 5.25
 FIBRE_RTT_MS_PER_KM: Final = 0.01532
-"""Round trip over fibre as a line in great-circle distance: the least-absolute-deviations fit to the RTTs between
-39 regions of a public cloud. It includes detours, so that light in fibre alone (0.0098 ms per km) is faster."""
+"""Slope of the fibre round-trip time over great-circle distance, with intercept `FIBRE_RTT_MS`: the
+least-absolute-deviations fit to the RTTs between 39 regions of a public cloud. It includes detours, so that light in
+fibre alone (0.0098 ms per km) is faster."""
 
 MILLISECOND_NS: Final = 1_000_000
 
 
 def great_circle_km(stations: Sequence[GroundStation]) -> FloatArray:
-    """Great-circle distances, float64[m, m], by the haversine formula on the mean sphere."""
+    """Return great-circle distances between stations, float64[m, m], by the haversine formula on the mean sphere."""
     latitude = np.radians([station.latitude_deg for station in stations])
     longitude = np.radians([station.longitude_deg for station in stations])
     north = np.sin((latitude[:, None] - latitude[None, :]) / 2) ** 2
@@ -30,9 +31,9 @@ def great_circle_km(stations: Sequence[GroundStation]) -> FloatArray:
 
 
 def fibre_delays_ns(stations: Sequence[GroundStation]) -> IntArray:
-    """One-way delays over fibre, int64[m, m]: half the modelled round trip.
+    """Return one-way fibre delays between stations, int64[m, m]: half the modelled round trip.
 
-    The diagonal is that of two hosts at the same place, 2.625 ms.
+    The diagonal is the delay between two hosts at the same location, 2.625 ms.
     """
     rtt_ms = FIBRE_RTT_MS + FIBRE_RTT_MS_PER_KM * great_circle_km(stations)
     return np.rint(rtt_ms * (MILLISECOND_NS / 2)).astype(np.int64)

@@ -1,8 +1,7 @@
-"""Element sets as TLE: two lines for each satellite, with or without its name above them.
+"""Parse two-line element sets (TLE), with or without a name line.
 
-Reading is strict: a line that its checksum does not cover is a mistake, as SGP4 itself takes nonsense in silence.
-What surrounds lines is not: blanks, empty lines, quotes, and the separators of a table, which may have both lines of a
-satellite in one row.
+Element lines are checked strictly, including their checksums, because SGP4 silently accepts nonsense. Their
+surroundings are tolerated: blanks, empty lines, quotes, and table separators. A table row may hold both lines.
 """
 
 from __future__ import annotations
@@ -32,9 +31,9 @@ _SATELLITE: Final = slice(2, 7)
 _EPHEMERIS_TYPE: Final = 62
 _BETWEEN: Final = re.compile(r"[\t,;]")
 _AROUND: Final = " \"'"
-"""What may stand around a line: blanks of pasted text, and quotes."""
+"""Characters stripped from both ends of a TLE line: blanks and quotes."""
 _ELEMENTS: Final = re.compile(r"[12] ([ \dA-Z][ \d]{4}|.{50})")
-"""How an element line begins, with the satellite's number, or how long it is: names may begin with 1 and 2 as well."""
+"""Recognises an element line by its catalogue number or its length, since a name may also begin with "1 " or "2 "."""
 _ALONE: Final = {
     "1": "line 1 of an element set is not followed by its line 2",
     "2": "line 2 of an element set does not follow its line 1",
@@ -42,7 +41,7 @@ _ALONE: Final = {
 
 
 def read_tle(text: str) -> Findings:
-    """All element sets of a text, in its order."""
+    """Parse all TLEs in `text`, in order."""
     found = Findings()
     for number, lines in _sets(text):
         if len(lines) < 2:
@@ -56,7 +55,8 @@ def read_tle(text: str) -> Findings:
 
 
 def element_set(first: str, second: str) -> tuple[Satrec | None, list[tuple[int, str]]]:
-    """The satellite of two lines; None if they are broken, with each mistake and the line that has it, 0 or 1."""
+    """Parse two TLE lines into an SGP4 model. Returns (model, []) or (None, errors); an error is (line 0 or 1,
+    message)."""
     wrong = [(0, _line_mistake(first)), (1, _line_mistake(second))]
     if first[_SATELLITE] != second[_SATELLITE]:
         above = first[_SATELLITE].strip()
@@ -70,7 +70,7 @@ def element_set(first: str, second: str) -> tuple[Satrec | None, list[tuple[int,
 
 
 def element_line(text: str) -> str:
-    """An element line without what surrounds it, such as a remark after a blank; empty if the text is none."""
+    """Strip quotes, blanks and a trailing remark from a TLE line. Returns "" if `text` is not an element line."""
     line = text.strip(_AROUND)
     if line[LENGTH : LENGTH + 1] == " ":
         line = line[:LENGTH]
@@ -78,7 +78,7 @@ def element_line(text: str) -> str:
 
 
 def _sets(text: str) -> Iterator[tuple[list[int], list[str]]]:
-    """Element lines in pairs, with their numbers; a line that stands alone by itself. Any other line is a name."""
+    """Yield (line numbers, lines) for each pair of TLE lines and for each unpaired one. Name lines are skipped."""
     pending: tuple[int, str] | None = None
     cells = ((number, cell) for number, row in enumerate(text.splitlines(), start=1) for cell in _BETWEEN.split(row))
     for number, cell in cells:
@@ -101,7 +101,7 @@ def _sets(text: str) -> Iterator[tuple[list[int], list[str]]]:
 
 
 def _line_mistake(line: str) -> str:
-    """Say what is wrong with an element line, or nothing."""
+    """Return an error message for an invalid TLE line, or "" for a valid one."""
     if len(line) != LENGTH:
         return f"has {len(line)} characters, where a TLE line has {LENGTH}"
     digits = sum(int(character) for character in line[:-1] if character in "0123456789")

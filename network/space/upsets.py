@@ -1,4 +1,4 @@
-"""Random crashes of computers: at an even rate, or, on satellites, in proportion to the radiation there."""
+"""Random computer crashes, at a constant rate or in proportion to the radiation along a satellite's orbit."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ if TYPE_CHECKING:
     from quorbit.network.space.constellation import Constellation
 
 STEP_S: Final = 30
-"""Time between two looks at the radiation, which changes evenly in between."""
+"""Interval at which the radiation is sampled. It is interpolated linearly in between."""
 _DAY_S: Final = 86_400
 _MS_NS: Final = 1_000_000
 
 
 @dataclass(frozen=True, eq=False)
 class Hazard:
-    """The crashes that one computer would have from the first of `times_s` to each, if it rebooted at once.
+    """The cumulative hazard of one computer: `expected[i]` crashes up to `times_s[i]`, if reboots took no time.
 
     Both arrays are float64[t].
     """
@@ -39,7 +39,7 @@ class Hazard:
 
     def draw(self, reboot_ns: int, rng: Random) -> list[tuple[int, int]]:
         """Draw the times [begin, end) in ns at which the computer is down."""
-        # Whole milliseconds hide the last bit of a cosine. After a shorter reboot they would take time backwards.
+        # Rounding to milliseconds hides floating-point differences. With a shorter reboot it could reverse time.
         unit_ns = _MS_NS if reboot_ns >= _MS_NS else 1
         found: list[tuple[int, int]] = []
         up_s = float(self.times_s[0])
@@ -53,7 +53,7 @@ class Hazard:
 
 
 def even_hazard(begin_ns: int, end_ns: int, per_day: float) -> Hazard:
-    """Return the hazard of a computer that crashes `per_day` times in a day that it is up."""
+    """Return the constant-rate hazard of a computer that crashes `per_day` times per day of uptime."""
     times_s = np.array([begin_ns, end_ns]) / SECOND_NS
     return Hazard(times_s, (times_s - times_s[0]) * (per_day / _DAY_S))
 

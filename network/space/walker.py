@@ -25,14 +25,14 @@ MOST_EPOCH_DAYS: Final = 3_660
 """Longest time between a shell's epoch and the start. SGP4 integrates resonant orbits step by step from their epoch."""
 
 SGP4_DAY_ZERO: Final = datetime(1949, 12, 31)
-"""`sgp4init` counts its epochs from here; it takes any other count without complaint."""
+"""Origin of the epochs that `sgp4init` takes. It cannot detect an epoch counted from another origin."""
 
 
 SUN_SYNCHRONOUS: Final = "sun_synchronous"
 HIGHEST_SUN_SYNCHRONOUS_KM: Final = 5_900.0
-"""Higher up no circular orbit turns with the Sun, however it is inclined: the equator's bulge pulls too little."""
+"""Highest altitude of a circular sun-synchronous orbit. Above it, J2 precession is too slow at any inclination."""
 NODE_RAD_MIN: Final = tau / (365.2422 * 1440)
-"""How fast the node of a sun-synchronous orbit moves: once round in a tropical year."""
+"""Precession rate of a sun-synchronous orbit's node: one turn per tropical year."""
 
 
 @dataclass(frozen=True)
@@ -40,12 +40,12 @@ class WalkerShell:
     """A Walker delta or star shell of circular orbits, or the same shell at several altitudes.
 
     `altitude_km` is the mean semi-major axis above the equatorial radius, after SGP4's conversion of the mean motion
-    from Kozai to Brouwer. With several, `planes` are at each of them, numbered from the first altitude on, and each
-    altitude is ahead of the one before it by a part of a place. `inclination_deg` may be `SUN_SYNCHRONOUS`.
-    `plane_spacing_deg` is the angle between nodes where planes do not go all the way round; `node_local_time_h` is the
-    mean local time at which plane 0 crosses the equator northwards, in place of `first_raan_deg`. Nodes and anomalies
-    are those at `epoch` or, without one, at the start of the run, which is `age_s` seconds after it: a `Constellation`
-    fills in both. Raises ValueError for a shell that cannot exist.
+    from Kozai to Brouwer. With several altitudes, each has `planes` planes, numbered consecutively, and leads the
+    previous altitude by a fraction of a slot. `inclination_deg` may be `SUN_SYNCHRONOUS`. `plane_spacing_deg` is the
+    angle between nodes if the planes do not span the full circle; `node_local_time_h` is the mean local time at which
+    plane 0 crosses the equator northwards, in place of `first_raan_deg`. Nodes and anomalies are those at `epoch` or,
+    without one, at the start of the run, which is `age_s` seconds after it: a `Constellation` fills in both. Raises
+    ValueError for a shell that cannot exist.
     """
 
     name: str
@@ -77,7 +77,7 @@ class WalkerShell:
 
     @property
     def altitudes_km(self) -> tuple[float, ...]:
-        """All altitudes, also when there is one."""
+        """The shell's altitudes as a tuple, even if there is only one."""
         return self.altitude_km if isinstance(self.altitude_km, tuple) else (self.altitude_km,)
 
     @property
@@ -98,13 +98,16 @@ class WalkerShell:
 
     @property
     def goes_round(self) -> bool:
-        """True if the last plane is followed by the first, and both fly the same way there."""
+        """True if the planes span the full circle, so that the last and the first are neighbours flying in one
+        direction."""
         return self.pattern == "walker_delta" and self.plane_spacing_deg is None
 
 
 def walker_models(shell: WalkerShell, start: datetime, some: Iterable[int] | None = None) -> Iterator[Satrec]:
-    """One SGP4 model after the other, plane-major, of all satellites or of some by their numbers. The epoch of the
-    elements is the shell's or, if it has none, `start` (UTC)."""
+    """Yield the SGP4 models of a shell's satellites in plane-major order, or only those with the indices `some`.
+
+    The epoch of the elements is the shell's own or, if it has none, `start` (UTC).
+    """
     epoch = shell.epoch or start
     epoch_days = (epoch.replace(tzinfo=None) - SGP4_DAY_ZERO).total_seconds() / DAY_S
     around = shell.planes * shell.satellites_per_plane
@@ -112,7 +115,8 @@ def walker_models(shell: WalkerShell, start: datetime, some: Iterable[int] | Non
 
     @cache
     def orbit(level: int) -> tuple[float, float, float]:
-        """The inclination and mean motion at an altitude, and how far its satellites are ahead."""
+        """Return inclination, mean motion and phase lead (in units of 360/T degrees) at the altitude with
+        this index."""
         altitude_km = shell.altitudes_km[level]
         inclination_deg = inclination_at(shell.inclination_deg, altitude_km)
         ahead = level * shell.planes / len(shell.altitudes_km)
@@ -138,8 +142,8 @@ def walker_models(shell: WalkerShell, start: datetime, some: Iterable[int] | Non
 
 @cache
 def inclination_at(inclination_deg: float | str, altitude_km: float) -> float:
-    """The inclination in degrees of a circular orbit. A sun-synchronous one is inclined so that SGP4 moves its node
-    with the mean Sun."""
+    """Return the inclination in degrees of a circular orbit. A sun-synchronous one is inclined so that SGP4 moves its
+    node with the mean Sun."""
     if not isinstance(inclination_deg, str):
         return inclination_deg
     cosine = -0.1
@@ -150,12 +154,12 @@ def inclination_at(inclination_deg: float | str, altitude_km: float) -> float:
 
 
 def mean_orbit(altitude_km: float, inclination_deg: float) -> Satrec:
-    """A model of a circular orbit, for the rates at which SGP4 moves its node, perigee and anomaly."""
+    """Build the SGP4 model of a circular orbit, from which the rates of node, perigee and anomaly can be read."""
     return _circular(0.0, radians(inclination_deg), 0.0, 0.0, kozai_mean_motion_rad_min(altitude_km, inclination_deg))
 
 
 def kozai_mean_motion_rad_min(altitude_km: float, inclination_deg: float) -> float:
-    """The mean motion to hand to SGP4 so that its Brouwer mean semi-major axis is as asked; circular orbits.
+    """Return the Kozai mean motion for which SGP4's Brouwer mean semi-major axis gives a circular orbit this altitude.
 
     Inverts `initl` of Vallado et al., "Revisiting Spacetrack Report #3" (AIAA 2006-6753), by iteration: the
     correction is of the order of J2, so each round gains about three digits.
