@@ -18,7 +18,7 @@ from quorbit.network.delay_map import Outage
 from quorbit.network.routes.handover import Choices, Handover
 from quorbit.network.routes.routing_nodes import RoutingNodes
 from quorbit.network.space.constants import SECOND_NS
-from quorbit.network.space.isl import NO_PAIRS, among, lengths_km
+from quorbit.network.space.isl import NO_PAIRS, lengths_km, pairs_in
 from quorbit.network.space.links import LinkRates, Links, Topology
 
 BEGIN, END = 2, 3
@@ -86,7 +86,7 @@ def _at_once(topology: Topology, standing: IntArray, acquisition_ns: int, times_
     """Lasers and ground links where every link within its limits is there: all times together."""
     track_km = topology.constellation.tracks_itrs_km(times_ns / SECOND_NS)
     lasers, ground = [_none()], [_none()]
-    permanent = among(standing, topology.permanent)
+    permanent = pairs_in(standing, topology.permanent)
     serving = np.flatnonzero(topology.ground.serving(len(track_km)))
     at_once = max(1, _AT_ONCE // len(times_ns))
     for first in range(0, len(standing), at_once):

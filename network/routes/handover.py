@@ -19,7 +19,7 @@ from quorbit.network.cache import Cache
 from quorbit.network.delay_map import Outage
 from quorbit.network.routes.isl_cache import KEPT, LaserMemory, Lasers
 from quorbit.network.space.constants import SECOND_NS
-from quorbit.network.space.isl import NO_PAIRS, among, unique_pairs
+from quorbit.network.space.isl import NO_PAIRS, pairs_in, unique_pairs
 from quorbit.network.space.links import Links, Topology
 
 
@@ -158,8 +158,8 @@ class Handover:
 
     def _note(self, chosen_ns: int, before: Links, links: Links) -> None:
         held = self.lasers(self.choices.last_ns(chosen_ns - 1)).held
-        handovers = len(links.gsl) - int(among(links.gsl, before.gsl).sum())
-        acquisitions = len(links.isl) - int(among(links.isl, held).sum())
+        handovers = len(links.gsl) - int(pairs_in(links.gsl, before.gsl).sum())
+        acquisitions = len(links.isl) - int(pairs_in(links.isl, held).sum())
         self._turns[chosen_ns] = Turn(handovers, acquisitions, len(links.isl))
 
     def over(self, topology: Topology) -> Handover:
@@ -196,7 +196,7 @@ class Handover:
         standing = np.ones(len(pairs), dtype=np.bool_)
         for later_ns, earlier in zip(window_ns, known[1:], strict=False):
             if not np.array_equal(earlier.held, pairs):
-                new = standing & ~among(pairs, earlier.held)
+                new = standing & ~pairs_in(pairs, earlier.held)
                 carries_ns[new] = later_ns + self.acquisition_ns
                 standing &= ~new
         return carries_ns
@@ -211,11 +211,11 @@ class Handover:
         if known_ns is None:
             return None
         before, pairs = self.lasers(before_ns), self.lasers(chosen_ns).pairs
-        held, stayed = among(pairs, before.held), among(pairs, before.pairs)
+        held, stayed = pairs_in(pairs, before.held), pairs_in(pairs, before.pairs)
         if (held & ~stayed).any():
             return None
         carries_ns = np.zeros(len(pairs), dtype=np.int64)
-        carries_ns[stayed] = known_ns[among(before.pairs, pairs)]  # both ascend
+        carries_ns[stayed] = known_ns[pairs_in(before.pairs, pairs)]  # both ascend
         carries_ns[carries_ns <= chosen_ns] = 0
         carries_ns[~held] = chosen_ns + self.acquisition_ns
         return carries_ns
@@ -242,10 +242,10 @@ class Handover:
     def _choose(self, at_ns: int, existing: IntArray) -> Lasers:
         down = self._down(at_ns)
         pairs = self._topology.isl_at(at_ns / SECOND_NS, down, existing)
-        absent = self._topology.permanent[~among(self._topology.permanent, pairs)]
+        absent = self._topology.permanent[~pairs_in(self._topology.permanent, pairs)]
         held = unique_pairs(np.concatenate((pairs, absent))) if len(absent) else pairs
         if down is not None:
-            held = held[~(down[held[:, 0]] | down[held[:, 1]] | among(held, self._cut(at_ns)))]
+            held = held[~(down[held[:, 0]] | down[held[:, 1]] | pairs_in(held, self._cut(at_ns)))]
         return Lasers(pairs, held)
 
     def _down(self, at_ns: int) -> BoolArray | None:

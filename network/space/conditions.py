@@ -19,7 +19,7 @@ from quorbit.network.space.constants import SECOND_NS
 if TYPE_CHECKING:
     from quorbit.network.space.constellation import (
         Constellation,
-        Flying,
+        Propagator,
     )  # brings skyfield; a scenario is read without it
 
 SAMPLE_S: Final = 30
@@ -41,13 +41,13 @@ class Condition(ABC):
     """Clause for the reference page that says when the condition holds for a satellite."""
 
     @abstractmethod
-    def excess(self, constellation: Flying, satellites: IntArray, at_s: float) -> FloatArray:
+    def excess(self, constellation: Propagator, satellites: IntArray, at_s: float) -> FloatArray:
         """Return the margin by which each satellite meets the condition, float64[n].
 
         The margin is positive where the condition holds, and continuous in time. It is NaN where SGP4 fails.
         """
 
-    def holds(self, constellation: Flying, satellites: IntArray, at_s: float) -> BoolArray:
+    def holds(self, constellation: Propagator, satellites: IntArray, at_s: float) -> BoolArray:
         """Return whether the condition holds for each satellite `at_s` seconds after the start, bool[n]."""
         return np.greater(self.excess(constellation, satellites, at_s), 0)
 
@@ -59,7 +59,7 @@ class Shadow(Condition):
     name = "shadow"
     does = "the Earth hides at least half of the Sun from it"
 
-    def excess(self, constellation: Flying, satellites: IntArray, at_s: float) -> FloatArray:
+    def excess(self, constellation: Propagator, satellites: IntArray, at_s: float) -> FloatArray:
         """Return how far the Sun's centre is behind the Earth's limb, in radians."""
         from quorbit.network.space.sunlight import shadow_depth_rad, sun_itrs_km
 
@@ -77,7 +77,7 @@ class Belt(Condition):
     protons_per_cm2_s: Annotated[FromOne, "Proton flux threshold"] = 100
     """Flux of trapped protons over 30 MeV, per cm² and second, above which radiation counts as strong."""
 
-    def excess(self, constellation: Flying, satellites: IntArray, at_s: float) -> FloatArray:
+    def excess(self, constellation: Propagator, satellites: IntArray, at_s: float) -> FloatArray:
         """Return sqrt(flux) - sqrt(threshold). The square root is smoother than the flux itself."""
         from quorbit.network.space.radiation import trapped_protons
 
@@ -102,12 +102,12 @@ def windows(
     up to `looked_back_s` earlier. One that is open at `end_ns` is cut there. Edges are rounded to milliseconds, so that
     floating-point differences do not move them. They are accurate to 5 ms for eclipses, and to 1 s for radiation.
     """
-    flying, everybody = constellation.few(satellites), np.arange(len(satellites))
+    flying, indices = constellation.subset(satellites), np.arange(len(satellites))
     first, last = begin_ns // (SAMPLE_S * SECOND_NS) - 1, -(-end_ns // (SAMPLE_S * SECOND_NS)) + 1
     earliest = first - int(looked_back_s // SAMPLE_S)
 
     def sample(step: int) -> FloatArray:
-        return np.nan_to_num(condition.excess(flying, everybody, float(step * SAMPLE_S)), nan=-1.0)
+        return np.nan_to_num(condition.excess(flying, indices, float(step * SAMPLE_S)), nan=-1.0)
 
     rows = [sample(step) for step in range(first, last + 1)]
     unbroken = (rows[0] > 0) & (rows[1] > 0)
@@ -115,7 +115,7 @@ def windows(
         first -= 1
         rows.insert(0, sample(first))
         unbroken &= rows[0] > 0
-    satellite, at_s = _edges(np.array(rows))
+    satellite, at_s = _find_sign_changes(np.array(rows))
     at_ns = np.rint((first + at_s) * (SAMPLE_S * SECOND_NS / _MS_NS)).astype(np.int64) * _MS_NS
     found: list[list[tuple[int, int]]] = [[] for _ in satellites]
     for number, opens, closes in zip(satellite[::2].tolist(), at_ns[::2].tolist(), at_ns[1::2].tolist(), strict=True):
@@ -124,7 +124,7 @@ def windows(
     return found
 
 
-def _edges(excess: FloatArray) -> tuple[IntArray, FloatArray]:
+def _find_sign_changes(excess: FloatArray) -> tuple[IntArray, FloatArray]:
     """Find the sign changes in each column of `excess`, float64[samples, satellites].
 
     Returns their satellite indices and fractional sample indices, sorted by satellite. A positive first or last sample

@@ -36,7 +36,7 @@ class ElementShell:
 Shell = WalkerShell | ElementShell
 
 
-PORTION: Final = 20_000
+BATCH_SIZE: Final = 20_000
 """Number of SGP4 models that are built and propagated in one batch. An unbatched model needs an extra kilobyte."""
 
 
@@ -54,39 +54,39 @@ class _Fleet:
     warnings: tuple[str, ...] = ()
 
 
-TIMES_KEPT: Final = 4
+CACHED_TIMES: Final = 4
 """Number of times for which positions are cached. Link selection looks ahead to a time that is requested
 again later."""
 
 
-class Flying:
+class Propagator:
     """A set of satellites whose positions SGP4 computes for any time after an epoch."""
 
     def __init__(self, epoch: Epoch, models: Iterable[SatrecArray], count: int) -> None:
         """Store the `models` of `count` satellites. They are consumed lazily, because building a million
         takes seconds."""
         self.epoch = epoch
-        self._portions = models
+        self._batches = models
         self._count = count
         self._itrs_km: Cache[tuple[float, float], FloatArray] = Cache(limit=2)
-        self._teme_km: Cache[float, FloatArray] = Cache(limit=TIMES_KEPT)
+        self._teme_km: Cache[float, FloatArray] = Cache(limit=CACHED_TIMES)
 
     def __len__(self) -> int:
         return self._count
 
     @cached_property
     def _models(self) -> list[SatrecArray]:
-        return list(self._portions)
+        return list(self._batches)
 
     def positions_teme_km(self, at_s: float) -> FloatArray:
         """Return positions in SGP4's inertial frame, float64[n, 3], read-only. NaN where SGP4 fails, as after decay."""
         position_km = self._teme_km.get(at_s)
         if position_km is None:
-            position_km = self._moved_km(at_s)
+            position_km = self._propagate_km(at_s)
             self._teme_km.put(at_s, position_km).setflags(write=False)
         return position_km
 
-    def _moved_km(self, at_s: float) -> FloatArray:
+    def _propagate_km(self, at_s: float) -> FloatArray:
         day, fraction = (np.array([part]) for part in self.epoch.utc_days(at_s))
         position_km = np.empty((len(self), 3))
         begin = 0
@@ -112,7 +112,7 @@ class Flying:
             self._itrs_km.put(times_s, position_km).setflags(write=False)
         return position_km
 
-    def courses_itrs(self, at_s: Sequence[float] | FloatArray) -> Iterator[tuple[slice, FloatArray, FloatArray]]:
+    def state_batches_itrs(self, at_s: Sequence[float] | FloatArray) -> Iterator[tuple[slice, FloatArray, FloatArray]]:
         """Yield (satellite slice, positions in km, velocities in km/s) for each batch of satellites.
 
         Both arrays are Earth-fixed and float64[k, times, 3]. Positions are NaN where SGP4 fails.
@@ -122,20 +122,22 @@ class Flying:
         angle_rad = self.epoch.sidereal_angles_rad(times_s)
         begin = 0
         for models in self._models:
-            errors, place_km, velocity_km_s = models.sgp4(day, fraction)
-            place_km[errors != 0] = np.nan
-            place_km, velocity_km_s = (itrs_from_teme(each, angle_rad) for each in (place_km, velocity_km_s))
-            velocity_km_s[..., 0] += EARTH_TURNS_RAD_S * place_km[..., 1]
-            velocity_km_s[..., 1] -= EARTH_TURNS_RAD_S * place_km[..., 0]
-            yield slice(begin, begin + len(errors)), place_km, velocity_km_s
+            errors, position_km, velocity_km_s = models.sgp4(day, fraction)
+            position_km[errors != 0] = np.nan
+            position_km, velocity_km_s = (itrs_from_teme(each, angle_rad) for each in (position_km, velocity_km_s))
+            velocity_km_s[..., 0] += EARTH_TURNS_RAD_S * position_km[..., 1]
+            velocity_km_s[..., 1] -= EARTH_TURNS_RAD_S * position_km[..., 0]
+            yield slice(begin, begin + len(errors)), position_km, velocity_km_s
             begin += len(errors)
 
     def tracks_itrs_km(self, times_s: FloatArray) -> FloatArray:
         """Return Earth-fixed positions at many times, float64[n, times, 3]. NaN where SGP4 fails."""
-        return np.concatenate([np.empty((0, len(times_s), 3)), *(place for _, place, _ in self.courses_itrs(times_s))])
+        return np.concatenate(
+            [np.empty((0, len(times_s), 3)), *(place for _, place, _ in self.state_batches_itrs(times_s))]
+        )
 
 
-class Constellation(Flying):
+class Constellation(Propagator):
     """All satellites of a scenario, shell after shell; a Walker shell is in plane-major order.
 
     There is no object for a satellite. Arrays are indexed by satellite:
@@ -196,9 +198,9 @@ class Constellation(Flying):
         number = self.number_of(shell)
         return np.arange(self._first[number], self._first[number + 1])
 
-    def few(self, satellites: IntArray) -> Flying:
+    def subset(self, satellites: IntArray) -> Propagator:
         """Return only these satellites, in this order, so that they can be propagated without the others."""
-        return Flying(self.epoch, _portions(self._models_of(satellites)), len(satellites))
+        return Propagator(self.epoch, _batch_models(self._models_of(satellites)), len(satellites))
 
     def _models_of(self, satellites: IntArray) -> Iterator[Satrec]:
         for number, some in groupby(satellites.tolist(), key=lambda satellite: int(self.shell_of[satellite])):
@@ -210,10 +212,10 @@ class Constellation(Flying):
                 yield from (models[place] for place in places)
 
 
-def _portions(models: Iterable[Satrec]) -> Iterator[SatrecArray]:
+def _batch_models(models: Iterable[Satrec]) -> Iterator[SatrecArray]:
     """Batch SGP4 models into arrays. An array copies its models, so each batch is freed before the next is built."""
     models = iter(models)
-    while portion := list(islice(models, PORTION)):
+    while portion := list(islice(models, BATCH_SIZE)):
         yield SatrecArray(portion)
 
 
@@ -232,14 +234,14 @@ def _at_epoch(shell: WalkerShell, start: Epoch) -> WalkerShell:
 def _walker_fleet(shell: WalkerShell, start: datetime) -> _Fleet:
     plane, index = np.divmod(np.arange(shell.count), shell.satellites_per_plane)
     names = WalkerNames(shell.name, shell.all_planes, shell.satellites_per_plane)
-    return _Fleet(names, _portions(walker_models(shell, start)), plane, index)
+    return _Fleet(names, _batch_models(walker_models(shell, start)), plane, index)
 
 
 def _element_fleet(shell: ElementShell, epoch: Epoch) -> _Fleet:
     found = fleet_at(shell.file, epoch.start)
     return _Fleet(
         tuple(f"sat/{shell.name}/{name}" for name in found.names),
-        list(_portions(found.models)),
+        list(_batch_models(found.models)),
         found.planes.plane_of,
         np.array(found.place, dtype=np.int64),
         found.planes,

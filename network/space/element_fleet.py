@@ -21,11 +21,11 @@ from quorbit.network.text_files import once
 STALE_EPOCH_DAYS: Final = 14.0
 """SGP4 elements drift by kilometres a day; beyond two weeks positions are only indicative."""
 
-GREATEST_CHANGE: Final = 0.015
+MAX_AXIS_CHANGE: Final = 0.015
 """Largest accepted relative change of the semi-major axis since the epoch (100 km in a low orbit). A larger change
 means that SGP4 has extrapolated a raising or lowering manoeuvre for too long."""
 
-NAMED: Final = 3
+MAX_NAMES_SHOWN: Final = 3
 """Number of satellites that a warning lists by name."""
 
 
@@ -57,14 +57,14 @@ def fleet_at(file: Path, start: datetime) -> ElementFleet:
     Raises ValueError if the file is invalid or no satellite is usable, and OSError if it cannot be read.
     """
     found = read_elements(file)
-    nearest = _nearest(found.names, found.models, start)
+    nearest = _nearest_epoch_sets(found.names, found.models, start)
     day, fraction = Epoch(start).utc_days(0.0)
-    grounded = {name: _why_not(found.models[place], day, fraction) for name, place in nearest.items()}
-    flying = {name: place for name, place in nearest.items() if not grounded[name]}
+    reasons = {name: _reason_unusable(found.models[place], day, fraction) for name, place in nearest.items()}
+    flying = {name: place for name, place in nearest.items() if not reasons[name]}
     if not flying:
         when = f"{start:%Y-%m-%dT%H:%M:%SZ}"
         raise ValueError(
-            f"{file}: none of its {len(nearest)} satellites can be flown at the start {when}: {_why(grounded)}"
+            f"{file}: none of its {len(nearest)} satellites is usable at the start {when}: {_format_reasons(reasons)}"
         )
     models = tuple(found.models[place] for place in flying.values())
     return ElementFleet(
@@ -75,11 +75,11 @@ def fleet_at(file: Path, start: datetime) -> ElementFleet:
         planes=recognise_planes(MeanElements.of(models)),
         left_out=frozenset(nearest.keys() - flying.keys()),
         unused=frozenset(range(len(found.models))) - frozenset(flying.values()),
-        warnings=(*found.warnings, *_warnings(file, start, models, grounded, len(found.models))),
+        warnings=(*found.warnings, *_warnings(file, start, models, reasons, len(found.models))),
     )
 
 
-def _nearest(names: tuple[str, ...], models: tuple[Satrec, ...], start: datetime) -> dict[str, int]:
+def _nearest_epoch_sets(names: tuple[str, ...], models: tuple[Satrec, ...], start: datetime) -> dict[str, int]:
     """Map each satellite to the index of its element set whose epoch is nearest to `start`.
 
     The result is sorted by index. On a tie, the later set in the file wins.
@@ -93,7 +93,7 @@ def _nearest(names: tuple[str, ...], models: tuple[Satrec, ...], start: datetime
     return dict(sorted(places.items(), key=lambda item: item[1]))
 
 
-def _why_not(model: Satrec, day: float, fraction: float) -> str:
+def _reason_unusable(model: Satrec, day: float, fraction: float) -> str:
     """Return the reason why an element set is unusable at the given Julian date, or "" if it is usable."""
     refused = "refused by SGP4"
     if model.sgp4(model.jdsatepoch, model.jdsatepochF)[0]:
@@ -104,19 +104,19 @@ def _why_not(model: Satrec, day: float, fraction: float) -> str:
     now_km = model.am * model.radiusearthkm
     if now_km < EARTH_EQUATORIAL_RADIUS_KM + LOWEST_ALTITUDE_KM:
         return f"with a mean altitude below {LOWEST_ALTITUDE_KM:g} km"
-    if abs(now_km / once_km - 1) > GREATEST_CHANGE:
+    if abs(now_km / once_km - 1) > MAX_AXIS_CHANGE:
         return "whose orbit cannot be foreseen for so long"
     return ""
 
 
 def _warnings(
-    file: Path, start: datetime, flown: Sequence[Satrec], grounded: Mapping[str, str], sets: int
+    file: Path, start: datetime, flown: Sequence[Satrec], reasons: Mapping[str, str], sets: int
 ) -> Iterator[str]:
-    if len(flown) < len(grounded):
-        yield f"{file}: {len(grounded) - len(flown)} of {len(grounded)} satellites left out: {_why(grounded)}"
-    if sets > len(grounded):
+    if len(flown) < len(reasons):
+        yield f"{file}: {len(reasons) - len(flown)} of {len(reasons)} satellites left out: {_format_reasons(reasons)}"
+    if sets > len(reasons):
         yield (
-            f"{file}: {sets - len(grounded)} of {sets} element sets are not flown: of several sets of one satellite it"
+            f"{file}: {sets - len(reasons)} of {sets} element sets are not flown: of several sets of one satellite it"
             " is the one nearest to the start"
         )
     ages = [abs((epoch_of(model) - start).total_seconds()) / DAY_S for model in flown]
@@ -127,13 +127,13 @@ def _warnings(
         )
 
 
-def _why(grounded: Mapping[str, str]) -> str:
+def _format_reasons(reasons: Mapping[str, str]) -> str:
     """Format the reasons for dropping satellites, each with a count and the first few names."""
     causes: dict[str, list[str]] = {}
-    for name, cause in grounded.items():
+    for name, cause in reasons.items():
         causes.setdefault(cause, []).append(name)
     causes.pop("", None)
     return ", ".join(
-        f"{len(names)} {cause} ({', '.join(names[:NAMED])}{', …' if len(names) > NAMED else ''})"
+        f"{len(names)} {cause} ({', '.join(names[:MAX_NAMES_SHOWN])}{', …' if len(names) > MAX_NAMES_SHOWN else ''})"
         for cause, names in causes.items()
     )

@@ -18,7 +18,7 @@ OTHER_THEORIES: Final = 4
 
 
 @dataclass(frozen=True)
-class Findings:
+class ParsedElements:
     """The result of parsing element sets. Mistakes and warnings are (line or record number, message) pairs."""
 
     models: list[Satrec] = field(default_factory=list)

@@ -17,7 +17,7 @@ from typing import Final
 import numpy as np
 from sgp4.api import Satrec
 
-from quorbit.network.space.element_set import Findings, epoch_of
+from quorbit.network.space.element_set import ParsedElements, epoch_of
 from quorbit.network.space.identities import satellite_names
 from quorbit.network.space.omm import read_omm
 from quorbit.network.space.omm_records import csv_records, json_records, kvn_records, xml_records
@@ -58,7 +58,7 @@ def read_elements(file: Path) -> ElementSets:
     OSError if the file cannot be read.
     """
     try:
-        found, said = _findings(file)
+        found, warnings = _parse_file(file)
     except TableError:
         raise  # it names the file and the line already
     except ValueError as error:
@@ -70,7 +70,7 @@ def read_elements(file: Path) -> ElementSets:
     if not found.models:
         raise ValueError(f"{file}: holds no element set; what is read is {FORMS}")
     names = satellite_names(found.models)
-    return ElementSets(tuple(found.models), names, (*said, *_warnings(file, found, names)))
+    return ElementSets(tuple(found.models), names, (*warnings, *_warnings(file, found, names)))
 
 
 def median_epoch(files: Iterable[Path]) -> datetime:
@@ -84,7 +84,7 @@ def median_epoch(files: Iterable[Path]) -> datetime:
     return datetime.fromtimestamp(round(float(np.median(epochs))), tz=UTC)
 
 
-def _findings(file: Path) -> tuple[Findings, Sequence[str]]:
+def _parse_file(file: Path) -> tuple[ParsedElements, Sequence[str]]:
     """Detect the format of an element file and parse it. Returns the result and warnings about guesses made in reading.
 
     Raises ValueError if the file as a whole is unreadable.
@@ -109,7 +109,7 @@ def _findings(file: Path) -> tuple[Findings, Sequence[str]]:
     return found, [] if content.warning is None else [content.warning]
 
 
-def _warnings(file: Path, found: Findings, names: Iterable[str]) -> Iterator[str]:
+def _warnings(file: Path, found: ParsedElements, names: Iterable[str]) -> Iterator[str]:
     """Yield warnings about incomplete records and about catalogue numbers that several satellites share."""
     yield from (f"{file}:{place}: {what}" for place, what in found.warnings[:MISTAKES_SHOWN])
     if len(found.warnings) > MISTAKES_SHOWN:

@@ -53,7 +53,7 @@ class GroundStation:
 
 def positions_itrs_km(stations: Sequence[GroundStation]) -> FloatArray:
     """Convert the stations' geodetic coordinates to Earth-fixed positions, float64[m, 3] (Bowring; exact)."""
-    latitude, longitude, altitude_km = _places(stations)
+    latitude, longitude, altitude_km = _geodetic_coordinates(stations)
     e2 = EARTH_FLATTENING * (2 - EARTH_FLATTENING)
     normal_km = EARTH_EQUATORIAL_RADIUS_KM / np.sqrt(1 - e2 * np.sin(latitude) ** 2)
     across_km = (normal_km + altitude_km) * np.cos(latitude)
@@ -63,12 +63,14 @@ def positions_itrs_km(stations: Sequence[GroundStation]) -> FloatArray:
 
 def up_vectors(stations: Sequence[GroundStation]) -> FloatArray:
     """Return each station's Earth-fixed unit vector normal to the ellipsoid, float64[m, 3]."""
-    latitude, longitude, _ = _places(stations)
+    latitude, longitude, _ = _geodetic_coordinates(stations)
     across = np.cos(latitude)
     return np.column_stack((across * np.cos(longitude), across * np.sin(longitude), np.sin(latitude)))
 
 
-def look(station_itrs_km: FloatArray, up: FloatArray, satellite_itrs_km: FloatArray) -> tuple[FloatArray, FloatArray]:
+def range_and_sine(
+    station_itrs_km: FloatArray, up: FloatArray, satellite_itrs_km: FloatArray
+) -> tuple[FloatArray, FloatArray]:
     """Return the slant range in km and the sine of the elevation for k station-satellite pairs, float64[k] each."""
     line_km = satellite_itrs_km - station_itrs_km
     range_km = np.sqrt(dots(line_km, line_km))
@@ -78,7 +80,7 @@ def look(station_itrs_km: FloatArray, up: FloatArray, satellite_itrs_km: FloatAr
 def above_horizon(station_itrs_km: FloatArray, up: FloatArray, satellite_itrs_km: FloatArray) -> IntArray:
     """Return the (station, satellite) pairs with the satellite above the horizon, to within 1 m, int64[k, 2].
 
-    This is a cheap prefilter over all pairs. Use `look` for the exact range and elevation.
+    This is a cheap prefilter over all pairs. Use `range_and_sine` for the exact range and elevation.
     """
     horizon_km = dots(up, station_itrs_km) - 0.001
     return np.argwhere(up @ satellite_itrs_km.T > horizon_km[:, None])
@@ -86,11 +88,11 @@ def above_horizon(station_itrs_km: FloatArray, up: FloatArray, satellite_itrs_km
 
 def elevation_deg(station: GroundStation, satellite_itrs_km: FloatArray) -> FloatArray:
     """Return the elevation of each satellite above a station's horizon, float64[n]."""
-    _, sine = look(positions_itrs_km([station]), up_vectors([station]), satellite_itrs_km)
+    _, sine = range_and_sine(positions_itrs_km([station]), up_vectors([station]), satellite_itrs_km)
     return np.asarray(np.degrees(np.arcsin(np.clip(sine, -1.0, 1.0))))
 
 
-def _places(stations: Sequence[GroundStation]) -> tuple[FloatArray, FloatArray, FloatArray]:
+def _geodetic_coordinates(stations: Sequence[GroundStation]) -> tuple[FloatArray, FloatArray, FloatArray]:
     """Return the stations' latitudes and longitudes in radians, and their altitudes in km."""
     latitude = np.radians(np.array([station.latitude_deg for station in stations], dtype=np.float64))
     longitude = np.radians(np.array([station.longitude_deg for station in stations], dtype=np.float64))

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
-from quorbit.network.space.ground import GroundStation, above_horizon, look, positions_itrs_km, up_vectors
+from quorbit.network.space.ground import GroundStation, above_horizon, positions_itrs_km, range_and_sine, up_vectors
 from quorbit.network.space.isl import NO_PAIRS
-from quorbit.network.space.terminals import admitted
+from quorbit.network.space.terminals import grant_terminals
 
 if TYPE_CHECKING:
     from quorbit.network.space.constellation import Constellation  # brings skyfield; a scenario is read without it
 
-LOOKS_AT_ONCE: Final = 4_000_000
+PAIRS_PER_BLOCK: Final = 4_000_000
 """Number of station-satellite pairs held in memory together: about 100 MB."""
 
 LOOK_AHEAD_S: Final = 10.0
@@ -46,7 +46,7 @@ class GslPolicy:
 
 
 @dataclass(frozen=True, eq=False)
-class _Sight:
+class _VisiblePairs:
     """Visible (station, satellite) pairs in ascending order, with their ranges and the sines of their elevations."""
 
     pairs: IntArray
@@ -84,7 +84,7 @@ class GroundSegment:
     def in_sight(self, station: int, track_km: FloatArray) -> tuple[BoolArray, FloatArray]:
         """Return a satellite's visibility, bool[t], and range, float64[t], from `station` along its track, float64[t,
         3]."""
-        range_km, sine = look(self.position_km[station], self.up[station], track_km)
+        range_km, sine = range_and_sine(self.position_km[station], self.up[station], track_km)
         seen: BoolArray = self._margin(range_km, sine, np.array(station)) >= 0.0
         return seen, range_km
 
@@ -106,18 +106,18 @@ class GroundSegment:
             dishes = satellites if self._rule.everything else self._policy.best
             room = np.repeat([dishes, self._policy.terminals], [stations, satellites])
             nodes = np.column_stack((station, stations + satellite))
-            order = order[admitted(nodes[order], room)]
+            order = order[grant_terminals(nodes[order], room)]
         return np.asarray(sight.pairs[np.sort(order)])
 
     def remaining_s(self, at_s: float, pairs: IntArray) -> FloatArray:
         """Return how long each pair that is visible at `at_s` stays visible, float64[k], capped at `LONGEST_PASS_S`."""
         left_s = np.full(len(pairs), LONGEST_PASS_S)
         still = np.arange(len(pairs))
-        before = self._margin(*self._looks(pairs, at_s), pairs[:, 0])
+        before = self._margin(*self._range_and_sine_at(pairs, at_s), pairs[:, 0])
         for step in range(1, round(LONGEST_PASS_S / LOOK_AHEAD_S) + 1):
             if not len(still):
                 break
-            now = self._margin(*self._looks(pairs[still], at_s + step * LOOK_AHEAD_S), pairs[still, 0])
+            now = self._margin(*self._range_and_sine_at(pairs[still], at_s + step * LOOK_AHEAD_S), pairs[still, 0])
             sets = ~(now >= 0.0)
             # If SGP4 fails for a satellite, its pass ends at the previous step.
             share = np.nan_to_num(before[sets] / (before[sets] - now[sets]))
@@ -148,13 +148,13 @@ class GroundSegment:
     def margin(self, satellite_km: FloatArray, station: int) -> FloatArray:
         """Return the visibility margin from `station` for satellite positions, float64[k, 3]. Negative means out of
         view."""
-        range_km, sine = look(self.position_km[station], self.up[station], satellite_km)
+        range_km, sine = range_and_sine(self.position_km[station], self.up[station], satellite_km)
         return self._margin(range_km, sine, np.full(len(satellite_km), station))
 
-    def _looks(self, pairs: IntArray, at_s: float) -> tuple[FloatArray, FloatArray]:
+    def _range_and_sine_at(self, pairs: IntArray, at_s: float) -> tuple[FloatArray, FloatArray]:
         station, satellite = pairs.T
         position_km = self._constellation.positions_itrs_km(at_s)[satellite]
-        return look(self.position_km[station], self.up[station], position_km)
+        return range_and_sine(self.position_km[station], self.up[station], position_km)
 
     def _margin(self, range_km: FloatArray, sine: FloatArray, station: IntArray) -> FloatArray:
         """Return a unitless visibility margin for each station-satellite pair, float64[k]. Negative means out
@@ -163,21 +163,21 @@ class GroundSegment:
             return sine - self._lowest_sine[station]
         return np.minimum(1.0 - range_km / self._policy.max_range_km, sine)
 
-    def _sight(self, satellite_km: FloatArray) -> _Sight:
+    def _sight(self, satellite_km: FloatArray) -> _VisiblePairs:
         if self._chosen is not None:
             satellite_km = satellite_km[self._chosen]
-        blocks = max(1, -(-len(self.position_km) * len(satellite_km) // LOOKS_AT_ONCE))
+        blocks = max(1, -(-len(self.position_km) * len(satellite_km) // PAIRS_PER_BLOCK))
         found = [
             self._visible(block, satellite_km)
             for block in np.array_split(np.arange(len(self.position_km)), blocks)
             if len(block)
         ]
         if not found:
-            return _Sight(NO_PAIRS, np.empty(0), np.empty(0))
+            return _VisiblePairs(NO_PAIRS, np.empty(0), np.empty(0))
         pairs, range_km, sine = (np.concatenate(parts) for parts in zip(*found, strict=True))
         if self._chosen is not None:
             pairs[:, 1] = self._chosen[pairs[:, 1]]
-        return _Sight(pairs, range_km, sine)
+        return _VisiblePairs(pairs, range_km, sine)
 
     def _visible(self, block: IntArray, satellite_km: FloatArray) -> tuple[IntArray, FloatArray, FloatArray]:
         """Return the visible (station, satellite) pairs for the stations in `block`, with range and sine of
@@ -185,7 +185,7 @@ class GroundSegment:
         pairs = above_horizon(self.position_km[block], self.up[block], satellite_km)
         pairs[:, 0] = block[pairs[:, 0]]
         station, satellite = pairs.T
-        range_km, sine = look(self.position_km[station], self.up[station], satellite_km[satellite])
+        range_km, sine = range_and_sine(self.position_km[station], self.up[station], satellite_km[satellite])
         if self._policy.max_range_km is None:
             visible = sine >= self._lowest_sine[station]
         else:
@@ -200,13 +200,13 @@ class GslRule:
     name: str
     does: str
     """Clause for the reference page that says which satellites the rule chooses."""
-    cost: Callable[[GroundSegment, float, _Sight], FloatArray]
+    cost: Callable[[GroundSegment, float, _VisiblePairs], FloatArray]
     """`cost(ground, at_s, sight)` returns the cost of each visible pair, float64[k]. Lower is better."""
     everything: bool = False
     """True if stations link to all the satellites that they see, not to `gsl_best` of them."""
 
 
-def _range_km(ground: GroundSegment, at_s: float, sight: _Sight) -> FloatArray:
+def _range_km(ground: GroundSegment, at_s: float, sight: _VisiblePairs) -> FloatArray:
     return sight.range_km
 
 

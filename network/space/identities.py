@@ -16,9 +16,9 @@ from sgp4.api import Satrec
 from quorbit.network.arrays import FloatArray, IntArray
 from quorbit.network.space.element_set import MINUTES_PER_DAY
 
-AT_ONCE_DAYS: Final = 1 / 1440
+SAME_EPOCH_DAYS: Final = 1 / 1440
 """Epochs that differ by at most this much count as equal."""
-FORESEEN_DAYS: Final = 1.0
+PREDICTABLE_DAYS: Final = 1.0
 """Longest time for which an element set predicts the satellite's position well enough to identify it."""
 TILT_RAD: Final = radians(0.3)
 """Largest accepted angle between a satellite's predicted and actual orbital plane."""
@@ -37,12 +37,14 @@ def satellite_names(models: Sequence[Satrec]) -> tuple[str, ...]:
     names = [str(model.satnum) for model in models]
     for number, own in places.items():
         if len(own) > 1:
-            for place, satellite in zip(own, _tell_apart([models[place] for place in own]).tolist(), strict=True):
+            for place, satellite in zip(
+                own, _assign_to_satellites([models[place] for place in own]).tolist(), strict=True
+            ):
                 names[place] = f"{number}-{satellite + 1}" if satellite else str(number)
     return tuple(names)
 
 
-def _tell_apart(models: Sequence[Satrec]) -> IntArray:
+def _assign_to_satellites(models: Sequence[Satrec]) -> IntArray:
     """Assign element sets that share a catalogue number to satellites, int64[n], numbered by first appearance.
 
     In epoch order, each set joins the satellite with the same designator or, without one, the satellite whose previous
@@ -55,8 +57,8 @@ def _tell_apart(models: Sequence[Satrec]) -> IntArray:
     for place in np.argsort(orbits[:, 0], kind="stable").tolist():
         known = designators[last[:count]]
         named = known * designators[place] > 0
-        later = orbits[place, 0] - orbits[last[:count], 0] > AT_ONCE_DAYS
-        misfit = _misfit(orbits[last[:count]], orbits[place])
+        later = orbits[place, 0] - orbits[last[:count], 0] > SAME_EPOCH_DAYS
+        misfit = _prediction_error(orbits[last[:count]], orbits[place])
         misfit[named & (known == designators[place]) & later] = 0
         misfit[named & (known != designators[place])] = inf
         satellite = int(np.argmin(misfit)) if misfit.min(initial=inf) <= 1 else count
@@ -81,7 +83,7 @@ def _orbits(models: Sequence[Satrec]) -> FloatArray:
     ])  # fmt: skip
 
 
-def _misfit(before: FloatArray, after: FloatArray) -> FloatArray:
+def _prediction_error(before: FloatArray, after: FloatArray) -> FloatArray:
     """Return each earlier set's normalised error in predicting `after`, float64[n]. Above 1 means another satellite."""
     days = after[0] - before[:, 0]
     node_rad, phase_rad = (before[:, 2:4] + before[:, 4:] * days[:, None]).T
@@ -90,7 +92,7 @@ def _misfit(before: FloatArray, after: FloatArray) -> FloatArray:
     apart_rad, tilt_rad = _angles_rad(here, here_now), _angles_rad(pole, pole_now)
     near = np.maximum(apart_rad / (APART_RAD + APART_RAD_PER_DAY * days), tilt_rad / TILT_RAD)
     inclined = np.abs(before[:, 1] - after[1]) / INCLINED_RAD
-    return np.asarray(np.where(days <= FORESEEN_DAYS, near, inclined))
+    return np.asarray(np.where(days <= PREDICTABLE_DAYS, near, inclined))
 
 
 def _angles_rad(one: FloatArray, other: FloatArray) -> FloatArray:

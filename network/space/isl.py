@@ -116,7 +116,7 @@ def closest_approach_km(one_km: FloatArray, other_km: FloatArray) -> FloatArray:
     return np.sqrt(dots(closest_km, closest_km))
 
 
-def standing_pairs(constellation: Constellation, shell: int, policy: IslPolicy) -> IntArray:
+def permanent_pairs(constellation: Constellation, shell: int, policy: IslPolicy) -> IntArray:
     """Return the satellite pairs that a policy fixes for the whole run, int64[k, 2].
 
     `nearest` has none, and `planes` has only those within a plane. Raises ValueError if the policy does not apply to
@@ -243,7 +243,7 @@ def within_plane(constellation: Constellation, pairs: IntArray) -> BoolArray:
     return np.asarray(same_shell & (plane != NO_PLANE) & (plane == constellation.plane_of[other]))
 
 
-def among(pairs: IntArray, others: IntArray) -> BoolArray:
+def pairs_in(pairs: IntArray, others: IntArray) -> BoolArray:
     """Return a mask of the `pairs` that occur in `others`, bool[k]. Both must be normalised by `unique_pairs`."""
     if not len(others):
         return np.zeros(len(pairs), dtype=np.bool_)

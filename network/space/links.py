@@ -17,19 +17,19 @@ from quorbit.network.space.isl import (
     NO_PAIRS,
     IslLimits,
     IslPolicy,
-    among,
     crosses_planes,
     lengths_km,
     nearest_pairs,
-    standing_pairs,
+    pairs_in,
+    permanent_pairs,
     strides_of,
     unique_pairs,
     within_plane,
 )
 from quorbit.network.space.passes import Coverage, coverages
-from quorbit.network.space.plane_links import LASERS, SOON_S, PlaneLinks, Sight
-from quorbit.network.space.strides import Meetings, Strides
-from quorbit.network.space.terminals import admitted
+from quorbit.network.space.plane_links import LASERS, SOON_S, LinkGeometry, PlaneLinks
+from quorbit.network.space.strides import GatewayLinks, Strides
+from quorbit.network.space.terminals import grant_terminals
 from quorbit.network.space.walker import WalkerShell
 
 
@@ -100,9 +100,9 @@ class Topology:
         self._searches: list[tuple[IntArray, IntArray, int]] = []
         self._planes: list[tuple[IntArray, PlaneLinks]] = []
         self._strides: dict[str, tuple[int, Strides]] = {}
-        self._meetings: list[tuple[IntArray, Meetings]] = []
+        self._gateway_links: list[tuple[IntArray, GatewayLinks]] = []
         self.warnings: tuple[str, ...] = ()
-        pairs = [self._add_policy(name, policy) for name, policy in _both_ways(self.rules.isl).items()]
+        pairs = [self._add_policy(name, policy) for name, policy in _make_symmetric(self.rules.isl).items()]
         self._pairs = unique_pairs(np.concatenate([NO_PAIRS, *pairs]))
         self.permanent = self._permanent()
 
@@ -132,7 +132,7 @@ class Topology:
 
         Returns None if the links depend on more than those limits, as when partners are chosen again over time.
         """
-        chosen = self.keeps_lasers or self._strides or self._meetings
+        chosen = self.keeps_lasers or self._strides or self._gateway_links
         if chosen or any(policy.polar_cutoff_deg is not None for policy in self.rules.isl.values()):
             return None
         if any(count < len(there) - (here is there) for here, there, count in self._searches):
@@ -193,20 +193,20 @@ class Topology:
             if len(planes.shell_of):
                 self._planes.append((own, PlaneLinks(planes, self.rules.isl_terminals or LASERS)))
             else:
-                self.warnings += (_planeless(name, len(own), policy),) if len(own) > 1 else ()
+                self.warnings += (_no_planes_warning(name, len(own), policy),) if len(own) > 1 else ()
                 policy = replace(policy, kind="nearest")
         if policy.strides:
-            self._stride(own, name, policy)
-            return standing_pairs(self.constellation, shell, policy)
+            self._add_strides(own, name, policy)
+            return permanent_pairs(self.constellation, shell, policy)
         if policy.searches:
             self._searches.append((own, own, policy.isl_per_satellite))
         for other in policy.links_to:
             if other == name:
                 raise ValueError(f"shell {name}: links_to must name other shells")
             self._searches.append((own, self.constellation.satellites_of(other), 1))
-        return standing_pairs(self.constellation, shell, policy)
+        return permanent_pairs(self.constellation, shell, policy)
 
-    def _stride(self, own: IntArray, name: str, policy: IslPolicy) -> None:
+    def _add_strides(self, own: IntArray, name: str, policy: IslPolicy) -> None:
         """Register a shell under `strides`, whose partners at other altitudes and in other shells change over time."""
         shell = self.constellation.shells[self.constellation.number_of(name)]
         if not isinstance(shell, WalkerShell):
@@ -214,25 +214,25 @@ class Topology:
         self._strides[name] = first, strides = int(own[0]), strides_of(shell, policy)
         for other, (there, known) in self._strides.items():
             if other in policy.links_to:
-                self._meetings.append((np.array([there, first]), Meetings(known, strides)))
+                self._gateway_links.append((np.array([there, first]), GatewayLinks(known, strides)))
 
-    def _slipping(self, at_s: float) -> Iterator[IntArray]:
+    def _drifting_links(self, at_s: float) -> Iterator[IntArray]:
         """Yield the `strides` links at `at_s` between altitudes and between shells, whose ends drift past
         each other."""
         for first, strides in self._strides.values():
             yield from (first + pairs for pairs in strides.between_altitudes(at_s))
-        for firsts, meetings in self._meetings:
+        for firsts, meetings in self._gateway_links:
             yield from (firsts + pairs for pairs in meetings.pairs(at_s))
 
     def _isl(self, at_s: float, position_km: FloatArray, existing: IntArray) -> IntArray:
         limits = self.rules.isl_limits
         found = [nearest_pairs(position_km, here, there, count, limits) for here, there, count in self._searches]
         found += self._in_planes(at_s, position_km, existing)
-        found += self._slipping(at_s)
+        found += self._drifting_links(at_s)
         pairs = unique_pairs(np.concatenate((self._pairs, *found))) if found else self._pairs
         allowed = limits.allow(position_km[pairs[:, 0]], position_km[pairs[:, 1]])
-        allowed &= ~self._cut_off(position_km, pairs)
-        return self._with_terminals(pairs[allowed], position_km, existing)
+        allowed &= ~self._beyond_polar_cutoff(position_km, pairs)
+        return self._allocate_terminals(pairs[allowed], position_km, existing)
 
     def _in_planes(self, at_s: float, position_km: FloatArray, existing: IntArray) -> Iterator[IntArray]:
         """Yield the ISLs at `at_s` of each shell that uses the policy `planes`."""
@@ -241,22 +241,22 @@ class Topology:
         for own, links in self._planes:
             first, last = own[[0, -1]]
             ours = existing[((existing >= first) & (existing <= last)).all(axis=1)]
-            sight = Sight.of(position_km[own], soon_km[own], self.rules.isl_limits)
+            sight = LinkGeometry.of(position_km[own], soon_km[own], self.rules.isl_limits)
             yield first + links.choose(sight, ours - first)
 
-    def _with_terminals(self, pairs: IntArray, position_km: FloatArray, existing: IntArray) -> IntArray:
+    def _allocate_terminals(self, pairs: IntArray, position_km: FloatArray, existing: IntArray) -> IntArray:
         """Keep the pairs that get a terminal at both ends: permanent links first, then existing ones, then the
         shortest."""
         if self.rules.isl_terminals is None:
             return pairs
-        newcomer = 2 - 2 * among(pairs, self.permanent)
-        newcomer[among(pairs, existing) & (newcomer > 0)] = 1
+        newcomer = 2 - 2 * pairs_in(pairs, self.permanent)
+        newcomer[pairs_in(pairs, existing) & (newcomer > 0)] = 1
         length_km = lengths_km(position_km[pairs[:, 0]], position_km[pairs[:, 1]])
         order = np.lexsort((length_km, newcomer))  # stable: equal lengths keep the ascending order of pairs
         room = np.full(len(position_km), self.rules.isl_terminals, dtype=np.int64)
-        return pairs[np.sort(order[admitted(pairs[order], room)])]
+        return pairs[np.sort(order[grant_terminals(pairs[order], room)])]
 
-    def _cut_off(self, position_km: FloatArray, pairs: IntArray) -> BoolArray:
+    def _beyond_polar_cutoff(self, position_km: FloatArray, pairs: IntArray) -> BoolArray:
         """Return a mask of the cross-plane pairs that have an end beyond their shell's polar cut-off, bool[k]."""
         cut = np.zeros(len(pairs), dtype=np.bool_)
         for name, policy in self.rules.isl.items():
@@ -270,7 +270,7 @@ class Topology:
         return cut
 
 
-def _both_ways(isl: Mapping[str, IslPolicy]) -> dict[str, IslPolicy]:
+def _make_symmetric(isl: Mapping[str, IslPolicy]) -> dict[str, IslPolicy]:
     """Make `links_to` symmetric among the shells under `strides`, because a link needs a terminal at both ends."""
     linked = {(name, other) for name, policy in isl.items() if policy.strides for other in policy.links_to}
     return {
@@ -281,7 +281,7 @@ def _both_ways(isl: Mapping[str, IslPolicy]) -> dict[str, IslPolicy]:
     }
 
 
-def _planeless(name: str, satellites: int, policy: IslPolicy) -> str:
+def _no_planes_warning(name: str, satellites: int, policy: IslPolicy) -> str:
     """Format the warning that no orbital planes were recognised in a shell's element file."""
     return (
         f'shell {name}: isl = "planes" needs orbital planes, and none can be told among its {satellites:,} satellites;'

@@ -15,7 +15,7 @@ from typing import Final
 from sgp4 import omm
 from sgp4.api import Satrec
 
-from quorbit.network.space.element_set import Findings, orbit_mistake, theory_mistake
+from quorbit.network.space.element_set import ParsedElements, orbit_mistake, theory_mistake
 from quorbit.network.space.tle import element_line, element_set
 
 Record = Mapping[str, object]
@@ -30,9 +30,9 @@ ORBIT: Final = (
     "MEAN_ANOMALY",
 )
 """The required OMM fields, which define the orbit."""
-_WHOLE_NUMBERS: Final = ("NORAD_CAT_ID", "EPHEMERIS_TYPE")
-_FRACTIONS: Final = (*ORBIT[1:], "BSTAR")
-NUMBERS: Final = (*_FRACTIONS, *_WHOLE_NUMBERS)
+_INTEGER_FIELDS: Final = ("NORAD_CAT_ID", "EPHEMERIS_TYPE")
+_FLOAT_FIELDS: Final = (*ORBIT[1:], "BSTAR")
+NUMBERS: Final = (*_FLOAT_FIELDS, *_INTEGER_FIELDS)
 """The OMM fields that hold numbers."""
 _OPTIONAL: Final[Record] = {"OBJECT_ID": "", "NORAD_CAT_ID": 0, "EPHEMERIS_TYPE": 0, "BSTAR": 0.0}
 _UNUSED: Final[Record] = {
@@ -44,7 +44,7 @@ _UNUSED: Final[Record] = {
     "MEAN_MOTION_DDOT": 0.0,
 }
 """Placeholders for fields that the sgp4 package requires but does not use. Its drag comes from BSTAR."""
-_ONLY: Final = {
+_REQUIRED_VALUES: Final = {
     "CENTER_NAME": ("EARTH", "399"),
     "REF_FRAME": ("TEME", "TEMEOFDATE"),
     "TIME_SYSTEM": ("UTC",),
@@ -53,7 +53,7 @@ _ONLY: Final = {
 """Accepted values of the fields that SGP4 assumes, canonical name first. Only letters and digits are compared."""
 _MICROSECONDS: Final = "EPOCH_MICROSECONDS"
 """A field in older Space-Track files. Their EPOCH either has no fraction of a second, or already includes this one."""
-TEXTS: Final = ("OBJECT_NAME", "OBJECT_ID", "EPOCH", _MICROSECONDS, *_ONLY)
+TEXTS: Final = ("OBJECT_NAME", "OBJECT_ID", "EPOCH", _MICROSECONDS, *_REQUIRED_VALUES)
 """The OMM fields that are read as text."""
 
 _EPOCH: Final = re.compile(
@@ -72,17 +72,17 @@ class OmmSatellite(Satrec):  # type: ignore[misc]
     satnum: int
 
 
-def read_omm(records: Iterable[tuple[str, Record | None]]) -> Findings:
+def read_omm(records: Iterable[tuple[str, Record | None]]) -> ParsedElements:
     """Build an SGP4 model from each (location, record) pair. A record without an orbit is skipped with a warning."""
-    found = Findings()
+    found = ParsedElements()
     for place, fields in records:
         given = {key: value for key, value in (fields or {}).items() if _is_there(value)}
         # The standard's own spelling wins over a field such as "epoch" that another program has added.
-        record = {_key(key): value for key, value in given.items()} | {
-            key: given[key] for key in given if key == _key(key)
+        record = {_normalise_key(key): value for key, value in given.items()} | {
+            key: given[key] for key in given if key == _normalise_key(key)
         }
         if any(key in record for key in ORBIT):
-            model, wrong = _satellite(record)
+            model, wrong = _build_model(record)
             if model is not None and "BSTAR" not in record:
                 found.warnings.append((place, "has no BSTAR, and is flown without drag"))
         elif len(lines := [line for line in map(element_line, map(str, record.values())) if line]) == 2:
@@ -99,7 +99,7 @@ def read_omm(records: Iterable[tuple[str, Record | None]]) -> Findings:
 
 
 @lru_cache(maxsize=1000)
-def _key(name: str) -> str:
+def _normalise_key(name: str) -> str:
     """Normalise a field name to the OMM spelling: upper case with underscores."""
     return re.sub(r"[\s_-]+", "_", name.strip()).upper()
 
@@ -108,11 +108,11 @@ def _is_there(value: object) -> bool:
     return value is not None and not (isinstance(value, str) and not value.strip())
 
 
-def _satellite(record: Record) -> tuple[Satrec | None, list[str]]:
+def _build_model(record: Record) -> tuple[Satrec | None, list[str]]:
     """Build the SGP4 model of an OMM record. Returns (model, []) or (None, error messages)."""
     wrong = [
         f"has {key} = {record[key]}, where only {allowed[0]} can be flown"
-        for key, allowed in _ONLY.items()
+        for key, allowed in _REQUIRED_VALUES.items()
         if key in record and re.sub(r"[\W_]", "", str(record[key])).upper() not in allowed
     ]
     fields = {**_OPTIONAL, **record}
@@ -120,9 +120,9 @@ def _satellite(record: Record) -> tuple[Satrec | None, list[str]]:
     if wrong or missing:
         return None, wrong or [f"{key} is missing" for key in missing]
     try:
-        whole = {key: _whole(key, fields[key]) for key in _WHOLE_NUMBERS}
-        numbers = {key: _number(key, fields[key]) for key in _FRACTIONS}
-        epoch = _epoch(str(fields["EPOCH"]), fields.get(_MICROSECONDS, 0))
+        whole = {key: _parse_integer(key, fields[key]) for key in _INTEGER_FIELDS}
+        numbers = {key: _parse_float(key, fields[key]) for key in _FLOAT_FIELDS}
+        epoch = _normalise_epoch(str(fields["EPOCH"]), fields.get(_MICROSECONDS, 0))
     except ValueError as error:
         return None, [str(error)]
     if what := theory_mistake(whole["EPHEMERIS_TYPE"]):
@@ -136,22 +136,22 @@ def _satellite(record: Record) -> tuple[Satrec | None, list[str]]:
     return (None, [what]) if what else (satellite, [])
 
 
-def _number(key: str, value: object) -> float:
+def _parse_float(key: str, value: object) -> float:
     try:
         return float(str(value))
     except ValueError:
         raise ValueError(f"has {value!r} where {key} should be a number") from None
 
 
-def _whole(key: str, value: object) -> int:
+def _parse_integer(key: str, value: object) -> int:
     """Parse an integer field. Also accepts a float with an integer value, such as 25544.0."""
-    number = _number(key, value)
+    number = _parse_float(key, value)
     if not number.is_integer():
         raise ValueError(f"has {value!r} where {key} should be a whole number")
     return int(number)
 
 
-def _epoch(text: str, microseconds: object) -> str:
+def _normalise_epoch(text: str, microseconds: object) -> str:
     """Return an epoch in the one spelling that sgp4 reads: in UTC, with a fraction of a second, and without a zone.
 
     `microseconds` is that fraction if the text has none.
@@ -159,7 +159,7 @@ def _epoch(text: str, microseconds: object) -> str:
     found = _EPOCH.fullmatch(text.strip())
     fraction = "" if found is None else (found["fraction"] or "")[:6]
     if not fraction.strip("0"):
-        fraction = f"{_whole(_MICROSECONDS, microseconds):06d}"
+        fraction = f"{_parse_integer(_MICROSECONDS, microseconds):06d}"
         if len(fraction) > 6 or not fraction.isdecimal():
             raise ValueError(f"has {microseconds!r} where {_MICROSECONDS} should be from 0 to 999,999")
     try:

@@ -14,22 +14,22 @@ from typing import Final
 import numpy as np
 
 from quorbit.network.arrays import BoolArray, FloatArray
-from quorbit.network.space.constellation import PORTION, Constellation
+from quorbit.network.space.constellation import BATCH_SIZE, Constellation
 from quorbit.network.space.gsl import GroundSegment
 
 STEP_S: Final = 240.0
 """Longest interval between SGP4 positions. In low orbits the cubic interpolation is then accurate to 0.1 km."""
 
-LOOKS: Final = 12
+SAMPLES_PER_STEP: Final = 12
 """Number of samples per step for a satellite near the horizon. A pass shorter than 20 s may be missed."""
 
-PLACES_AT_ONCE: Final = 1_000_000
+POSITIONS_PER_BLOCK: Final = 1_000_000
 """Number of positions held in memory together: about 100 MB."""
 
-_HALVES: Final = 10
+_BISECTIONS: Final = 10
 """Number of bisection steps that locate a rise or set, which gives 0.02 s."""
 
-_STEEPEST_KM_S2: Final = 0.012
+_MAX_ACCELERATION_KM_S2: Final = 0.012
 """Upper bound on a satellite's acceleration in the rotating Earth-fixed frame."""
 
 
@@ -58,9 +58,9 @@ def coverages(constellation: Constellation, ground: GroundSegment, until_s: floa
     seen_first = np.zeros(len(ground.position_km), dtype=np.int64)
     rises: list[list[FloatArray]] = [[] for _ in seen_first]
     sets: list[list[FloatArray]] = [[] for _ in seen_first]
-    for block, satellites, place_km, velocity_km_s in _blocks(constellation, times_s):
+    for block, satellites, position_km, velocity_km_s in _blocks(constellation, times_s):
         ours = serving[satellites]
-        arcs = _Arcs(times_s[block], place_km[ours], velocity_km_s[ours])
+        arcs = _Arcs(times_s[block], position_km[ours], velocity_km_s[ours])
         for station in range(len(seen_first)):
             up_s, down_s, first = arcs.crossings(ground, station)
             rises[station].append(up_s)
@@ -77,48 +77,51 @@ def _blocks(constellation: Constellation, times_s: FloatArray) -> Iterator[tuple
 
     Consecutive time slices overlap by one sample.
     """
-    at_once = max(1, PLACES_AT_ONCE // min(len(constellation), PORTION))
+    at_once = max(1, POSITIONS_PER_BLOCK // min(len(constellation), BATCH_SIZE))
     for begin in range(0, len(times_s) - 1, at_once):
         block = slice(begin, min(begin + at_once + 1, len(times_s)))
-        for satellites, place_km, velocity_km_s in constellation.courses_itrs(times_s[block].tolist()):
-            yield block, satellites, place_km, velocity_km_s
+        for satellites, position_km, velocity_km_s in constellation.state_batches_itrs(times_s[block].tolist()):
+            yield block, satellites, position_km, velocity_km_s
 
 
 class _Arcs:
     """Satellite trajectories, interpolated between sampled positions and velocities, float64[satellites, times, 3]."""
 
-    def __init__(self, times_s: FloatArray, place_km: FloatArray, velocity_km_s: FloatArray) -> None:
+    def __init__(self, times_s: FloatArray, position_km: FloatArray, velocity_km_s: FloatArray) -> None:
         self._times_s = times_s
         self._step_s = float(times_s[1] - times_s[0])
-        self._place_km = place_km
+        self._position_km = position_km
         self._velocity_km_s = velocity_km_s
-        self._bulge_km = _STEEPEST_KM_S2 * self._step_s**2 / 8
+        self._bulge_km = _MAX_ACCELERATION_KM_S2 * self._step_s**2 / 8
         """Upper bound on a satellite's distance from the chord between two consecutive positions."""
-        x, y, z = np.moveaxis(place_km, -1, 0)
+        x, y, z = np.moveaxis(position_km, -1, 0)
         self._lowest_km = np.sqrt(np.fmin.reduce(x * x + y * y + z * z, axis=1)) - self._bulge_km
         """Lower bound on each satellite's distance from the Earth's centre."""
 
     def crossings(self, ground: GroundSegment, station: int) -> tuple[FloatArray, FloatArray, int]:
         """Return the rise times and set times of satellites at `station`, and the number in view at the first
         sample."""
-        height_km = self._place_km @ ground.up[station] - ground.up[station] @ ground.position_km[station]
+        height_km = self._position_km @ ground.up[station] - ground.up[station] @ ground.position_km[station]
         reach_km = np.fmax(height_km[:, :-1], height_km[:, 1:]) + self._bulge_km
         satellite, step = np.nonzero(reach_km >= ground.least_height_km(station, self._lowest_km)[:, None])
-        ends = [each[satellite, step + later] for later in (0, 1) for each in (self._place_km, self._velocity_km_s)]
-        margins = [ground.margin(_between(look / LOOKS, self._step_s, *ends), station) for look in range(LOOKS + 1)]
+        ends = [each[satellite, step + later] for later in (0, 1) for each in (self._position_km, self._velocity_km_s)]
+        margins = [
+            ground.margin(_interpolate(look / SAMPLES_PER_STEP, self._step_s, *ends), station)
+            for look in range(SAMPLES_PER_STEP + 1)
+        ]
         seen: BoolArray = np.array(margins) >= 0  # false where SGP4 failed
         look, arc = np.nonzero(seen[1:] != seen[:-1])
         rising, ends = seen[look + 1, arc], [each[arc] for each in ends]
-        low, high = look / LOOKS, (look + 1) / LOOKS
-        for _ in range(_HALVES):
+        low, high = look / SAMPLES_PER_STEP, (look + 1) / SAMPLES_PER_STEP
+        for _ in range(_BISECTIONS):
             middle = (low + high) / 2
-            passed = (ground.margin(_between(middle[:, None], self._step_s, *ends), station) >= 0) == rising
+            passed = (ground.margin(_interpolate(middle[:, None], self._step_s, *ends), station) >= 0) == rising
             low, high = np.where(passed, low, middle), np.where(passed, middle, high)
         at_s = self._times_s[step[arc]] + high * self._step_s
         return at_s[rising], at_s[~rising], int(seen[0, step == 0].sum())
 
 
-def _between(
+def _interpolate(
     share: float | FloatArray,
     step_s: float,
     begin_km: FloatArray,

@@ -18,9 +18,9 @@ import numpy as np
 
 from quorbit.network.arrays import NO_PLANE, BoolArray, FloatArray, IntArray, dots
 from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
-from quorbit.network.space.isl import NO_PAIRS, IslLimits, among, unique_pairs
+from quorbit.network.space.isl import NO_PAIRS, IslLimits, pairs_in, unique_pairs
 from quorbit.network.space.planes import OrbitalPlanes
-from quorbit.network.space.terminals import admitted
+from quorbit.network.space.terminals import grant_terminals
 
 LASERS: Final = 4
 """Default number of ISL terminals per satellite."""
@@ -48,7 +48,7 @@ APART: Final = 100.0
 
 
 @dataclass(frozen=True, eq=False)
-class Sight:
+class LinkGeometry:
     """The geometry that link selection needs: satellite positions now and `SOON_S` later, and the link limits.
 
     `now_km`, `soon_km`  float64[n, 3] in one non-rotating frame; NaN for unavailable satellites
@@ -61,7 +61,7 @@ class Sight:
     course: FloatArray
 
     @classmethod
-    def of(cls, now_km: FloatArray, soon_km: FloatArray, limits: IslLimits) -> Sight:
+    def of(cls, now_km: FloatArray, soon_km: FloatArray, limits: IslLimits) -> LinkGeometry:
         """Build the geometry from two sets of positions. The heading is the horizontal direction from `now_km` to
         `soon_km`."""
         up, next_up = (km / np.sqrt(dots(km, km))[:, None] for km in (now_km, soon_km))
@@ -107,59 +107,64 @@ class PlaneLinks:
         self._grouped = NO_PAIRS, np.arange(len(planes.plane_of))
         """Cache: the links for which connected components were last computed, and each satellite's component."""
 
-    def choose(self, sight: Sight, existing: IntArray) -> IntArray:
+    def choose(self, sight: LinkGeometry, existing: IntArray) -> IntArray:
         """Choose the ISLs for one instant, as normalised pairs, int64[k, 2]. `existing` links are kept where
         possible."""
-        moment = _Moment(self, sight, self._kept(sight, existing))
-        for search in (self._to_shells, self._across, self._cut_off, self._spare):
-            while len(new := search(moment)):
-                moment = _Moment(self, sight, unique_pairs(np.concatenate((moment.lasers, new))))
-        return moment.lasers
+        selection = _Selection(self, sight, self._kept(sight, existing))
+        for search in (
+            self._link_to_shells,
+            self._link_adjacent_planes,
+            self._reconnect_components,
+            self._use_spare_terminals,
+        ):
+            while len(new := search(selection)):
+                selection = _Selection(self, sight, unique_pairs(np.concatenate((selection.lasers, new))))
+        return selection.lasers
 
-    def _kept(self, sight: Sight, existing: IntArray) -> IntArray:
-        pairs = np.concatenate((self._neighbours, existing[~among(existing, self._neighbours)]))
+    def _kept(self, sight: LinkGeometry, existing: IntArray) -> IntArray:
+        pairs = np.concatenate((self._neighbours, existing[~pairs_in(existing, self._neighbours)]))
         pairs = pairs[sight.sees(pairs)]
-        return unique_pairs(pairs[admitted(pairs, np.full(len(self._plane), self._lasers))])
+        return unique_pairs(pairs[grant_terminals(pairs, np.full(len(self._plane), self._lasers))])
 
-    def _to_shells(self, moment: _Moment) -> IntArray:
+    def _link_to_shells(self, selection: _Selection) -> IntArray:
         """Return new links, even short-lived ones, for planes with fewer than `LASERS_TO_SHELLS` links to
         other shells."""
-        lasting = moment.lasting
+        lasting = selection.lasting
         ends = lasting[(self._shell[lasting[:, 0]] != self._shell[lasting[:, 1]]) & self._flying[lasting].all(axis=1)]
         planes = int(self._plane.max()) + 1
         wanted = LASERS_TO_SHELLS - np.bincount(self._plane[ends.ravel()], minlength=planes)
-        offers = moment.between_shells
-        asked = self._asked(moment, offers[wanted[self._plane[offers[:, 0]]] > 0])
+        offers = selection.between_shells
+        asked = self._rank_candidates(selection, offers[wanted[self._plane[offers[:, 0]]] > 0])
         if not len(asked):
             return NO_PAIRS
         best = [_first_of(self._plane[asked[:, side]], wanted) for side in (0, 1)]
         asked = asked[best[0] | best[1]]
-        return asked[admitted(asked, moment.free_sides)]
+        return asked[grant_terminals(asked, selection.free_sides)]
 
-    def _across(self, moment: _Moment) -> IntArray:
+    def _link_adjacent_planes(self, selection: _Selection) -> IntArray:
         """Return new links to adjacent planes, so that each satellite has at most one to the east and one to
         the west."""
-        plane, free, sight = self._plane, moment.free_sides, moment.sight
+        plane, free, sight = self._plane, selection.free_sides, selection.sight
         taken = np.zeros((2, len(plane)), dtype=np.bool_)
-        west, east = self._eastward(moment.lasers)
+        west, east = self._eastward(selection.lasers)
         taken[0, west], taken[1, east] = True, True
         here, there = (np.flatnonzero((free > 0) & ~side) for side in taken)
         # Separate the planes along a seventh axis, so that one k-d tree serves all of them.
         wanted, offered = (np.column_stack((sight.course, number * APART)) for number in (self._east, plane))
         asked = _nearest(wanted, here, offered, there, reach=APART / 2)
-        asked = self._asked(moment, asked, lasting=True)
+        asked = self._rank_candidates(selection, asked, lasting=True)
         if not len(asked):
             return NO_PAIRS
         west, east = self._eastward(asked)
-        asked = asked[admitted(np.column_stack((west, len(plane) + east)), (~taken).astype(np.int64).ravel())]
-        return asked[admitted(asked, free)]
+        asked = asked[grant_terminals(np.column_stack((west, len(plane) + east)), (~taken).astype(np.int64).ravel())]
+        return asked[grant_terminals(asked, free)]
 
-    def _cut_off(self, moment: _Moment) -> IntArray:
+    def _reconnect_components(self, selection: _Selection) -> IntArray:
         """Return one new link to the largest connected component for each component that is, or will soon be,
         cut off."""
-        free, sight = moment.free, moment.sight
-        if not np.array_equal(self._grouped[0], moment.lasting):  # usually unchanged since the last call
-            self._grouped = moment.lasting, _connected(moment.lasting, len(free))
+        free, sight = selection.free, selection.sight
+        if not np.array_equal(self._grouped[0], selection.lasting):  # usually unchanged since the last call
+            self._grouped = selection.lasting, _connected_components(selection.lasting, len(free))
         group = self._grouped[1]
         whole = group == np.bincount(group).argmax()
         here, there = np.flatnonzero((free > 0) & ~whole), np.flatnonzero((free > 0) & whole)
@@ -167,17 +172,17 @@ class PlaneLinks:
             return NO_PAIRS
         # Links to companions last longer. If none is visible, fall back to any nearby satellite.
         near = _nearest(sight.now_km, here, sight.now_km, there)
-        asked = self._asked(moment, np.concatenate((sight.companions(here, there), near)))
+        asked = self._rank_candidates(selection, np.concatenate((sight.companions(here, there), near)))
         if not len(asked):
             return NO_PAIRS
         lost = np.where(whole[asked[:, 0]], asked[:, 1], asked[:, 0])
         asked = asked[_first_of(group[lost], np.ones(len(group), dtype=np.int64))]
-        return asked[admitted(asked, free)]
+        return asked[grant_terminals(asked, free)]
 
-    def _spare(self, moment: _Moment) -> IntArray:
+    def _use_spare_terminals(self, selection: _Selection) -> IntArray:
         """Return new long-lived links to other shells, using the terminals that are still free."""
-        asked = self._asked(moment, moment.between_shells, lasting=True)
-        return asked[admitted(asked, moment.free_sides)]
+        asked = self._rank_candidates(selection, selection.between_shells, lasting=True)
+        return asked[grant_terminals(asked, selection.free_sides)]
 
     def free(self, lasers: IntArray) -> IntArray:
         """Return the number of free terminals of each satellite, given the links `lasers`, int64[n]."""
@@ -198,7 +203,7 @@ class PlaneLinks:
         joins = onward | back
         return np.where(onward, one, other)[joins], np.where(onward, other, one)[joins]
 
-    def between_shells(self, sight: Sight, free: BoolArray) -> IntArray:
+    def between_shells(self, sight: LinkGeometry, free: BoolArray) -> IntArray:
         """Pair each satellite in the mask `free` with its free companions in other shells, int64[k, 2]."""
         found = [NO_PAIRS]
         for shell in np.unique(self._shell[free]):
@@ -206,15 +211,15 @@ class PlaneLinks:
             found.append(sight.companions(np.flatnonzero(here), np.flatnonzero(there)))
         return np.concatenate(found)
 
-    def _asked(self, moment: _Moment, pairs: IntArray, *, lasting: bool = False) -> IntArray:
+    def _rank_candidates(self, selection: _Selection, pairs: IntArray, *, lasting: bool = False) -> IntArray:
         """Return the `pairs` that are unlinked and could be linked, int64[k, 2], sorted by their maximum separation.
 
         With `lasting`, keep only pairs that stay visible for `LASTING_S` and never come within `CLOSEST_KM`.
         """
         if not len(pairs):
             return NO_PAIRS
-        sight, pairs = moment.sight, unique_pairs(pairs)
-        pairs = pairs[~among(pairs, moment.lasers)]
+        sight, pairs = selection.sight, unique_pairs(pairs)
+        pairs = pairs[~pairs_in(pairs, selection.lasers)]
         one, other = pairs.T
         closest_rad, farthest_rad = sight.angles_rad(pairs)
         farthest_rad += LASTING_S * np.abs(self._elements.motion_rad_s[one] - self._elements.motion_rad_s[other])
@@ -227,11 +232,11 @@ class PlaneLinks:
         return pairs[linked][np.argsort(farthest_rad[linked], kind="stable")]
 
 
-class _Moment:
+class _Selection:
     """The links chosen so far at one instant, with cached values derived from them. Rebuilt whenever links
     are added."""
 
-    def __init__(self, links: PlaneLinks, sight: Sight, lasers: IntArray) -> None:
+    def __init__(self, links: PlaneLinks, sight: LinkGeometry, lasers: IntArray) -> None:
         self.sight = sight
         self.lasers = lasers
         self._links = links
@@ -266,7 +271,7 @@ def _first_of(group: IntArray, wanted: IntArray) -> BoolArray:
     return first
 
 
-def _connected(pairs: IntArray, count: int) -> IntArray:
+def _connected_components(pairs: IntArray, count: int) -> IntArray:
     """Return the connected component of each of `count` satellites in the graph with the edges `pairs`, int64[n]."""
     from scipy.sparse import coo_array  # imported lazily: it is slow, and few policies need it
     from scipy.sparse.csgraph import connected_components

@@ -78,15 +78,15 @@ def recognise_planes(elements: MeanElements) -> OrbitalPlanes:
     """Sort satellites into planes, and planes into shells."""
     level = (elements.altitude_km / PLANE_GAP_KM, elements.inclination_rad / PLANE_GAP_RAD)
     circle = (np.cos(elements.node_rad) / NODE_GAP_RAD, np.sin(elements.node_rad) / NODE_GAP_RAD)
-    group = _cut_at_gaps(*level, *circle)
-    order, ahead, gap_rad = _rings(group, elements.phase_rad)
+    group = _cluster_by_gaps(*level, *circle)
+    order, ahead, gap_rad = _cyclic_order(group, elements.phase_rad)
     size = np.bincount(group)
     first = np.cumsum(size) - size
     whole = (size >= LEAST_IN_PLANE) & (np.maximum.reduceat(gap_rad, first) <= WIDEST_GAP_RAD)
-    whole &= np.maximum.reduceat(_from_middle_rad(group, elements.node_rad)[order], first) <= NODE_SPREAD_RAD
+    whole &= np.maximum.reduceat(_deviation_from_mean_rad(group, elements.node_rad)[order], first) <= NODE_SPREAD_RAD
     plane_of = np.where(whole, np.cumsum(whole) - 1, NO_PLANE)[group]
     one_of_each = order[first[whole]]
-    shell_of = _cut_at_gaps(elements.altitude_km[one_of_each] / SHELL_GAP_KM, level[1][one_of_each])
+    shell_of = _cluster_by_gaps(elements.altitude_km[one_of_each] / SHELL_GAP_KM, level[1][one_of_each])
     return OrbitalPlanes(
         elements=elements,
         plane_of=plane_of,
@@ -96,7 +96,7 @@ def recognise_planes(elements: MeanElements) -> OrbitalPlanes:
     )
 
 
-def _from_middle_rad(group: IntArray, angle_rad: FloatArray) -> FloatArray:
+def _deviation_from_mean_rad(group: IntArray, angle_rad: FloatArray) -> FloatArray:
     """Return each angle's absolute deviation from the circular mean of its group, float64[n]."""
     east, north = (np.bincount(group, weights=part) for part in (np.cos(angle_rad), np.sin(angle_rad)))
     return np.abs((angle_rad - np.arctan2(north, east)[group] + pi) % tau - pi)
@@ -108,13 +108,13 @@ def _next_east(shell_of: IntArray, node_rad: FloatArray) -> IntArray:
     A gap of 180 degrees or more is the seam of a star, where satellites fly in opposite directions. It gives
     `NO_PLANE`.
     """
-    order, following, step_rad = _rings(shell_of, node_rad)
+    order, following, step_rad = _cyclic_order(shell_of, node_rad)
     east_of = np.full(len(order), NO_PLANE)
     east_of[order] = np.where(step_rad < pi, following, NO_PLANE)
     return east_of
 
 
-def _rings(group: IntArray, angle_rad: FloatArray) -> tuple[IntArray, IntArray, FloatArray]:
+def _cyclic_order(group: IntArray, angle_rad: FloatArray) -> tuple[IntArray, IntArray, FloatArray]:
     """Sort elements by group and angle. Returns their order, each one's cyclic successor, and the angle to that
     successor."""
     order = np.lexsort((angle_rad, group))
@@ -127,7 +127,7 @@ def _rings(group: IntArray, angle_rad: FloatArray) -> tuple[IntArray, IntArray, 
     return order, following, step_rad
 
 
-def _cut_at_gaps(*columns: FloatArray) -> IntArray:
+def _cluster_by_gaps(*columns: FloatArray) -> IntArray:
     """Cluster the rows by splitting at every gap greater than 1 in any column. Returns cluster numbers from 0,
     int64[n]."""
     group, count = np.zeros(len(columns[0]), dtype=np.int64), 0

@@ -23,11 +23,11 @@ from quorbit.network.arrays import FloatArray, IntArray
 from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
 from quorbit.network.space.walker import WalkerShell, inclination_at, mean_orbit
 
-MEETING_S: Final = 241.0
+GATEWAY_PERIOD_S: Final = 241.0
 """Time for which a gateway keeps its partner in another shell, which passes at up to 15 km/s. The two halves of the
 gateways switch half a period apart. The value is prime, so that sampling every few minutes does not always find the
 same links newly set up."""
-MEETING_KM: Final = 3_000.0
+GATEWAY_RANGE_KM: Final = 3_000.0
 """Maximum distance between two gateways at the midpoint of their link period. Farther ones would soon lose sight."""
 
 
@@ -47,14 +47,14 @@ class Strides:
     links_to: tuple[str, ...]
 
     @cached_property
-    def turns(self) -> int:
+    def role_count(self) -> int:
         """Number of roles that consecutive satellites cycle through for their two out-of-plane terminals."""
         return len(self.cross_plane_strides) + len(self.altitude_strides) + (len(self.links_to) + 1) // 2
 
     @cached_property
-    def taking_turns(self) -> int:
+    def slots_with_role(self) -> int:
         """Number of satellites per plane that fill complete cycles of roles. The rest have no out-of-plane links."""
-        return self.shell.satellites_per_plane // self.turns * self.turns
+        return self.shell.satellites_per_plane // self.role_count * self.role_count
 
     @cached_property
     def _rates_rad_s(self) -> FloatArray:
@@ -77,10 +77,10 @@ class Strides:
         plane, index = np.divmod(np.arange(shell.planes * places), places)
         ahead = plane * places + (index + self.in_plane_stride) % places
         found = [np.column_stack((np.arange(len(ahead)), ahead))]
-        for turn, stride in enumerate(self.cross_plane_strides):
+        for role, stride in enumerate(self.cross_plane_strides):
             one = np.arange(shell.planes if shell.goes_round else max(0, shell.planes - stride))
             other = (one + stride) % shell.planes
-            found.append(self._abreast(turn, one, other, shell.phasing * (one - other) / shell.planes))
+            found.append(self._link_planes(role, one, other, shell.phasing * (one - other) / shell.planes))
         layer = np.concatenate(found)
         first = np.arange(len(shell.altitudes_km)) * shell.planes * places
         return np.asarray((first[:, None, None] + layer).reshape(-1, 2))
@@ -90,25 +90,25 @@ class Strides:
         shell, levels = self.shell, len(self.shell.altitudes_km)
         node_rad, phase_rad = self._turned_rad(at_s)
         lead = phase_rad / tau * shell.satellites_per_plane + np.arange(levels) / levels
-        for turn, stride in enumerate(self.altitude_strides, start=len(self.cross_plane_strides)):
+        for role, stride in enumerate(self.altitude_strides, start=len(self.cross_plane_strides)):
             low = np.arange(levels - stride).repeat(shell.planes)
             plane = np.tile(np.arange(shell.planes), levels - stride)
             # Nodes drift apart by some degrees a month, so that another plane comes to lie above this one.
             passed = (node_rad[low] - node_rad[low + stride]) / radians(shell.spacing_deg)
             above = (plane + np.rint(passed).astype(np.int64)) % shell.planes if shell.goes_round else plane
             lag = shell.phasing * (plane - above) / shell.planes + lead[low] - lead[low + stride]
-            yield self._abreast(turn, low * shell.planes + plane, (low + stride) * shell.planes + above, lag)
+            yield self._link_planes(role, low * shell.planes + plane, (low + stride) * shell.planes + above, lag)
 
-    def _abreast(self, turn: int, one: IntArray, other: IntArray, lag: FloatArray) -> IntArray:
-        """Link the planes `one` to the planes `other`, using the satellites with the role `turn`, int64[k, 2].
+    def _link_planes(self, role: int, one: IntArray, other: IntArray, lag: FloatArray) -> IntArray:
+        """Link the planes `one` to the planes `other`, using the satellites with the role `role`, int64[k, 2].
 
         Each satellite gets the partner with the same role that is most nearly abreast of it. `lag` is the number of
         slots by which the other plane trails.
         """
         places = self.shell.satellites_per_plane
-        index = np.arange(turn, self.taking_turns, self.turns)
-        moved = self.turns * np.rint(lag / self.turns).astype(np.int64)
-        there = (index + moved[:, None]) % self.taking_turns
+        index = np.arange(role, self.slots_with_role, self.role_count)
+        moved = self.role_count * np.rint(lag / self.role_count).astype(np.int64)
+        there = (index + moved[:, None]) % self.slots_with_role
         return np.column_stack(((one[:, None] * places + index).ravel(), (other[:, None] * places + there).ravel()))
 
     def gateways(self, shell: str, half: int) -> IntArray:
@@ -117,8 +117,8 @@ class Strides:
         The two terminals of a gateway serve two consecutive shells of `links_to`.
         """
         before = len(self.cross_plane_strides) + len(self.altitude_strides)
-        turn = before + self.links_to.index(shell) // 2
-        index = np.arange(turn + half * self.turns, self.taking_turns, 2 * self.turns)
+        role = before + self.links_to.index(shell) // 2
+        index = np.arange(role + half * self.role_count, self.slots_with_role, 2 * self.role_count)
         return (np.arange(self.shell.all_planes)[:, None] * self.shell.satellites_per_plane + index).ravel()
 
     def phases_rad(self, satellites: IntArray, at_s: float) -> FloatArray:
@@ -144,7 +144,7 @@ class Strides:
         return np.asarray(radius_km[:, None] * np.column_stack((x, y, np.sin(phase) * np.sin(tilt))))
 
 
-class Meetings:
+class GatewayLinks:
     """The links between the gateways of two shells, or between the northbound and southbound gateways of one shell.
 
     Without the latter, a message between those two groups must follow a plane to its highest latitude.
@@ -158,13 +158,13 @@ class Meetings:
         """Return the gateway links at `at_s`: one int64[k, 2] array for each half of the gateways."""
         found = []
         for half in (0, 1):
-            meeting = int(at_s / MEETING_S + half / 2)
+            meeting = int(at_s / GATEWAY_PERIOD_S + half / 2)
             if half not in self._known or self._known[half][0] != meeting:
-                self._known[half] = meeting, self._met(half, (meeting + 0.5 - half / 2) * MEETING_S)
+                self._known[half] = meeting, self._match_gateways(half, (meeting + 0.5 - half / 2) * GATEWAY_PERIOD_S)
             found.append(self._known[half][1])
         return found
 
-    def _met(self, half: int, middle_s: float) -> IntArray:
+    def _match_gateways(self, half: int, middle_s: float) -> IntArray:
         """Pair the gateways of one `half` that are mutual nearest neighbours at `middle_s`, int64[k, 2]."""
         from scipy.spatial import cKDTree  # imported lazily: it takes 0.3 s, and few policies need it
 
@@ -174,8 +174,8 @@ class Meetings:
             north = np.cos(one.phases_rad(here, middle_s)) > 0
             here, there = here[north], there[~north]
         here_km, there_km = one.places_km(here, middle_s), other.places_km(there, middle_s)
-        chosen = np.asarray(cKDTree(there_km).query(here_km, distance_upper_bound=MEETING_KM)[1])
-        back = np.asarray(cKDTree(here_km).query(there_km, distance_upper_bound=MEETING_KM)[1])
+        chosen = np.asarray(cKDTree(there_km).query(here_km, distance_upper_bound=GATEWAY_RANGE_KM)[1])
+        back = np.asarray(cKDTree(here_km).query(there_km, distance_upper_bound=GATEWAY_RANGE_KM)[1])
         # The k-d tree returns an index past the end for a gateway with no partner in range.
         agreed = np.append(back, -1)[chosen] == np.arange(len(here))
         return np.column_stack((here[agreed], there[chosen[agreed]]))

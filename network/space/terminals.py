@@ -7,20 +7,20 @@ import numpy as np
 from quorbit.network.arrays import BoolArray, IntArray
 
 
-def admitted(pairs: IntArray, room: IntArray) -> BoolArray:
+def grant_terminals(pairs: IntArray, terminals: IntArray) -> BoolArray:
     """Grant terminals to node pairs, int64[k, 2], in the order given. Returns a mask of the pairs that were granted.
 
-    `room`, int64[nodes], is the number of terminals of each node. A pair is refused if either end has none left.
+    `terminals`, int64[nodes], is the number of terminals of each node. A pair is refused if either end has none left.
     """
     found = np.ones(len(pairs), dtype=np.bool_)
     if not len(pairs):
         return found
-    short = np.bincount(pairs.ravel(), minlength=len(room)) > room
+    short = np.bincount(pairs.ravel(), minlength=len(terminals)) > terminals
     # Only pairs that touch an oversubscribed node need the sequential loop.
     asking = np.flatnonzero(short[pairs].any(axis=1))
     if not len(asking):
         return found
-    left = dict(zip(np.flatnonzero(short).tolist(), room[short].tolist(), strict=True))
+    left = dict(zip(np.flatnonzero(short).tolist(), terminals[short].tolist(), strict=True))
     for place, (one, other) in zip(asking.tolist(), pairs[asking].tolist(), strict=True):
         if left.get(one, 1) and left.get(other, 1):
             for end in (one, other):

@@ -12,7 +12,7 @@ from typing import Final
 
 from sgp4.api import WGS72, Satrec
 
-from quorbit.network.space.element_set import Findings, orbit_mistake, theory_mistake
+from quorbit.network.space.element_set import ParsedElements, orbit_mistake, theory_mistake
 
 LENGTH: Final = 69
 # Columns (from 0) of what must be a number; the decimal point of the eccentricity is implied.
@@ -40,10 +40,10 @@ _ALONE: Final = {
 }
 
 
-def read_tle(text: str) -> Findings:
+def read_tle(text: str) -> ParsedElements:
     """Parse all TLEs in `text`, in order."""
-    found = Findings()
-    for number, lines in _sets(text):
+    found = ParsedElements()
+    for number, lines in _pair_lines(text):
         if len(lines) < 2:
             found.mistakes.append((str(number[0]), _ALONE[lines[0][0]]))
             continue
@@ -77,7 +77,7 @@ def element_line(text: str) -> str:
     return line if _ELEMENTS.match(line) else ""
 
 
-def _sets(text: str) -> Iterator[tuple[list[int], list[str]]]:
+def _pair_lines(text: str) -> Iterator[tuple[list[int], list[str]]]:
     """Yield (line numbers, lines) for each pair of TLE lines and for each unpaired one. Name lines are skipped."""
     pending: tuple[int, str] | None = None
     cells = ((number, cell) for number, row in enumerate(text.splitlines(), start=1) for cell in _BETWEEN.split(row))

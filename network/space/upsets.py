@@ -52,7 +52,7 @@ class Hazard:
             up_s = (at_ns + reboot_ns) / SECOND_NS
 
 
-def even_hazard(begin_ns: int, end_ns: int, per_day: float) -> Hazard:
+def constant_hazard(begin_ns: int, end_ns: int, per_day: float) -> Hazard:
     """Return the constant-rate hazard of a computer that crashes `per_day` times per day of uptime."""
     times_s = np.array([begin_ns, end_ns]) / SECOND_NS
     return Hazard(times_s, (times_s - times_s[0]) * (per_day / _DAY_S))
@@ -63,7 +63,7 @@ def radiation_hazards(
 ) -> list[Hazard]:
     """Compute the hazard of each satellite's computer, which crashes `per_day` times at the flux `ALSAT_PER_CM2_S`."""
     times_s = np.append(np.arange(begin_ns / SECOND_NS, end_ns / SECOND_NS, STEP_S), end_ns / SECOND_NS)
-    flying = constellation.few(satellites)
+    flying = constellation.subset(satellites)
     flux = np.array([trapped_protons(flying.positions_itrs_km(at_s)) for at_s in times_s.tolist()])
     rate = np.nan_to_num(flux) * (per_day / ALSAT_PER_CM2_S / _DAY_S)
     steps = np.diff(times_s)[:, None] * (rate[1:] + rate[:-1]) / 2

@@ -7,7 +7,7 @@ import numpy as np
 
 from quorbit.network.arrays import IntArray
 from quorbit.network.space.conditions import CONDITIONS
-from quorbit.network.space.constellation import Flying
+from quorbit.network.space.constellation import Propagator
 from quorbit.world.build import World
 
 STEP_S: Final = 60.0
@@ -35,7 +35,7 @@ def condition_rows(world: World, at_s: float, until_s: float) -> Sequence[dict[s
     finer = {}
     if len(finer_s) >= len(times_s):
         different, each = np.unique(members, return_inverse=True)  # several may share a satellite
-        finer = _count(constellation.few(different), each, finer_s)
+        finer = _count(constellation.subset(different), each, finer_s)
     return [_row(name, counts[name], finer.get(name, [])) for name in CONDITIONS]
 
 
@@ -45,7 +45,7 @@ def _times_s(until_s: float, most: int) -> list[float]:
     return [float(time_s) for time_s in np.linspace(0.0, until_s, count)]
 
 
-def _count(flying: Flying, members: IntArray, times_s: Sequence[float]) -> dict[str, list[tuple[int, int]]]:
+def _count(flying: Propagator, members: IntArray, times_s: Sequence[float]) -> dict[str, list[tuple[int, int]]]:
     """Count the satellites and the members that meet each condition, at each time."""
     satellites = np.arange(len(flying))
     counts: dict[str, list[tuple[int, int]]] = {name: [] for name in CONDITIONS}

@@ -18,7 +18,7 @@ from quorbit.network.routes.contacts import contacts_cut
 from quorbit.network.routes.handover import Handover
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
-from quorbit.network.space.isl import among, read_pairs
+from quorbit.network.space.isl import pairs_in, read_pairs
 from quorbit.network.space.links import Links, Topology
 from quorbit.network.spreading import delays_needed
 from quorbit.network.spreading.dissemination import Flood
@@ -209,7 +209,7 @@ class World:
         lasers = np.array([pair for pair in pairs if len(pair) == 2], dtype=np.int64)
         if len(lasers) < len(pairs):  # links to stations come and go
             return True
-        return any(among(lasers, self.links_at(at_ns / SECOND_NS).isl).any() for at_ns in times_ns)
+        return any(pairs_in(lasers, self.links_at(at_ns / SECOND_NS).isl).any() for at_ns in times_ns)
 
 
 def build_world(

@@ -18,8 +18,8 @@ from quorbit.network.delivery.faults import Window
 from quorbit.network.space.conditions import LOOKED_BACK_S, SAMPLE_S, windows
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
-from quorbit.network.space.upsets import Hazard, even_hazard, radiation_hazards
 from quorbit.node.random_streams import python_random
+from quorbit.network.space.upsets import Hazard, constant_hazard, radiation_hazards
 from quorbit.scenario.fault_menu import FAULTS
 from quorbit.scenario.quantities import seconds
 from quorbit.world.resource_estimate import crash_need, require, sampling_need
@@ -72,7 +72,7 @@ def episodes_of(
                 times = _draw_crashes(scenario, number, dict(zip(struck, hazards, strict=True)), to_run)
         elif fault.crashes_per_day is not None:
             struck = {f"replica/{each}": Target(replicas=frozenset({each})) for each in sorted(target.replicas)}
-            hazard = even_hazard(begin_ns, until_ns, fault.crashes_per_day)
+            hazard = constant_hazard(begin_ns, until_ns, fault.crashes_per_day)
             times = _draw_crashes(scenario, number, dict.fromkeys(struck, hazard), to_run)
         else:
             found.append((Episode(Window(begin_ns, end_ns), target),))

@@ -237,4 +237,4 @@ def test_a_few_satellites_fly_alone_as_they_do_among_all():
     flying = Constellation(shells, datetime(2026, 1, 1, tzinfo=UTC))
     some = np.array([60, 3, 47, 0, 25])
     for at_s in (0.0, 4321.5):
-        assert np.array_equal(flying.few(some).positions_itrs_km(at_s), flying.positions_itrs_km(at_s)[some])
+        assert np.array_equal(flying.subset(some).positions_itrs_km(at_s), flying.positions_itrs_km(at_s)[some])

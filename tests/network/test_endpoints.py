@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from quorbit.network.space.endpoints import Endpoints, WalkerNames
-from quorbit.network.space.terminals import admitted
+from quorbit.network.space.terminals import grant_terminals
 
 
 def test_names_and_places_are_those_of_a_tuple() -> None:
@@ -44,4 +44,4 @@ def test_terminals_go_to_those_who_ask_first() -> None:
             if expected[-1]:
                 left[one] -= 1
                 left[other] -= 1
-        assert admitted(pairs.astype(np.int64), room).tolist() == expected
+        assert grant_terminals(pairs.astype(np.int64), room).tolist() == expected

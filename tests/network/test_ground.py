@@ -7,8 +7,8 @@ from quorbit.network.space.ground import (
     GroundStation,
     above_horizon,
     elevation_deg,
-    look,
     positions_itrs_km,
+    range_and_sine,
     up_vectors,
 )
 
@@ -33,7 +33,7 @@ def test_straight_up_and_along_the_horizon():
     east = np.cross([[0.0, 0.0, 1.0]], up) / np.cos(np.radians(37.5))
     satellites = np.concatenate((here + 550 * up, here + 550 * east, here - 550 * up, here + up + east))
     assert elevation_deg(place, satellites) == pytest.approx([90, 0, -90, 45], abs=1e-6)
-    assert look(here, up, here + 550 * up)[0] == pytest.approx([550])
+    assert range_and_sine(here, up, here + 550 * up)[0] == pytest.approx([550])
 
 
 def test_the_sieve_lets_all_visible_satellites_pass():

@@ -19,7 +19,7 @@ from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.ground import GroundStation
 from quorbit.network.space.gsl import LONGEST_PASS_S, GroundSegment, GslPolicy
 from quorbit.network.space.links import LinkRules, Topology
-from quorbit.network.space.terminals import admitted
+from quorbit.network.space.terminals import grant_terminals
 from quorbit.network.space.walker import WalkerShell, walker_models
 
 START = datetime(2026, 11, 22, tzinfo=UTC)
@@ -183,7 +183,7 @@ def test_no_satellite_serves_more_stations_than_it_has_beams(kind, terminals):
 )
 def test_terminals_are_never_exceeded_and_none_is_kept_back(asked, room):
     pairs = np.array(asked, dtype=np.int64).reshape(-1, 2)
-    found = admitted(pairs, np.array(room))
+    found = grant_terminals(pairs, np.array(room))
     used = [0] * 8
     for (one, other), accepted in zip(asked, found.tolist(), strict=True):
         assert accepted == (used[one] < room[one] and used[other] < room[other])

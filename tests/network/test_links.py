@@ -235,7 +235,7 @@ def test_many_stations_in_blocks_see_the_same(monkeypatch):
     stations = [GroundStation(f"g{n}", -60 + n, 7 * n % 180) for n in range(120)]
     constellation = Constellation([shell(20, 20)], START)
     whole = Topology(constellation, stations).links_at(0)
-    monkeypatch.setattr("quorbit.network.space.gsl.LOOKS_AT_ONCE", 3000)
+    monkeypatch.setattr("quorbit.network.space.gsl.PAIRS_PER_BLOCK", 3000)
     parts = Topology(constellation, stations).links_at(0)
     assert np.array_equal(whole.gsl, parts.gsl)
 

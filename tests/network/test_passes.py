@@ -80,8 +80,8 @@ def test_a_satellite_is_in_view_while_a_link_could_stand(policy):
 @pytest.mark.validate
 def test_blocks_of_times_and_satellites_change_nothing(monkeypatch):
     whole = topology(LOW, HIGH).coverages(30_000.0)
-    monkeypatch.setattr("quorbit.network.space.passes.PLACES_AT_ONCE", 40)
-    monkeypatch.setattr("quorbit.network.space.constellation.PORTION", 3)
+    monkeypatch.setattr("quorbit.network.space.passes.POSITIONS_PER_BLOCK", 40)
+    monkeypatch.setattr("quorbit.network.space.constellation.BATCH_SIZE", 3)
     assert topology(LOW, HIGH).coverages(30_000.0) == whole
 
 

@@ -8,7 +8,7 @@ import pytest
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.isl import IslLimits, IslPolicy, lengths_km, strides_of
 from quorbit.network.space.links import LinkRules, Topology
-from quorbit.network.space.strides import MEETING_S
+from quorbit.network.space.strides import GATEWAY_PERIOD_S
 from quorbit.network.space.walker import SUN_SYNCHRONOUS, WalkerShell
 
 START = datetime(2026, 3, 20, 12, tzinfo=UTC)
@@ -68,7 +68,7 @@ def test_gateways_of_two_shells_meet_and_keep_each_other(topology: Topology) -> 
         shell = constellation.shell_of[isl]
         return {(one, other) for one, other in isl[shell[:, 0] != shell[:, 1]].tolist()}
 
-    now, soon, later = across(1.0), across(16.0), across(1.0 + 3 * MEETING_S)
+    now, soon, later = across(1.0), across(16.0), across(1.0 + 3 * GATEWAY_PERIOD_S)
     assert now == soon
     assert len(now) > 5
     assert now.isdisjoint(later) or len(now & later) < len(now) / 2

@@ -137,7 +137,7 @@ def test_a_later_start_continues_the_orbits_from_the_epoch(node):
 
     first, later = shell("00:00:00"), shell("05:00:00", "shell.0.epoch=2026-03-01T00:00:00Z")
     np.testing.assert_allclose(later.positions_itrs_km(7.0), first.positions_itrs_km(18_007.0), atol=1e-3)
-    few = later.few(np.array([3, 1]))
+    few = later.subset(np.array([3, 1]))
     np.testing.assert_array_equal(few.positions_teme_km(7.0), later.positions_teme_km(7.0)[[3, 1]])
     assert not np.allclose(later.positions_teme_km(0.0), shell("05:00:00").positions_teme_km(0.0), atol=100)
 

@@ -97,7 +97,7 @@ class DrawnNetwork:
         if self._constellation is None:
             return lambda at_s: ground_km
         all_of_them = len(satellites) == self.satellites
-        flying = self._constellation if all_of_them else self._constellation.few(satellites)
+        flying = self._constellation if all_of_them else self._constellation.subset(satellites)
         return lambda at_s: np.concatenate((flying.positions_itrs_km(at_s), ground_km))
 
     def _standing(self, plan: MeshSource, delays: DelayMap, until_ns: int) -> StandingLinks:
