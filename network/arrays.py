@@ -1,7 +1,7 @@
-"""Arrays: the types of all arrays in this folder, the numbers that stand where there is nothing, and `dots`.
+"""Array type aliases, sentinel values, and a fast row-wise dot product.
 
-Each of these numbers belongs to one kind of value and is compared under its own name: that several of them are -1 is no
-promise. Due times have reasons instead, each with a number below zero: see `delivery.channel.Drop`.
+Each sentinel belongs to one kind of value and must be compared by its own name; do not rely on several being -1.
+Dropped messages have negative due times that encode the reason: see `delivery.channel.Drop`.
 """
 
 from __future__ import annotations
@@ -16,23 +16,24 @@ FloatArray = npt.NDArray[np.float64]
 BoolArray = npt.NDArray[np.bool_]
 
 UNREACHABLE: Final = -1
-"""The delay of a pair without a route."""
+"""Sentinel delay for a pair without a route."""
 NOWHERE: Final = -1
-"""Stands for a node, edge or member where there is none."""
+"""Sentinel index meaning no node, no edge or no member."""
 NO_PLANE: Final = -1
-"""The plane of a satellite that flies in none."""
+"""Sentinel plane number for a satellite that belongs to no recognised orbital plane."""
 AFTER_ANY_RUN_NS: Final = 2**61
 """A time later than the end of any run, 73 years. Longer durations are cut to it, so that their sums fit 64 bits."""
 NEVER_NS: Final = 2**63 - 1
-"""The time of what does not happen: later than anything."""
+"""Sentinel time for an event that never happens; the largest int64."""
 FAR_NS: Final = NEVER_NS // 2
-"""The same where delays are added to it. Digests contain this value, as the arrival of a message that still waits."""
+"""Like `NEVER_NS`, but delays can be added without overflow. Digests contain it as the arrival time of a message that
+is still waiting."""
 
 
 def dots(one: FloatArray, other: FloatArray) -> FloatArray:
-    """The scalar products of the rows of two arrays, float64[n] for float64[n, 3].
+    """Return the row-wise dot products of two float64[n, 3] arrays.
 
-    To the last bit what `np.sum(one * other, axis=1)` gives, in a sixth of the time.
+    The result is bit-identical to `np.sum(one * other, axis=1)`, and six times faster.
     """
     x, y, z = (one * other).T
     return np.asarray(x + y + z)

@@ -1,4 +1,4 @@
-"""The bus: what hosts speak into. A message to one is carried there; a message to all spreads as the scenario says."""
+"""The bus: the interface through which hosts send unicast and broadcast messages."""
 
 from __future__ import annotations
 
@@ -12,29 +12,29 @@ from quorbit.network.delivery.forwarding import Forwarding
 from quorbit.network.spreading.dissemination import Dissemination, Receiver
 
 Spoken = TypeVar("Spoken", contravariant=True)
-"""The type of the parcels that a bus takes."""
+"""The type of the payloads (parcels) that a bus carries."""
 
 
 class Bus(Protocol[Spoken]):
-    """Carries parcels between members, whatever brings them."""
+    """Interface for sending parcels between members, independent of the underlying transport."""
 
     def broadcast(self, source: int, size_bytes: int, parcel: Spoken, now_ns: int) -> IntArray:
-        """Send to every other member; returns int64[n-1] in member order: see `Forwarding.carry`."""
+        """Send to all other members. Returns the due times, int64[n-1] in member order; see `Forwarding.carry`."""
 
     def send(self, source: int, target: int, size_bytes: int, parcel: Spoken, now_ns: int) -> IntArray:
-        """Send to one other member; returns int64[1]. The bus refuses messages to oneself."""
+        """Send to one other member, and return the due time, int64[1]. `target` must differ from `source`."""
 
 
 class Directions:
-    """The receivers of each member's messages: everybody else, or one."""
+    """Builds the array of recipients for a unicast or a broadcast."""
 
     def __init__(self, count: int) -> None:
         self._members = np.arange(count, dtype=np.int64)
 
     def targets(self, source: int, target: int | None) -> IntArray:
-        """The receivers of a message, int64[targets] in member order; `target` None means all others."""
+        """Return the recipients of a message, int64[targets] in member order; `target` None means all others."""
         if target is None:
-            # Not kept: together they would be as large as the matrix of delays.
+            # Not cached: the arrays of all sources would be as large as the delay matrix.
             others = self._members[:-1].copy()
             others[source:] += 1
             return others
@@ -46,8 +46,8 @@ class Directions:
 class VirtualBus:
     """Carries parcels between members in virtual time.
 
-    `receivers[i](parcel, due_ns)` takes what arrives at member i. Without a `dissemination` a broadcast is a copy for
-    each.
+    `receivers[i](parcel, due_ns)` is called when a parcel arrives at member i. Without a `dissemination`, a broadcast
+    sends a separate copy to each member.
     """
 
     def __init__(
@@ -59,7 +59,7 @@ class VirtualBus:
         self.directions = Directions(len(self._receivers))
 
     def broadcast(self, source: int, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
-        """See `Bus.broadcast`."""
+        """Send to all other members, and return the due times, int64[n-1] in member order."""
         targets = self.directions.targets(source, None)
         if not len(targets):
             return targets
@@ -68,7 +68,7 @@ class VirtualBus:
         return self._dissemination.spread(source, targets, size_bytes, parcel, now_ns)
 
     def send(self, source: int, target: int, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
-        """See `Bus.send`."""
+        """Send to one other member, and return the due time, int64[1]. Raises ValueError for a message to oneself."""
         if target == source:
             raise ValueError(f"member {source} sent a message to itself over the bus")
         due_ns = self._transport.carry_one(source, target, size_bytes, parcel, self._receivers, now_ns)

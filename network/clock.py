@@ -1,4 +1,4 @@
-"""Virtual time: integer nanoseconds, one heap, a total order.
+"""The discrete-event clock: a heap of events, totally ordered in integer nanoseconds of virtual time.
 
 A broadcast is one heap entry, not n: its arrivals are sorted once and delivered by advancing an index. Events at
 the same nanosecond happen in the order in which they were scheduled, so a run can be repeated exactly.
@@ -13,32 +13,32 @@ from heapq import heapify, heappop, heappush, heapreplace
 from typing import Any, Protocol, TypeVar
 
 Cargo = TypeVar("Cargo")
-"""The type of a parcel: whatever an action takes. Clocks and networks hand it on and never look into it."""
+"""The type of a parcel, the payload passed to an action. Clocks and networks never inspect it."""
 Action = Callable[[Cargo, int], object]
-"""`action(parcel, due_ns)`; what it returns is nothing to the clock."""
+"""A scheduled callback, `action(parcel, due_ns)`. Its return value is ignored."""
 Actions = Sequence[Action[Cargo]]
-"""One action for each of several times, or for each member that can be a receiver."""
+"""A sequence of callbacks: one per due time, or one per receiving member."""
 KeptAction = Callable[..., object]
-"""An action that is kept beside its parcel. That the two fit was checked when they were handed over together."""
+"""A stored callback whose parcel type has been erased. The types were checked when it was scheduled."""
 
 
 _LAST = sys.maxsize
-"""The place after all others."""
+"""A sequence number greater than that of any event."""
 
 
 class Clock(Protocol):
-    """Keeps time for those who act in it, whether it jumps or passes."""
+    """The interface shared by the virtual clock and the real-time clock."""
 
     @property
     def now_ns(self) -> int:
-        """Nanoseconds since the start: when the event at hand was due."""
+        """The due time of the current event, in nanoseconds since the start."""
 
     def at(self, due_ns: int, action: Action[Cargo], parcel: Cargo | None = None) -> None:
         """Call `action(parcel, due_ns)` at that time."""
 
 
 class TimeStandsStillError(RuntimeError):
-    """Events cause events without end, and none of them lets time pass."""
+    """Events keep scheduling further events at the same instant, so virtual time never advances."""
 
     def __init__(self, now_ns: int) -> None:
         super().__init__(
@@ -48,7 +48,7 @@ class TimeStandsStillError(RuntimeError):
 
 
 class Deliveries:
-    """A parcel on its way to several actions, with its due times, earliest first."""
+    """One heap entry that delivers a parcel to several actions, at ascending due times."""
 
     __slots__ = ("actions", "count", "index", "parcel", "times_ns")
 
@@ -68,19 +68,19 @@ class VirtualClock:
         self.delivered = 0
         """Parcels delivered; alarms (`at`) are not counted."""
         self.aside = 0
-        """Parcels under way that are delivered by somebody else, who keeps both numbers."""
+        """Number of parcels in flight outside this clock's heap. Their owner updates both this and `delivered`."""
         self.turn = 0
-        """The place of the event at hand among those of its instant."""
+        """Sequence number of the current event, which orders events at the same instant."""
         self._serial = 0
-        # An alarm is (due, serial, action, parcel, 0), a parcel alone (due, serial, action, parcel, 1), and a flight
-        # (due, serial, None, flight, 1): each ends with how many parcels are delivered when it is due.
+        # Heap entries: an alarm is (due, serial, action, parcel, 0), a single delivery (due, serial, action, parcel,
+        # 1), and a multiple delivery (due, serial, None, Deliveries, 1). The last field is added to `delivered`.
         self._heap: list[tuple[int, int, KeptAction | None, Any, int]] = []
         self._stopped = False
 
     def schedule(self, times_ns: Sequence[int], actions: Actions[Cargo], parcel: Cargo) -> None:
         """Call `actions[i](parcel, times_ns[i])` at each of the ascending times.
 
-        Times before `now_ns` are a bug of the caller's: what is past cannot be delivered.
+        Raises ValueError if a time is before `now_ns`.
         """
         if not times_ns:
             return
@@ -90,28 +90,28 @@ class VirtualClock:
         heappush(self._heap, (times_ns[0], self._serial, None, Deliveries(times_ns, actions, parcel), 1))
 
     def schedule_one(self, due_ns: int, action: Action[Cargo], parcel: Cargo) -> None:
-        """Call `action(parcel, due_ns)` at one time; this costs less than `schedule` with one parcel."""
+        """Schedule a single delivery, `action(parcel, due_ns)`. This is cheaper than `schedule` with one time."""
         if due_ns < self.now_ns:
             raise ValueError(f"scheduled at {due_ns} ns, but it is already {self.now_ns} ns")
         self._serial += 1
         heappush(self._heap, (due_ns, self._serial, action, parcel, 1))
 
     def at(self, due_ns: int, action: Action[Cargo], parcel: Cargo | None = None) -> None:
-        """Call `action(parcel, due_ns)` at one time: an alarm, which is no delivery."""
+        """Schedule an alarm, `action(parcel, due_ns)`. It does not count as a delivery."""
         if due_ns < self.now_ns:
             raise ValueError(f"scheduled at {due_ns} ns, but it is already {self.now_ns} ns")
         self._serial += 1
         heappush(self._heap, (due_ns, self._serial, action, parcel, 0))
 
     def before(self, due_ns: int, action: Action[None]) -> None:
-        """Call `action(None, due_ns)` at one time, before all else that happens then."""
+        """Schedule `action(None, due_ns)` to run before all other events at that time."""
         if due_ns < self.now_ns:
             raise ValueError(f"scheduled at {due_ns} ns, but it is already {self.now_ns} ns")
         self._serial += 1
         heappush(self._heap, (due_ns, -self._serial, action, None, 0))
 
     def reserve(self, count: int) -> int:
-        """Take `count` places among the events of an instant, after all scheduled by now; returns the first."""
+        """Reserve `count` consecutive sequence numbers for `at_place`, and return the first."""
         first = self._serial + 1
         self._serial += count
         return first
@@ -119,13 +119,15 @@ class VirtualClock:
     def at_place(
         self, due_ns: int, place: int, action: Action[Cargo], parcel: Cargo, *, delivers: bool = False
     ) -> None:
-        """Call `action(parcel, due_ns)` at one time and at a reserved place; an alarm, unless it `delivers`."""
+        """Schedule `action(parcel, due_ns)` with the reserved sequence number `place`. `delivers` counts it as a
+        delivery."""
         if (due_ns, place) < (self.now_ns, self.turn):
             raise ValueError(f"scheduled at {due_ns} ns, but it is already {self.now_ns} ns")
         heappush(self._heap, (due_ns, place, action, parcel, int(delivers)))
 
     def pending(self) -> Iterator[tuple[KeptAction, object]]:
-        """Every action that is still to come, with its parcel, in the order in which alarms are due."""
+        """Yield (action, parcel) for every pending event, in heap order. The deliveries of one broadcast stay
+        together."""
         for _, _, action, parcel, _ in sorted(self._heap):
             if action is not None:
                 yield action, parcel
@@ -140,23 +142,25 @@ class VirtualClock:
 
     @property
     def flying(self) -> int:
-        """Parcels that have been scheduled and not delivered yet; no alarms."""
+        """Number of parcels that are scheduled but not yet delivered, excluding alarms."""
         return self.aside + sum(
             alone if action is not None else parcel.count - parcel.index for _, _, action, parcel, alone in self._heap
         )
 
     def stop(self) -> None:
-        """Make the current `run` return after the event it is in; callable from a signal handler."""
+        """Make `run` return after the current event. Safe to call from a signal handler."""
         self._stopped = True
 
     @property
     def stopped(self) -> bool:
-        """True once somebody has called `stop`."""
+        """True after `stop` has been called."""
         return self._stopped
 
     def pass_over(self, until_ns: int) -> None:
-        """Go on to `until_ns` and call nobody: whoever asks for this knows what would have happened. Parcels that were
-        due by then count as delivered."""
+        """Advance to `until_ns`, discarding the events due by then. The caller must have accounted for their effects.
+
+        Discarded parcels count as delivered.
+        """
         left: list[tuple[int, int, KeptAction | None, Any, int]] = []
         for due_ns, serial, action, parcel, delivers in self._heap:
             if action is not None:
@@ -175,9 +179,9 @@ class VirtualClock:
         self.now_ns, self.turn = until_ns, _LAST
 
     def run(self, until_ns: int, at_most: int) -> bool:
-        """Deliver up to `at_most` parcels and alarms due at or before `until_ns`; returns whether more of them remain.
+        """Run up to `at_most` events that are due by `until_ns`, and return whether more such events remain.
 
-        When none remain, time stands at `until_ns`.
+        If none remain, the time advances to `until_ns`.
         """
         heap = self._heap
         budget = at_most

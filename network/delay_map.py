@@ -1,7 +1,7 @@
 """Delay maps: the delay and the route between any two members at any time.
 
-Everything outside the geometry sees the network through these types. Kilometres and degrees stop here:
-a delay map answers in integer nanoseconds.
+A *member* is a replica or a client. Everything outside the geometry sees the network through these types. Kilometres
+and degrees stop here: a delay map answers in integer nanoseconds.
 """
 
 from __future__ import annotations
@@ -22,11 +22,12 @@ class Routes(Protocol):
     """The routes of one reconfiguration interval, shared by all snapshots in it."""
 
     def path(self, source: int, target: int) -> tuple[str, ...]:
-        """Names of the endpoints from member `source` to member `target`, both included; () if no route."""
+        """Return the endpoint names from member `source` to member `target`, both included, or () if there is
+        no route."""
 
     @property
     def names(self) -> Sequence[str]:
-        """Names of the nodes between which there are links, the same for all routes of a plan; two can have one."""
+        """The name of each node of the graph. They are fixed for a delay map, and two nodes may share a name."""
 
     @property
     def links(self) -> IntArray:
@@ -38,7 +39,7 @@ class Routes(Protocol):
 
 @dataclass(frozen=True, eq=False)
 class Jitter:
-    """The random part of delays, which every message draws anew on top of the plan's delay.
+    """The random part of delays, which is sampled for each message and added to the route's minimum delay.
 
     It is the sum of `draws` exponentially distributed times with a mean of `mean_ns` each: int64 and float64, both
     [source, target]; 0 draws where nothing is random.
@@ -52,7 +53,7 @@ class Jitter:
             array.setflags(write=False)
 
     def among(self, count: int) -> Jitter:
-        """The jitter between the first `count` members."""
+        """Return the jitter restricted to the first `count` members."""
         return Jitter(self.draws[:count, :count], self.mean_ns[:count, :count])
 
 
@@ -60,14 +61,13 @@ class Jitter:
 class Snapshot:
     """Delays between members at one update step. All arrays are [source, target] and read-only.
 
-    Every member is a source. Targets are the members that receive: clients, who come last, have rows but no columns.
+    Every member is a source. Targets are the members that receive: clients come last and have rows but no columns.
 
-    `delay_ns` is the least one-way delay over the route: propagation, processing at each hop, and what ground links
-    take at least (`access_delay_ms`). It is `UNREACHABLE` without a route and 0 on the diagonal.
-    `hops` counts the links of the route, 0 on the diagonal and where there is none.
-    `ns_per_byte` is the transmission time of one byte on the route's slowest link, 0 for infinite rates.
-    `routes` is None where there are no links to account for (laboratory networks).
-    `jitter` is None where every message takes exactly `delay_ns`.
+    `delay_ns` is the least one-way delay over the route: propagation, processing at each hop, and the minimum access
+    delay of ground links (`access_delay_ms`). It is `UNREACHABLE` without a route and 0 on the diagonal. `hops` counts
+    the links of the route, 0 on the diagonal and where there is none. `ns_per_byte` is the transmission time of one
+    byte on the route's slowest link, 0 for infinite rates. `routes` is None where there are no links to account for
+    (laboratory networks). `jitter` is None where every message takes exactly `delay_ns`.
     """
 
     delay_ns: IntArray
@@ -93,7 +93,7 @@ class Snapshot:
         return np.not_equal(self.delay_ns, UNREACHABLE)
 
     def among(self, count: int) -> Snapshot:
-        """The snapshot between the first `count` members."""
+        """Return the snapshot restricted to the first `count` members."""
         of = slice(count)
         jitter = None if self.jitter is None else self.jitter.among(count)
         return Snapshot(self.delay_ns[of, of], self.hops[of, of], self.ns_per_byte[of, of], self.routes, jitter)
@@ -102,7 +102,7 @@ class Snapshot:
 class OneHop(Snapshot):
     """A snapshot in which every pair that can reach each other has a link of its own.
 
-    `hops` and `ns_per_byte` are made when somebody asks: for ten thousand members each takes 800 MB.
+    `hops` and `ns_per_byte` are computed on demand, because for ten thousand members each takes 800 MB.
     """
 
     def __init__(
@@ -114,31 +114,31 @@ class OneHop(Snapshot):
 
     @cached_property
     def hops(self) -> IntArray:
-        """See `Snapshot`."""
+        """The hop count, int64[source, target]: 1 for distinct members that can reach each other, otherwise 0."""
         return _linked(self.delay_ns).astype(np.int64)
 
     @cached_property
     def ns_per_byte(self) -> FloatArray:
-        """See `Snapshot`."""
+        """The transmission time per byte of each pair's link, float64[source, target]; 0 without a link."""
         rates: FloatArray = vars(self)["_rates"]
         return np.where(_linked(self.delay_ns), rates, 0.0)
 
     def among(self, count: int) -> Snapshot:
-        """See `Snapshot.among`."""
+        """Return the snapshot restricted to the first `count` members."""
         of, rates = slice(count), vars(self)["_rates"]
         jitter_ns = None if self.jitter is None else self.jitter.mean_ns[of, of]
         return OneHop(self.delay_ns[of, of], rates[of, of], self.routes, jitter_ns)
 
 
 def _linked(delay_ns: IntArray) -> BoolArray:
-    """True for different members with a route, bool[source, target]."""
+    """Return a mask of the pairs of distinct members that have a route, bool[source, target]."""
     linked: BoolArray = np.not_equal(delay_ns, UNREACHABLE)
     np.fill_diagonal(linked, False)
     return linked
 
 
 class DelayMap(ABC):
-    """Answers delay questions for the members of a committee, and for clients who send to them."""
+    """Interface for the time-dependent delays between replicas, and from clients to replicas."""
 
     endpoints: tuple[str, ...]
     """The members' endpoints in replica order; two replicas may share one."""
@@ -150,11 +150,11 @@ class DelayMap(ABC):
 
     @abstractmethod
     def at(self, now_ns: int) -> Snapshot:
-        """The snapshot in force `now_ns` after the start; the same object within an update step."""
+        """Return the snapshot of delays `now_ns` after the start. It is the same object throughout an update step."""
 
     @abstractmethod
     def changes_ns(self, until_ns: int) -> list[int]:
-        """The times in (0, `until_ns`] at which another snapshot may come into force, ascending."""
+        """Return the times in (0, `until_ns`] at which the snapshot may change, ascending."""
 
     # The defaults below are for delays that do not follow from orbits.
 
@@ -163,25 +163,33 @@ class DelayMap(ABC):
         return self.changes_ns(until_ns)
 
     def choices_ns(self, until_ns: int) -> Collection[int]:
-        """Return those of `link_changes_ns` at which links are chosen anew. They are quicker to find."""
+        """Return the times in (0, `until_ns`] at which links are reconfigured: a cheaper subset of
+        `link_changes_ns`."""
         return self.changes_ns(until_ns)
 
     def measured(self, now_ns: int) -> Snapshot:
-        """Return the snapshot in force with the delays of this very time; those of `at` may be older."""
+        """Return a snapshot with delays computed for exactly `now_ns`. `at` returns those of the latest
+        update instead."""
         return self.at(now_ns)
 
     def struck(self, begin_ns: int) -> IntArray | None:
-        """Count for each receiver the senders that an outage beginning then cuts off or reroutes, int64[receivers].
-        Returns None if only a map without the outage can tell."""
+        """Count, per receiver, the senders that the outage starting at `begin_ns` cuts off or reroutes,
+        int64[receivers].
+
+        Returns None if the caller must compare with a delay map without the outage to find out.
+        """
         return None
 
     def detour_ns(self) -> int | None:
-        """Return a time within which all members reach each other at the start; None if only routes can tell."""
+        """Return a cheap upper bound on the delay between any two members at the start, or None if none is
+        available."""
         return None
 
     def reuse_links(self, other: DelayMap, until_ns: int | None = None) -> None:
-        """Take the links that another map of the scenario has found: all of them, or those before `until_ns` if its
-        outages differ from then on."""
+        """Reuse the links that `other`, a delay map of the same scenario, has computed.
+
+        Pass `until_ns` if the outages of the two maps differ after that time.
+        """
         return
 
     def forget(self) -> None:
@@ -191,7 +199,7 @@ class DelayMap(ABC):
 
 @dataclass(frozen=True)
 class Outage:
-    """Endpoints and links that carry nothing in [begin_ns, end_ns); `end_ns` None lasts for ever.
+    """Endpoints and links that are down during [begin_ns, end_ns). An `end_ns` of None means for ever.
 
     A link is an unordered pair of endpoints: both directions are down.
     """
@@ -202,7 +210,7 @@ class Outage:
     links: frozenset[tuple[str, str]] = frozenset()
 
     def active(self, now_ns: int) -> bool:
-        """True if `now_ns` lies in the window."""
+        """Return whether the outage is in effect at `now_ns`."""
         return self.begin_ns <= now_ns and (self.end_ns is None or now_ns < self.end_ns)
 
     @property
@@ -212,7 +220,7 @@ class Outage:
 
 
 def boundaries_ns(outages: Sequence[Outage], until_ns: int) -> list[int]:
-    """The times in (0, `until_ns`] at which outages begin or end, ascending."""
+    """Return the times in (0, `until_ns`] at which outages begin or end, ascending."""
     times_ns = {time_ns for outage in outages for time_ns in outage.boundaries_ns}
     return sorted(time_ns for time_ns in times_ns if 0 < time_ns <= until_ns)
 
@@ -226,12 +234,12 @@ class DirectRoutes:
 
     @cached_property
     def links(self) -> IntArray:
-        """See `Routes.links`. Members at the same place share no link, so their traffic is not counted."""
+        """The directed links as member pairs, int64[links, 2]. Members at the same endpoint have no link."""
         _, place = np.unique(np.array(self.names), return_inverse=True)
         return np.argwhere(self.reachable & np.not_equal.outer(place, place[: self.reachable.shape[1]]))
 
     def path(self, source: int, target: int) -> tuple[str, ...]:
-        """See `Routes.path`."""
+        """Return the names of `source` and `target`, one name if they are equal, or () if there is no link."""
         if source == target:
             return (self.names[source],)
         if not self.reachable[source, target]:
@@ -239,7 +247,7 @@ class DirectRoutes:
         return self.names[source], self.names[target]
 
     def load(self, amount: FloatArray) -> FloatArray:
-        """See `Routes.load`."""
+        """Return each link's entry of the per-pair `amount`, float64[links]."""
         return amount[self.links[:, 0], self.links[:, 1]]
 
 
@@ -247,10 +255,9 @@ _NONE: Final = frozenset[int]()
 
 
 class MatrixDelays(DelayMap):
-    """A plan from a fixed matrix of one-way delays: laboratory networks and fibre.
+    """A delay map from a fixed matrix of one-way delays, for laboratory networks and fibre.
 
-    Every pair has a link of its own and members do not relay, so an outage of an endpoint cuts its pairs, an
-    outage of a link its one pair, and nothing goes round them.
+    Every pair has its own link, and members do not relay. Traffic is therefore never rerouted around an outage.
     """
 
     def __init__(
@@ -264,12 +271,12 @@ class MatrixDelays(DelayMap):
         accounted: bool = False,
         receivers: int | None = None,
     ) -> None:
-        """`delay_ns` is int64[n, n], row = source, `UNREACHABLE` for no link; the diagonal is taken as 0. A function
-        that makes it anew each time lets the plan forget it.
+        """Build the map from `delay_ns`, int64[source, target], with `UNREACHABLE` for no link. The diagonal is taken
+        as 0.
 
-        `jitter_ns`, float64[n, n], is the mean of what each message draws on top; with `accounted` snapshots carry
-        routes, so that traffic per link can be reported. Where only the first `receivers` members receive, all arrays
-        have as many columns.
+        If `delay_ns` is a function that builds the matrix, `forget` can free its memory. `jitter_ns`, float64[n, n], is
+        the mean random delay added per message. With `accounted`, snapshots have routes, so that traffic can be
+        reported per link. With `receivers`, all arrays have only that many columns.
         """
         self.endpoints = tuple(endpoints)
         count = len(self.endpoints)
@@ -288,7 +295,7 @@ class MatrixDelays(DelayMap):
         return not self._outages
 
     def at(self, now_ns: int) -> Snapshot:
-        """See `DelayMap.at`."""
+        """Return the snapshot of delays with the outages that are active at `now_ns`."""
         active = _NONE
         if self._outages:
             active = frozenset(index for index, outage in enumerate(self._outages) if outage.active(now_ns))
@@ -297,11 +304,11 @@ class MatrixDelays(DelayMap):
         return self._snapshots[active]
 
     def changes_ns(self, until_ns: int) -> list[int]:
-        """See `DelayMap.changes_ns`."""
+        """Return the times in (0, `until_ns`] at which outages begin or end, ascending."""
         return boundaries_ns(self._outages, until_ns)
 
     def forget(self) -> None:
-        """Give back the memory of all delays until somebody asks for them: 800 MB between ten thousand members."""
+        """Free the delay matrix, which takes 800 MB for 10,000 members. It is rebuilt on next use."""
         self._delay_ns = None
         self._snapshots.clear()
 
@@ -317,7 +324,7 @@ class MatrixDelays(DelayMap):
         return OneHop(delay_ns, self._ns_per_byte, routes, self._jitter_ns)
 
     def _cut(self, outages: Sequence[Outage]) -> BoolArray:
-        """The pairs of members that these outages take away, bool[source, target]."""
+        """Return a mask of the member pairs that `outages` disconnect, bool[source, target]."""
         receivers = self._shape[1]
         gone = frozenset().union(*(outage.endpoints for outage in outages))
         out = np.array([endpoint in gone for endpoint in self.endpoints], dtype=np.bool_)
@@ -330,8 +337,7 @@ class MatrixDelays(DelayMap):
 
 
 class Among(DelayMap):
-    """The first `count` members of a plan, by themselves: see `DelayMap`. The committee, where clients come after
-    it."""
+    """A view of a delay map that is restricted to its first `count` members: the replicas without the clients."""
 
     def __init__(self, plan: DelayMap, count: int) -> None:
         self.endpoints = plan.endpoints[:count]
@@ -340,11 +346,11 @@ class Among(DelayMap):
 
     @property
     def constant(self) -> bool:
-        """See `DelayMap.constant`."""
+        """True if the underlying delay map never changes."""
         return self._plan.constant
 
     def at(self, now_ns: int) -> Snapshot:
-        """See `DelayMap.at`."""
+        """Return the snapshot at `now_ns`, restricted to this view's members."""
         whole = self._plan.at(now_ns)
         snapshot = self._snapshots.get(whole)
         if snapshot is None:
@@ -352,7 +358,7 @@ class Among(DelayMap):
         return snapshot
 
     def changes_ns(self, until_ns: int) -> list[int]:
-        """See `DelayMap.changes_ns`."""
+        """Return the times in (0, `until_ns`] at which the underlying delay map may change, ascending."""
         return self._plan.changes_ns(until_ns)
 
 

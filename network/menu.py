@@ -1,8 +1,7 @@
-"""Menus: whatever a scenario can choose is declared once, by the thing itself, with its name, what it does, and its
-keys.
+"""Declarations of scenario options and their keys, made beside the code that implements them.
 
-Faults, ways to spread broadcasts, network models and link policies say so in plain data, with the words of this module.
-`quorbit.scenario` makes from it the keys' types, checks, schema and reference, and fuzzing draws from it.
+Faults, broadcast methods, network models and link policies each declare a name, a description and their keys as plain
+data. `quorbit.scenario` derives types, validation, the schema and the reference from these. Fuzzing reads them too.
 """
 
 from __future__ import annotations
@@ -18,10 +17,10 @@ from textwrap import dedent
 from typing import Annotated, Literal, TypeVar, get_type_hints
 
 Values = Literal["count", "count or 0", "ms", "ms or 0", "positive share", "file"]
-"""Values that a key can hold: whole numbers from 1 or 0, times, a share of 1 above 0, or the path of a file."""
+"""The kinds of value that a key can hold: integers from 1 or 0, times, a fraction in (0, 1], or a file path."""
 
-# Types for the fields of rules, each with what its key can hold. A field adds its label:
-# `peers: Annotated[FromOne, "Gossip peers"]`.
+# Field types for dataclasses of rules, annotated with their kind of value. A field adds its label: `peers:
+# Annotated[FromOne, "Gossip peers"]`.
 FromOne = Annotated[int, "count"]
 FromZero = Annotated[int, "count or 0"]
 TimeNs = Annotated[int, "ms or 0"]
@@ -33,30 +32,31 @@ _NS_PER_MS = 1e6
 
 @dataclass(frozen=True)
 class Key:
-    """A key of a scenario file that belongs to one thing on a menu."""
+    """The declaration of a scenario key that belongs to one option, such as a fault or a broadcast method."""
 
     name: str
-    """Its name in the file, which ends in its unit."""
+    """The key's name in a scenario file, ending in its unit."""
     values: Values
     meaning: str
-    """A whole sentence for the reference."""
+    """A complete sentence that describes the key on the reference page."""
     default: float | None = None
-    """Value that holds when the key is left out, if any does."""
+    """The value used when the key is omitted, or None if there is no default."""
     needed: bool = True
-    """True if a scenario that chooses the thing must give the key."""
+    """True if a scenario that selects the option must set this key."""
     label: str = field(kw_only=True)
-    """Its name in tables and figures, without the unit."""
+    """The key's name in tables and figures, without the unit."""
 
 
 def described(does: Mapping[str, str]) -> str:
-    """Join what the things on a menu do for the reference: "crash: replicas stop. loss: messages vanish."."""
+    """Join options and their descriptions for the reference page, as in "crash: replicas stop. loss: messages
+    vanish."."""
     return " ".join(f"{name}: {what}." for name, what in does.items())
 
 
 def keys_of(rules: type) -> Iterator[Key]:
-    """The keys that the fields of a dataclass of rules stand for, with the docstrings under them as meanings.
+    """Yield a scenario key for each field of the dataclass `rules`. The field's docstring becomes the description.
 
-    A field `x_ns` is the key `x_ms`: people write milliseconds, and the network counts whole nanoseconds.
+    A field `x_ns` becomes the key `x_ms`, because scenarios use milliseconds.
     """
     hints, meanings = get_type_hints(rules, include_extras=True), field_docstrings(rules)
     for each in fields(rules):
@@ -67,12 +67,13 @@ def keys_of(rules: type) -> Iterator[Key]:
 
 
 def optional(key: Key) -> Key:
-    """The key for tables in which others choose more things: only where it is written does it say something."""
+    """Return `key` with None as its default, so that an explicit value can be detected. Its description keeps the
+    default."""
     return replace(key, default=None, meaning=f"{key.meaning} When left out, it is {key.default:g}.")
 
 
 def rules_from(rules: type[_Rules], value: Callable[[str], object]) -> _Rules:
-    """The rules that a scenario gives; `value(name)` is what stands under a key, or None."""
+    """Build the dataclass `rules` from a scenario. `value(name)` returns a key's value, or None if it is not set."""
     given = {each.name: value(_written(each.name)) for each in fields(rules)}  # type: ignore[arg-type]
     return rules(**{name: _counted(name, found) for name, found in given.items() if found is not None})
 
@@ -86,9 +87,9 @@ def _counted(name: str, value: object) -> object:
 
 
 def field_docstring(kind: type, name: str) -> str:
-    """The docstring under a field of a class, or of the base that declares it.
+    """Return the docstring of the field `name`, from `kind` or from the base class that declares it.
 
-    Raises `KeyError` if there is none, and what `field_docstrings` does.
+    Raises KeyError if it has none, and OSError or TypeError if the source is unavailable.
     """
     owner = next(each for each in kind.__mro__ if name in inspect.get_annotations(each))
     return field_docstrings(owner)[name]
@@ -96,9 +97,9 @@ def field_docstring(kind: type, name: str) -> str:
 
 @cache
 def field_docstrings(kind: type) -> Mapping[str, str]:
-    """The docstrings under the fields of a class, each on one line.
+    """Return the docstrings of a class's fields by name, each joined into one line.
 
-    Python keeps them in the source only: raises `OSError` or `TypeError` where that is not at hand.
+    They are parsed from the source code. Raises OSError or TypeError if that is unavailable.
     """
     (definition,) = ast.parse(dedent(inspect.getsource(kind))).body
     assert isinstance(definition, ast.ClassDef)

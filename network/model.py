@@ -42,11 +42,11 @@ from quorbit.network.usage import ContactCounter, CopyCounts, NetworkUsage, Rout
 
 DAY_NS: Final = round(DAY_S) * SECOND_NS
 AHEAD_NS: Final = 10 * DAY_NS
-"""Time after the end of a run until which predictions look for contacts."""
+"""How far beyond the end of a run predictions search for contacts."""
 SAMPLES, WAIT_SAMPLES = 16, 100
-"""Number of instants over which the mean delay is taken: of moving routes, and of messages that wait."""
+"""Number of instants sampled for the mean delay: with time-varying routes, and with store-and-forward."""
 ROUTED_AT_MOST: Final = 8_000
-"""Number of replicas to route to, at all these instants together; larger committees get fewer instants."""
+"""Limit on replicas times sampled instants for the mean delay. Larger committees are sampled at fewer instants."""
 
 ContactSource = Callable[[int], ContactPlan]
 """Returns the contacts from the start until a time in ns."""
@@ -55,7 +55,7 @@ Windows = tuple[tuple[int, int | None], ...]
 
 @dataclass(frozen=True)
 class DeliveryParts:
-    """What an engine provides for carrying the copies of one run."""
+    """The components that an engine supplies to `NetworkModel.delivery` for one run."""
 
     clock: VirtualClock
     channel: Channel
@@ -63,7 +63,7 @@ class DeliveryParts:
     direct: Callable[[Count], Direct]
     """Makes the engine's forwarding for copies whose arrival time is known when they are sent."""
     rng: random.Random
-    """Draws the jitter of single links."""
+    """Random source for the jitter of individual links."""
     meter: Meter | None = None
     lost: Callable[[object, str, int], None] = unheard
     """Called for each copy that is dropped after it has left; see `Fabric`."""
@@ -72,13 +72,13 @@ class DeliveryParts:
 
 
 class Delivery(NamedTuple):
-    """What carries the copies of one run."""
+    """The objects that forward the messages of one run and report their traffic."""
 
     forwarding: Forwarding
     usage: Callable[[int], NetworkUsage]
-    """Returns what was carried until a time in ns."""
+    """Returns the network statistics up to a time in ns."""
     fabric: Fabric | None = None
-    """The single links, if copies cross them one by one."""
+    """The individual links with their queues, if messages are forwarded hop by hop."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -90,28 +90,28 @@ class NetworkModel(ABC):
     duration_ns: int
 
     hop_by_hop: ClassVar[bool] = False
-    """True if a copy meets the delay of each link only when it gets there."""
+    """True if each link's delay is determined when the message reaches that link, not when it is sent."""
     queues: ClassVar[bool] = False
     """True if delays depend so much on the load that only a run can measure their mean."""
     why_no_bound: ClassVar[str] = ""
     """The reason why finality has no lower bound on this network, if it has none."""
     connectivity_span_ns: ClassVar[int] = 0
-    """The time for which `connectivity` looks ahead."""
+    """How far `connectivity` looks ahead."""
 
     @abstractmethod
     def channel_config(self, common: ChannelConfig, down: Iterable[Windows]) -> ChannelConfig:
         """Add the model's channels to the loss and faults in `common`. `down` has each replica's downtimes."""
 
     def timetable(self, source: int | slice) -> Timetable:
-        """Write down the delays that the channels of one member need during a run, or those of `EVERYBODY`."""
+        """Precompute the delays from member `source` for the whole run, or from all members with `EVERYBODY`."""
         return Timetable.of(self.delays, source, self.duration_ns)
 
     def counter(self, channel: Channel) -> RouteCounter:
-        """Make the counter for the copies that go through a channel."""
+        """Create the traffic counter for the messages that pass through `channel`."""
         return RouteCounter(self.delays, self.duration_ns)
 
     def delivery(self, parts: DeliveryParts) -> Delivery:
-        """Build what carries and counts the copies of one run."""
+        """Build the forwarding and the traffic accounting for one run."""
         counter, clock = self.counter(parts.channel), parts.clock
         direct = parts.direct(counter.count)
 
@@ -123,7 +123,7 @@ class NetworkModel(ABC):
 
     @property
     def idle_below_bytes(self) -> float:
-        """Size in bytes below which a message keeps no other message waiting."""
+        """Size in bytes below which a message never delays other messages."""
         return inf
 
     @property
@@ -142,7 +142,7 @@ class NetworkModel(ABC):
         return self.delays if isinstance(self.delays, OrbitDelays) else None
 
     def mesh(self) -> MeshSource:
-        """Return the single links behind the delays."""
+        """Return the source of the link graphs that underlie the delays."""
         if isinstance(self.delays, MatrixDelays):
             return PrivateLinks(self.delays)
         assert self.orbits is not None, "a delay map has links if it comes from a matrix or from orbits"
@@ -154,7 +154,7 @@ class NetworkModel(ABC):
         return np.column_stack((graph.tail, graph.head))
 
     def connectivity_changes_ns(self) -> set[int]:
-        """Return the times in a run at which to look at `connectivity` again."""
+        """Return the times during a run at which `connectivity` must be evaluated again."""
         return set(self.delays.link_changes_ns(self.duration_ns))
 
     def travel_ms(self, sent_ns: IntArray, sources: IntArray) -> FloatArray:
@@ -183,7 +183,8 @@ class NetworkModel(ABC):
 
 @dataclass(frozen=True, eq=False)
 class DelaysOnly(NetworkModel):
-    """A message takes the delay of its route, and with `transmission` the time to cross the route's slowest link."""
+    """Network model without queues: a message takes its route's delay. `transmission` adds the slowest link's sending
+    time."""
 
     transmission: bool
 
@@ -193,7 +194,7 @@ class DelaysOnly(NetworkModel):
 
 @dataclass(frozen=True, eq=False)
 class DrawnDelays(NetworkModel):
-    """Each message draws its delay from one distribution."""
+    """Network model in which each message's delay is sampled from one distribution."""
 
     distribution: Draws
 
@@ -212,7 +213,7 @@ class DrawnDelays(NetworkModel):
 
 @dataclass(frozen=True, eq=False)
 class InternetRegions(NetworkModel):
-    """Members in regions, with uplinks that queue and latencies that are drawn; see `delivery.internet`."""
+    """Network model of Internet regions, with queueing uplinks and random latencies; see `delivery.internet`."""
 
     rules: InternetRules
 

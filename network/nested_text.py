@@ -9,9 +9,9 @@ from collections.abc import Callable
 from typing import Any, Final
 
 MAX_DEPTH: Final = 64
-"""Levels of nesting. Code that copies, validates or prints a value recurses once or more for each level."""
+"""Maximum nesting depth. Code that copies, validates or prints a value recurses at least once per level."""
 MAX_DIGITS: Final = 308
-"""Digits of an integer that can still be converted to a float."""
+"""Maximum number of digits in an integer, so that it can still be converted to a float."""
 
 _TOO_LARGE: Final = 10**MAX_DIGITS
 _DOTTED_KEY: Final = re.compile(

@@ -1,4 +1,4 @@
-"""The columns of a table: which names a reader knows, which units they state, and where they are in a header row."""
+"""Match the header row of a table against the column names and units that a reader expects."""
 
 from __future__ import annotations
 
@@ -48,13 +48,13 @@ BYTES: Final = _units(("bytes byte b", 1), ("kb", 1000), ("mb", 1e6), ("kib", 10
 _ALL_UNITS: Final = frozenset({*METRES, *DEGREES_NORTH, *DEGREES_EAST, *MILLISECONDS, *MEGABITS, *BYTES})
 
 _CLOSE: Final = 0.8
-"""Similarity of two names, from 0 to 1, from which one may be a misspelling of the other."""
+"""Minimum similarity, from 0 to 1, for a column name to be reported as a possible misspelling."""
 _LONG_ENOUGH: Final = 5
-"""Letters of a name from which similarity means something."""
+"""Minimum length of a column name for the misspelling check."""
 
 
 def name_key(name: str) -> str:
-    """Reduce the name of a column or unit to what identifies it: its letters and digits, in lower case."""
+    """Normalise a column or unit name for comparison: keep only letters and digits, in lower case."""
     return "".join(_words(name))
 
 
@@ -67,18 +67,18 @@ def _words(name: str) -> list[str]:
 
 @dataclass(frozen=True)
 class Column:
-    """A column that a reader knows. In names, letter case, blanks, underscores and brackets do not count.
+    """A column that a reader expects. Names are matched ignoring case, blanks, underscores and brackets.
 
     With `units`, any of the names may be followed by a unit, and `name` itself ends in the first of them.
     """
 
     name: str
     also: tuple[str, ...] = ()
-    """Other names for the same thing. If a table has several of them, their values must agree."""
+    """Synonyms of the column's name. If a table has several of these columns, their values must agree."""
     fallbacks: tuple[str, ...] = ()
-    """Names that are read only if the table has none of those above, the likeliest first."""
+    """Names that are tried, in order, only if the table has neither `name` nor a synonym."""
     perhaps: tuple[str, ...] = ()
-    """Names that are ambiguous as they stand, without a unit: such a column is not read, and gets a hint."""
+    """Names that are ambiguous without a unit. Such a column is not read, and the warning suggests a better name."""
     units: Units = field(default_factory=dict)
     needed: bool = False
 
@@ -94,19 +94,22 @@ class Column:
 
     @cached_property
     def _ranks(self) -> dict[str, int]:
-        """The preference for each name: 0 for synonyms, and more for each fallback."""
+        """The rank of each accepted name: 0 for the name and its synonyms, then 1, 2, … for the fallbacks."""
         ranks = {name_key(name): rank for rank, name in enumerate(self.fallbacks, start=1)}
         return ranks | {name_key(name): 0 for name in (self.stem, *self.also)}
 
     @cached_property
     def _whole_names(self) -> dict[str, tuple[int, str]]:
-        """The preference and the unit for each name that is recognised without splitting it into words."""
+        """The rank and unit of each header name that matches without being split into words."""
         bare = {name_key(name) for name in (*self.also, *self.fallbacks) if name not in self.perhaps}
         with_unit = {key + self.unit: (rank, self.unit) for key, rank in self._ranks.items()}
         return {name_key(self.name): (0, self.unit)} | with_unit | {key: (self._ranks[key], "") for key in bare}
 
     def match(self, words: Sequence[str]) -> tuple[int, str] | None:
-        """Return the preference for a name, lowest first, and the unit that it states; None for another column's."""
+        """Match a header name, split into `words`, against this column. Returns (rank, stated unit), or None.
+
+        A lower rank is a better match.
+        """
         whole = self._whole_names.get("".join(words))
         if whole is not None or not self.units:
             return whole
@@ -124,7 +127,7 @@ class Layout:
     names: Sequence[str]
     """The name of each column."""
     words: Sequence[str] = ()
-    """Those that hold no numbers. All others do."""
+    """The names of the text columns. All other columns hold numbers."""
 
 
 class Match(NamedTuple):
@@ -141,9 +144,9 @@ class Header:
     line: int
     names: Sequence[str]
     columns: Mapping[str, Column]
-    """All columns that were looked for, by their own names."""
+    """All expected columns, by canonical name."""
     matches: Mapping[str, Sequence[Match]]
-    """For each column that is there, all positions that have it."""
+    """All matching positions of each column that was found, by canonical name."""
     rows_above: int = 0
     """Number of the table's rows that precede its data."""
 
@@ -162,12 +165,12 @@ class Header:
 
     @cached_property
     def places(self) -> dict[str, int]:
-        """The position from which each column that is there is read, by its own name."""
+        """The position from which each column that was found is read, by canonical name."""
         return {name: matches[0].place for name, matches in self.matches.items()}
 
     @property
     def missing(self) -> list[str]:
-        """The names of the needed columns that are not there."""
+        """The names of the required columns that were not found."""
         return [name for name, column in self.columns.items() if column.needed and name not in self.matches]
 
     def with_units(self, cells: Sequence[str]) -> Header:

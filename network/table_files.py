@@ -1,8 +1,7 @@
-"""Tables out of files, as people, spreadsheets and other programs write them.
+"""A tolerant reader for tables written by people, spreadsheets and other programs.
 
-`TableFile` finds the rows, whatever the format, and the columns that a reader asks for, whatever their spelling and
-whatever stands above them. A mistake is a `TableError` that names the file and the line. Columns that the reader does
-not use are listed in one warning.
+`TableFile` detects the format, skips titles, and finds the requested columns under various spellings. A mistake is a
+`TableError` that names the file and the line. Columns that the reader does not use are listed in one warning.
 """
 
 from __future__ import annotations
@@ -24,15 +23,15 @@ from quorbit.network.written_numbers import UnclearNumberError, WrittenNumbers
 
 _SEPARATORS: Final = "\t;,|"
 _SAMPLE: Final = 50
-"""Rows by which the separator is found."""
+"""Number of rows sampled to detect the separator."""
 _ABOVE: Final = 20
-"""Rows among which the names of the columns are looked for."""
+"""Number of leading rows that are searched for the header."""
 _TITLE_CELLS: Final = 2
-"""Filled cells that a title may have above a table without a header."""
+"""Maximum number of non-empty cells in a title row above a table without a header."""
 _SAID: Final = re.compile(r'\s*"?sep=(.)"?[\s,;]*', re.IGNORECASE)
-"""A first line that tells a spreadsheet what separates cells."""
+"""Matches a first line such as `sep=;`, which declares the separator for spreadsheets."""
 _ERROR: Final = re.compile(r"#([NН]/?[ADVД]|[^\s_a-zа-я,;]+[!?])")
-"""An error of a spreadsheet, in any of its languages: #N/A, #DIV/0!, #NV, #¿NOMBRE?"""
+"""Matches a spreadsheet error value in any language, such as #N/A, #DIV/0!, #NV or #¿NOMBRE?"""
 _COMMENT: Final = re.compile(rf"(?!{_ERROR.pattern}([\s,;\"]|$))#.*")
 _WITH_UNIT: Final = re.compile(r"(.*[\d.]) *+([a-zA-Zµμ°][a-zA-Z°/ ]*+)")
 _ROUNDING: Final = 1e-3
@@ -42,7 +41,7 @@ _END: Final = "\0"
 
 
 class TableError(ValueError):
-    """A table cannot be read; says file, line, and why."""
+    """A table cannot be read. The message gives the file, the line and the reason."""
 
     def __init__(self, path: Path, line: int, text: str) -> None:
         super().__init__(f"{path}:{line}: {text}")
@@ -50,16 +49,16 @@ class TableError(ValueError):
 
 
 class TableFile:
-    """The rows of a file. Empty ones are left out, and so are comments, which begin with #.
+    """The rows of a table file, without empty rows and without comments (which begin with #).
 
-    `number` gives the number in a cell, or raises ValueError. Readers add a sentence to `warnings` for whatever they
-    guess, and the names of columns that they leave out to `unread`, each with a hint that may be empty.
+    `number` parses a cell, or raises ValueError. Callers append to `warnings` when they have to guess. They record
+    ignored columns in `unread`, which maps each name to an optional hint.
     """
 
     number: Callable[[str], float]
 
     def __init__(self, file: Path, *, trailing_comments: bool = False) -> None:
-        """With `trailing_comments`, a # begins a comment anywhere in a line. Raises TableError."""
+        """Read `file`, or raise TableError. With `trailing_comments`, a # begins a comment anywhere in a line."""
         self.file = file
         try:
             read = read_text(file)
@@ -81,7 +80,7 @@ class TableFile:
             self._text, self._separator = "\n".join("\t".join(cells) for _, cells in rows), "\t"
         else:
             said = _SAID.fullmatch(read.text.partition("\n")[0])
-            # An empty line in its place keeps the numbers of the others.
+            # Keep the newline, so that line numbers stay right.
             self._text = read.text if said is None else read.text[said.end() :]
             if trailing_comments:
                 self._text = _COMMENT.sub("", self._text)
@@ -97,7 +96,7 @@ class TableFile:
         return (*self.warnings, f"{self.file}: {these} not read: {names}")
 
     def rows(self, *, comments: bool = False) -> Iterator[Row]:
-        """Yield every row that is not empty; those that are comments only on request."""
+        """Yield (line number, cells) for each non-empty row. Comment rows are included only with `comments`."""
         if self._converted is not None:
             return ((line, list(cells)) for line, cells in self._converted.rows if any(cells))
         return self._split(self._separator, comments=comments, check_quotes=True)
@@ -124,7 +123,7 @@ class TableFile:
             raise TableError(self.file, line + 1, f"cannot be read as CSV: {error}") from error
 
     def _likeliest_separator(self) -> str:
-        """What divides most rows into equally many cells; blanks if nothing else divides any."""
+        """Return the separator that splits the most rows into equal numbers of cells. A space is the last resort."""
         alike = {}
         for separator in (*_SEPARATORS, " "):
             widths = Counter(len(cells) for _, cells in islice(self._split(separator), _SAMPLE))
@@ -135,7 +134,7 @@ class TableFile:
         return max(_SEPARATORS, key=alike.__getitem__) if divided else " " if alike[" "] else ","
 
     def find(self, columns: Sequence[Column], layouts: Sequence[Layout] = ()) -> Header | None:
-        """Find the columns; None if a needed one is missing.
+        """Find the header that has the given `columns`. Returns None if a required column is missing.
 
         The header is the first row that names them, else a comment above the table that does. A file without a header
         may have one of the `layouts`.
@@ -176,7 +175,7 @@ class TableFile:
         best = max(headers, key=lambda header: len(header.places))
         missing = best.missing
         needs = f"a column {missing[0]}" if len(missing) == 1 else f"columns called {', '.join(missing)}"
-        # A file that has none of them is no such table. Its content may be private, so that no message shows it.
+        # A file with none of the columns is probably the wrong file. Its content may be private, so do not show it.
         there = f"it has {', '.join(filter(None, best.names))}" if best.places else FORMATS
         raise TableError(self.file, best.line, f"needs {needs}; {there}")
 
@@ -207,7 +206,7 @@ class TableFile:
             yield line, cells
 
     def _one_cell(self, header: Header, column: Column, matches: Sequence[Match], row: Row) -> str:
-        """Return the value, with its unit, of a column that a table may have more than once."""
+        """Return a row's value for `column`, with its unit. Raises TableError if duplicates of the column disagree."""
         line, cells = row
         filled = [
             (header.names[place], f"{cell} {unit}" if column.units.get(unit, 1) != 1 and self.is_number(cell) else cell)
@@ -263,7 +262,7 @@ class TableFile:
         return self.is_quantity(cell, {})
 
     def refusal(self, line: int, column: str, cell: str, wanted: str) -> TableError:
-        """The error of a cell that is not as its column wants it; `wanted` completes "must be …"."""
+        """Build the error for an invalid cell. `wanted` completes the phrase "must be …"."""
         unclear = ""
         try:
             self.number(found[1] if (found := _WITH_UNIT.fullmatch(cell)) else cell)
@@ -284,12 +283,12 @@ TARGET: Final = Column("target", fallbacks=("to", "dst", "dest", "destination"),
 
 
 def is_error(cell: str) -> bool:
-    """True for an error of a spreadsheet, such as #N/A, which is no name."""
+    """Return whether a cell is a spreadsheet error value, such as #N/A."""
     return _ERROR.fullmatch(cell) is not None
 
 
 def _lines(text: str) -> Iterator[str]:
-    """Each line with its end, one at a time: there may be millions."""
+    """Yield the lines of `text` with their newlines, lazily, because there may be millions."""
     begin = 0
     while begin < len(text):
         end = text.find("\n", begin) + 1 or len(text)
@@ -298,7 +297,7 @@ def _lines(text: str) -> Iterator[str]:
 
 
 def _is_comment(cells: Sequence[str]) -> bool:
-    """True if a row begins with #, but not for an error of a spreadsheet or a number that it had no room for: #####."""
+    """Return whether a row is a comment: it begins with #, but not with a spreadsheet error or overflow (#####)."""
     if not cells[0].startswith("#"):
         return False
     return not (_ERROR.fullmatch(cells[0]) or (not cells[0].strip("#") and any(cells[1:])))

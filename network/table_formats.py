@@ -27,11 +27,11 @@ _MARKDOWN_RULE: Final = re.compile(r"^(?=.*\|)[ \t]*+\|?+(?:[ \t]*+:?-++:?[ \t]*
 """The line of dashes under the header row of a Markdown table."""
 _EMPHASIS: Final = re.compile(r"(\*{1,3}|_{1,3}|`)(.+)\1|\[(.+)\]\(\S*\)")
 _NESTED_PLACES: Final = ("location", "position", "coordinates", "coords", "geo")
-"""Keys of a JSON record whose object holds more of the record's own columns."""
+"""Keys of a JSON record whose nested object is flattened into the record's own columns."""
 
 
 class FormatError(ValueError):
-    """A text is not a table in any format that is read. The message lacks only its subject."""
+    """A text is not a table in a supported format. The message continues a sentence whose subject is the file."""
 
     def __init__(self, line: int, text: str) -> None:
         super().__init__(text)
@@ -40,7 +40,7 @@ class FormatError(ValueError):
 
 @dataclass
 class ConvertedTable:
-    """The rows of a table, with its header row if it has one, and what the file holds beside them."""
+    """The rows of a JSON or Markdown table, including any header row, and metadata about the file."""
 
     rows: list[Row] = field(default_factory=list)
     is_json: bool = True
@@ -53,7 +53,8 @@ class ConvertedTable:
 
 
 def convert_table(text: str) -> ConvertedTable | None:
-    """Convert JSON or Markdown to rows; None for delimited text. Raises FormatError, also for other known formats."""
+    """Convert JSON or Markdown to rows; return None for delimited text. Raises FormatError if invalid or
+    unsupported."""
     if _JSON.match(text):
         return _json_table(text)
     if "|" in text and _MARKDOWN_RULE.search(text):

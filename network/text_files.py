@@ -1,7 +1,6 @@
-"""Text out of files, whatever they were saved as: what people, spreadsheets and other programs write is read alike.
+"""Read users' text files in any common encoding, and cache the parsed results.
 
-Every file that a user hands in goes through `read_text`. What the text means is for the reader of its format, which
-`once` keeps from reading the same file again.
+Every input file goes through `read_text`. Parsers are decorated with `once`, so that an unchanged file is parsed once.
 """
 
 from __future__ import annotations
@@ -16,31 +15,31 @@ from typing import Final, TypeVar, TypeVarTuple
 from unicodedata import normalize
 
 _MARKS: Final = {
-    BOM_UTF32_LE: "utf-32-le",  # begins as that of UTF-16 does, so it is looked for first
+    BOM_UTF32_LE: "utf-32-le",  # must precede UTF-16, whose BOM is a prefix of this one
     BOM_UTF32_BE: "utf-32-be",
     BOM_UTF8: "utf-8",
     BOM_UTF16_LE: "utf-16-le",
     BOM_UTF16_BE: "utf-16-be",
 }
 _LEGACY: Final = "windows-1252"
-"""What a text that is no UTF most probably is: the encoding of most spreadsheets' CSV."""
+"""Fallback encoding for text that is not valid UTF-8. Most spreadsheets export CSV in it."""
 _NO_TEXT: Final = {
     b"PK\x03\x04": "is a workbook or a ZIP archive, not text; save the sheet as CSV",
     b"\xd0\xcf\x11\xe0": "is a workbook, not text; save the sheet as CSV",
     b"\x1f\x8b": "is compressed; unpack it first",
 }
-"""The first bytes of files that people take for text, and what to do with each."""
+"""Magic numbers of binary formats that users mistake for text, each with its error message."""
 _BLANKS: Final = dict.fromkeys("\u00a0\u2007\u202f", " ") | dict.fromkeys("\u200b\u2060\ufeff", "")
-"""Blanks that come with text from web pages and documents, and what a reader sees in their place."""
+"""Non-breaking and zero-width spaces, as pasted from web pages and documents, and their replacements."""
 _CODE_FENCE: Final = re.compile(r"\s*(```\w*)[ \t]*\n")
 """The first line of a text that was copied from a Markdown page together with its code fence."""
 _LEAST_SHARE: Final = 4
-"""One in so many characters of UTF-16 without a mark is ASCII, as separators, digits and line ends are."""
+"""Text without a BOM is taken as UTF-16 only if at least 1 in this many characters is ASCII."""
 
 _SHOWN: Final = 60
-"""Characters of a line by which it can be recognised."""
+"""Number of characters of a line that a warning quotes."""
 _FILES_KEPT: Final = 4
-"""Number of files of each kind that are remembered. A catalogue of 10,000 satellites takes some 10 MB."""
+"""Number of files that each parser caches. A catalogue of 10,000 satellites takes about 10 MB."""
 
 _More = TypeVarTuple("_More")
 _Found = TypeVar("_Found")
@@ -48,21 +47,21 @@ _Found = TypeVar("_Found")
 
 @dataclass(frozen=True)
 class Text:
-    """The text of a file: lines end in `\\n`, blanks are spaces, accents are part of their letters, and no mark is in
-    front."""
+    """A file's normalised text: LF line ends, plain spaces, composed accents (NFC), and no byte-order mark."""
 
     text: str
     warning: str | None = None
-    """A sentence that begins with the file if its encoding had to be guessed."""
+    """A warning, beginning with the file name, if the encoding had to be guessed."""
     guessed_line: int | None = None
-    """The line, from 1, on which that became necessary."""
+    """The number of the first line that is not valid UTF-8, if the encoding had to be guessed."""
 
 
 def read_text(file: Path, *, keep_blanks: bool = False) -> Text:
-    """The text of a file in UTF-8, UTF-16 or UTF-32, with a byte-order mark or without, or in a legacy code page.
+    """Read a text file in UTF-8, UTF-16 or UTF-32, with or without a byte-order mark, or in Windows-1252.
 
-    `keep_blanks` leaves no-break blanks and single accents in it, where a format has strings of its own. Raises OSError
-    if the file cannot be read, and ValueError, with a sentence that lacks only its subject, if it holds no text.
+    `keep_blanks` preserves special spaces and combining accents, for formats with string literals. Raises OSError if
+    the file cannot be read. Raises ValueError if it is not text; the message continues a sentence whose subject is the
+    file.
     """
     data = file.read_bytes()
     for start, why in _NO_TEXT.items():
@@ -99,7 +98,8 @@ def _without_code_fence(text: str) -> str:
 
 
 def _unmarked(data: bytes) -> str:
-    """The encoding of text without a byte-order mark: UTF-8, or UTF-16 where zeros say so. Raises ValueError."""
+    """Guess the encoding of data without a BOM: UTF-16 if its zero bytes fit, else UTF-8. Raises ValueError
+    if binary."""
     if b"\0" not in data:
         return "utf-8"
     even, odd = data[::2].count(0), data[1::2].count(0)
@@ -109,17 +109,16 @@ def _unmarked(data: bytes) -> str:
 
 
 def _one_line_end(text: str) -> str:
-    """The text with all line ends as one; those that were converted twice are one as well."""
+    """Convert CR, CRLF and doubly converted CRCRLF line ends to LF."""
     if "\r" not in text:
         return text
     return text.replace("\r\r\n", "\n").replace("\r\n", "\n").replace("\r", "\n")
 
 
 def once(read: Callable[[Path, *_More], _Found]) -> Callable[[Path, *_More], _Found]:
-    """Make a reader of files return what it returned before, as long as the file has not changed.
+    """Decorate a file parser to cache its result until the file's size or modification time changes.
 
-    Checks, committee and orbits all ask for the same few files. They share one object, and none of them may change it.
-    A file with mistakes is read anew each time.
+    All callers share the cached object, and must not modify it. Errors are not cached.
     """
 
     @lru_cache(maxsize=_FILES_KEPT)
@@ -131,7 +130,7 @@ def once(read: Callable[[Path, *_More], _Found]) -> Callable[[Path, *_More], _Fo
         try:
             found = file.stat()
         except OSError:
-            return read(file, *more)  # which says what is wrong in its own words
+            return read(file, *more)  # let the parser report the error
         return version(file, found.st_mtime_ns, found.st_size, *more)
 
     return latest

@@ -1,4 +1,4 @@
-"""What a network carried in one run: the use of its links, and what became of the copies of messages."""
+"""Network statistics of one run: the traffic on each link, and the number of messages delivered and dropped."""
 
 from __future__ import annotations
 
@@ -22,7 +22,8 @@ from quorbit.network.transport.over_links import LinkTransport
 
 @dataclass(frozen=True)
 class LinkUse:
-    """The use of a directed link. Only links with queues know more than `messages` and `bytes`."""
+    """Traffic statistics of a directed link. Fields beyond `messages` and `bytes` are set only for links with
+    queues."""
 
     messages: int
     bytes: int
@@ -36,7 +37,8 @@ class LinkUse:
 
 
 class CopyCounts(NamedTuple):
-    """The copies of messages that were sent, by what became of them. Each number is counted on its own."""
+    """Counts of message copies (one per recipient) by outcome. They are counted independently, so their sum can be
+    checked."""
 
     sent: int
     delivered: int
@@ -46,14 +48,14 @@ class CopyCounts(NamedTuple):
 
 @dataclass(frozen=True)
 class NetworkUsage:
-    """Everything an engine says of its network when a run is over."""
+    """The network statistics that an engine reports at the end of a run."""
 
     links: Mapping[tuple[str, str], LinkUse]
     drops: Mapping[str, int]
     copies: CopyCounts | None = None
-    """None over real nodes, which cannot count them."""
+    """Counts of sent, delivered and dropped copies. None on real nodes, which cannot count them."""
     delays: Delays | None = None
-    """The parts of one-way delay; only in the `links` model."""
+    """The breakdown of one-way delay into its components. Set only in the `links` model."""
     bursts: int | None = None
     """Number of bursts over which `delays` are summed, where connections send bursts instead of whole copies."""
     transport: TransportAccount | None = None
@@ -63,17 +65,18 @@ class NetworkUsage:
     late_bytes: Sequence[int] = ()
     """Bytes for each member that were still waiting for a contact at the end."""
     total_sent_bytes: int | None = None
-    """Bytes that all members sent, clients among them; None over real nodes, which do not count them."""
+    """Bytes sent by all replicas and clients. None on real nodes, which do not count them."""
     peak_bytes: Sequence[int] = ()
     """Bytes that each member sent in its busiest second."""
     egress_bytes: Sequence[int] = ()
-    """Bytes that the proposer itself sent at once, for each proposal."""
+    """For each proposal, the bytes that its proposer sent directly when proposing."""
     loads: Loads = NO_LOADS
     """What the links carried, second by second."""
     digest: bytes = b""
     """State of the queues that enters the run's digest."""
     waiting: Mapping[str, Waiting] | None = None
-    """The messages that waited for a contact, by place; None unless messages can wait."""
+    """Statistics of the messages that waited for a contact, by endpoint. None unless the network stores and
+    forwards."""
 
 
 class RouteCounter(Traffic):
@@ -90,7 +93,8 @@ class RouteCounter(Traffic):
 
 
 class ContactCounter(RouteCounter):
-    """Counts drops alone, and takes loads and waits from the channel, which knows the contacts that messages used."""
+    """A traffic counter for store-and-forward networks. It counts only drops, and gets loads and waits from the
+    channel."""
 
     count = Traffic.count_drops
 
@@ -104,7 +108,7 @@ class ContactCounter(RouteCounter):
         self._channel.carry(source, targets, size_bytes, now_ns)
 
     def loads(self) -> Loads:
-        """See `Traffic.loads`."""
+        """Return the traffic on each link over time, as recorded by the store-and-forward channel."""
         return self._channel.loads()
 
     def usage(self) -> NetworkUsage:

@@ -1,1 +1,1 @@
-"""MQTT: connections to a real broker, and the clock of real time."""
+"""The MQTT connection to a real broker, and the real-time clock."""

@@ -13,14 +13,14 @@ if TYPE_CHECKING:
 
 PORTS = {"mqtt": 1883, "mqtts": 8883}
 USER, PASSWORD, CA_FILE = "QUORBIT_MQTT_USER", "QUORBIT_MQTT_PASSWORD", "QUORBIT_MQTT_CA"
-"""Names of environment variables for credentials, which a command line would show to everybody."""
+"""Environment variables for credentials. Command-line arguments would be visible to other users."""
 
 EMBEDDED = ("mosquitto", "nats", "amqtt")
 """Brokers that a run can start for itself, in order of preference."""
 
 
 def check_broker(value: str) -> None:
-    """Check that a text is a broker's URL, or the name of one to start. Raises ValueError with one sentence."""
+    """Raise ValueError unless `value` is a valid broker URL or the name of a broker that Quorbit can start."""
     if "://" in value:
         BrokerAddress.parse(value)
     elif value not in EMBEDDED:
@@ -29,7 +29,7 @@ def check_broker(value: str) -> None:
 
 @dataclass(frozen=True)
 class BrokerAddress:
-    """A broker's place and the credentials for it; the password is in nothing that is printed."""
+    """A broker's host, port and credentials. The password never appears in `repr` or `url`."""
 
     host: str
     port: int
@@ -40,7 +40,7 @@ class BrokerAddress:
 
     @classmethod
     def parse(cls, url: str) -> BrokerAddress:
-        """`mqtt://[user@]host[:port]`, or mqtts for TLS. Raises ValueError with one sentence."""
+        """Parse `mqtt://[user@]host[:port]`, or `mqtts://…` for TLS. Raises ValueError with a message for the user."""
         try:
             parts = urlsplit(url)
         except ValueError as error:
@@ -60,13 +60,13 @@ class BrokerAddress:
 
     @property
     def url(self) -> str:
-        """The URL without any secret."""
+        """The broker's URL, without the password."""
         host = f"[{self.host}]" if ":" in self.host else self.host
         user = f"{self.user}@" if self.user else ""
         return f"{'mqtts' if self.tls else 'mqtt'}://{user}{host}:{self.port}"
 
     def with_credentials(self, environment: Mapping[str, str], password_file: Path | None = None) -> BrokerAddress:
-        """With what the environment says, and with the first line of a file for a password if there is one.
+        """Return a copy with credentials from `environment`. The first line of `password_file` overrides the password.
 
         Raises ValueError, or OSError for a file that cannot be read.
         """
@@ -92,9 +92,9 @@ class BrokerAddress:
         return found
 
     def tls_context(self) -> ssl.SSLContext | None:
-        """Settings by which the broker's certificate is checked: against `ca_file`, or what the system trusts."""
+        """Return a TLS context that verifies the broker against `ca_file` or the system's CAs, or None without TLS."""
         if not self.tls:
             return None
-        import ssl  # takes as long to load as all the rest of what a scenario's checks need
+        import ssl  # imported lazily: it would double the import time of scenario validation
 
         return ssl.create_default_context(cafile=self.ca_file)

@@ -1,7 +1,7 @@
-"""A connection to an MQTT broker that comes back when it is lost.
+"""An MQTT connection that reconnects automatically.
 
-It carries bytes on topics, at most once, and says when it has been away; whoever needs more than that keeps what
-it has said until it knows that it was heard.
+It delivers at most once (QoS 0) and records its outages. A caller that needs reliable delivery must keep its messages
+until they are acknowledged.
 """
 
 from __future__ import annotations
@@ -26,16 +26,16 @@ _FIRST_PAUSE_S = 0.05
 _LONGEST_PAUSE_S = 1.0
 _KEEPALIVE_S = 20
 _ANSWER_S = 3.0
-"""Time that a broker may take over a subscription; one of them forgets some when many clients come at once."""
+"""Timeout for a subscription to be acknowledged. One supported broker drops some when many clients connect at once."""
 _REFUSED = {4, 5, 134, 135}
-"""CONNACK codes, of MQTT 3.1.1 and 5, by which a broker says that it does not want us."""
+"""CONNACK codes of MQTT 3.1.1 and 5 for bad credentials and for a client that is not authorised."""
 _SILENT = logging.getLogger("quorbit.mqtt")
 _SILENT.addHandler(logging.NullHandler())
 _SILENT.propagate = False
 
 
 class BrokerError(Exception):
-    """The broker cannot be used, in one sentence."""
+    """The broker is unreachable, untrusted or refuses the connection. The message is one sentence for the user."""
 
 
 class _Letter(NamedTuple):
@@ -45,7 +45,7 @@ class _Letter(NamedTuple):
 
 
 class MqttLink:
-    """One client of a broker: `publish` at any time, what comes in goes to `receive(topic, payload)`."""
+    """An MQTT client. `publish` may be called at any time; incoming messages go to `receive(topic, payload)`."""
 
     def __init__(
         self,
@@ -55,19 +55,20 @@ class MqttLink:
         will: Callable[[], tuple[str, bytes]] | None = None,
         patience_s: float = 30.0,
     ) -> None:
-        """`will` says, for each connection anew, what the broker is to publish where when we are gone without a word.
+        """Prepare the client; `run` connects it.
 
-        Raises `BrokerError` from `run` when the broker refuses us, or cannot be reached for `patience_s`.
+        `will` is called for each connection and returns the (topic, payload) of the MQTT last will. `run` raises
+        `BrokerError` if the broker refuses the client or is unreachable for `patience_s`.
         """
         self.outages: list[tuple[int, int]] = []
-        """Unix times in ns between which there was no connection."""
+        """The (begin, end) of each period without a connection, as Unix times in ns."""
         self.trouble = ""
         """The reason why the last attempt to connect failed, or the last connection was lost."""
         self.connected = asyncio.Event()
         self.lost = asyncio.Event()
         """Set while there is no connection, and never together with `connected`."""
         self.on_connect: Callable[[], None] = lambda: None
-        """Called at each connection, when all subscriptions stand."""
+        """Called after each connection or reconnection, once all subscriptions are active."""
         self._address = address
         self._receive = receive
         self._will = will
@@ -83,7 +84,7 @@ class MqttLink:
     async def subscribe(self, *topics: str) -> None:
         """Subscribe now, or at the first connection, and again at each later one.
 
-        Who subscribes again is given again what is retained.
+        Subscribing again makes the broker resend retained messages.
         """
         self._topics += (topic for topic in topics if topic not in self._topics)
         client = self._client
@@ -91,25 +92,25 @@ class MqttLink:
             try:
                 await self._subscribe(client, topics)
             except aiomqtt.MqttError:
-                # The next connection, if this is not the next already, subscribes to everything.
+                # Force a reconnection, unless one has already happened. It subscribes to all topics.
                 if self._client is client:
                     self._unanswered.set()
                     await self.lost.wait()
                 await self.connected.wait()
 
     def publish(self, topic: str, payload: bytes, *, retain: bool = False) -> None:
-        """Publish soon, in order; while there is no connection, when there is one."""
+        """Queue a message for publishing. Messages are sent in order, and wait while there is no connection."""
         self._queue.append(_Letter(topic, payload, retain))
         self._idle.clear()
         self._work.set()
 
     async def flushed(self) -> None:
-        """Wait until everything published so far has left."""
+        """Wait until all queued messages have been sent."""
         if self._queue:
             await self._idle.wait()
 
     async def run(self) -> None:
-        """Be connected, and connect again, until cancelled."""
+        """Connect, and reconnect with exponential backoff after each loss, until cancelled."""
         lost_at_ns, failed_since, pause_s = 0, time.monotonic(), _FIRST_PAUSE_S
         while True:
             try:
@@ -168,7 +169,7 @@ class MqttLink:
             await client.subscribe([(topic, 0) for topic in topics], timeout=_ANSWER_S)
 
     async def _serve(self, client: aiomqtt.Client) -> None:
-        """Read and write until the connection is lost; then raise what the first task to notice it has raised."""
+        """Read and write until the connection is lost, then raise the error of the first task that failed."""
         self._unanswered.clear()
         each = (self._read(client), self._write(client), self._notice_silence())
         tasks = [asyncio.create_task(one) for one in each]
@@ -189,8 +190,8 @@ class MqttLink:
     async def _read(self, client: aiomqtt.Client) -> None:
         async for message in client.messages:
             self._receive(message.topic.value, message.payload)
-            # Waiting for one message takes as long as reading three: whoever floods us would fill our memory. While
-            # we are busy here nothing is read, so it is the sender who waits.
+            # Drain the queue without awaiting: an await costs as much as reading three messages, so a flood would fill
+            # memory. The socket is not read meanwhile, which applies backpressure to the sender.
             while not self._incoming.empty():
                 message = self._incoming.get_nowait()
                 self._receive(message.topic.value, message.payload)

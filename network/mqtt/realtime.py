@@ -1,7 +1,7 @@
-"""Real time: the same alarms as in virtual time, rung when the wall has got there.
+"""The real-time clock: runs scheduled actions, like the virtual clock, but at wall-clock times.
 
-An action is told when it was due, and time stands at that instant while it acts, so that what it causes is dated
-from then: lateness does not add up from hop to hop.
+An action receives its due time, and `now_ns` does not advance while it runs. Its effects are therefore timed from the
+due time, and lateness does not accumulate from hop to hop.
 """
 
 from __future__ import annotations
@@ -14,23 +14,23 @@ from heapq import heappop, heappush
 from quorbit.network.clock import Action, Cargo, KeptAction
 
 _LINGER_NS = 250_000_000
-"""Wall time after the end in which messages that were due before it may still come."""
+"""Grace period in wall time after the end, for late messages that were due before the end."""
 _BATCH = 32
-"""Alarms rung before the sockets get their turn again."""
+"""Maximum number of actions to run before yielding to socket I/O."""
 
 
 class RealTimeClock:
-    """Rings alarms in order of their due times, each when it is due or as soon after as the machine allows."""
+    """Runs scheduled actions in order of their due times, each as soon after its due time as the machine allows."""
 
     def __init__(self, start_unix_ns: int, end_ns: int, time_scale: float = 1.0) -> None:
-        """Zero is the Unix time `start_unix_ns`, and nothing happens after `end_ns`.
+        """Create a clock whose time 0 is the Unix time `start_unix_ns`. Actions due after `end_ns` never run.
 
-        `time_scale` is how many seconds pass on the wall for one of ours.
+        `time_scale` is the number of wall-clock seconds per emulated second.
         """
         self.now_ns = 0
         self._loop = asyncio.get_running_loop()
         self._scale = time_scale
-        # The wall clock says when zero is, because other machines must agree; from then on it may be set, we not.
+        # Time 0 comes from the system clock, so that machines agree. After that, use the monotonic clock.
         self._origin_ns = time.monotonic_ns() + start_unix_ns - time.time_ns()
         self._end_ns = end_ns
         self._heap: list[tuple[int, int, KeptAction, object]] = []
@@ -42,7 +42,7 @@ class RealTimeClock:
 
     @property
     def passed_ns(self) -> int:
-        """Time since zero by the wall clock; negative before it."""
+        """Emulated time elapsed since time 0, read from the real clock. Negative before the start."""
         return int((time.monotonic_ns() - self._origin_ns) / self._scale)
 
     @property
@@ -51,7 +51,7 @@ class RealTimeClock:
         return self._end_ns
 
     def emulated_ns(self, wall_ns: int) -> int:
-        """Convert a duration by the wall clock into one of the emulated network."""
+        """Convert a wall-clock duration to emulated time."""
         return round(wall_ns / self._scale)
 
     def at(self, due_ns: int, action: Action[Cargo], parcel: Cargo | None = None) -> None:
@@ -62,7 +62,7 @@ class RealTimeClock:
             self._arm()
 
     async def run(self, settle: Callable[[], None]) -> None:
-        """Ring alarms until the end; `settle` is called after each, before anything else can happen."""
+        """Run scheduled actions until the end. `settle` is called directly after each action."""
         self._settle = settle
         self._arm()
         try:
@@ -90,7 +90,7 @@ class RealTimeClock:
     def _ring(self) -> None:
         try:
             self._ring_due()
-        except BaseException as error:  # whatever it is ends this clock's run, and not the loop
+        except BaseException as error:  # fail this clock's run, not the event loop
             if not self._over.done():
                 self._over.set_exception(error)
 

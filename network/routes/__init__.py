@@ -1,1 +1,1 @@
-"""Routes: messages take the way of least delay over the links of the moment, and links change."""
+"""Routing: least-delay routes over links that change with time, and contact plans for sparse networks."""

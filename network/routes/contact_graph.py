@@ -1,10 +1,10 @@
-"""The contact graph: by which contacts a message is there first, if it waits wherever it must.
+"""Contact graph routing (CCSDS 734.3-B-1): the earliest-arrival route for a message that may wait at any node.
 
-Dijkstra's algorithm by the time of arrival, as in contact graph routing (CCSDS 734.3-B-1). A link sends in the order in
-which messages were booked on it, and what no longer fits into a contact waits for the next one.
+This is Dijkstra's algorithm on arrival times. A link transmits messages in the order of booking. A message that no
+longer fits into a contact waits for the next one.
 
-A search for one goal is A*: it adds the least delay to the goal over all links that ever exist. That finds the same
-route, and visits few nodes where nothing waits.
+A search for a single goal uses A*. Its heuristic is the least delay to the goal over all links that ever exist. It
+finds the same route, and visits few nodes when messages need not wait.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from quorbit.network.arrays import FAR_NS, UNREACHABLE, IntArray
 from quorbit.network.routes.contacts import Contact, ContactPlan
 
 Edge = tuple[int, int]
-"""A directed link, as the nodes at its ends."""
+"""A directed link, as a (tail, head) pair of nodes."""
 NOTHING_OUT: Final[frozenset[Edge]] = frozenset()
 
 
 class BookedContact:
-    """A contact, with the time at which it has sent all that is booked on it."""
+    """A contact, plus the time `free_ns` at which it has transmitted all messages booked on it."""
 
     __slots__ = ("begin_ns", "delay_ns", "edge", "end_ns", "free_ns", "ns_per_byte")
 
@@ -38,10 +38,10 @@ class BookedContact:
 
 
 class Leg(NamedTuple):
-    """A message's way over one link."""
+    """One hop of a message's route: from node `before` to `node`, over one contact."""
 
     arrives_ns: int
-    """When it is at the head; at the start of a search, when it is at the tail."""
+    """Arrival time at `node`. For the start node of a search, it is the send time."""
     hops: int
     node: int
     before: int
@@ -51,7 +51,7 @@ class Leg(NamedTuple):
 
 
 class ContactGraph:
-    """All contacts of a run, by the node at which they begin."""
+    """All contacts of a run, indexed by their sending node for route searches."""
 
     def __init__(self, contacts: Iterable[Contact], nodes: int) -> None:
         links: dict[Edge, list[BookedContact]] = {}
@@ -89,14 +89,15 @@ class ContactGraph:
         *,
         booked: bool = True,
     ) -> dict[int, Leg]:
-        """The last leg to each node that a message reaches, up to `goal` if there is one.
+        """Search earliest arrivals from `start`, stopping at `goal` if given. Returns the last hop to each node
+        reached.
 
-        Links that are `out` are not used. What is not `booked` neither waits for others nor takes time to send: so the
-        arrivals are the earliest that are possible.
+        Links in `out` are avoided. With `booked=False`, queues and transmission times are ignored, so the arrival times
+        are lower bounds.
         """
         found: dict[int, Leg] = {}
         least_ns = self._least_ns(goal)
-        # Each entry is the least arrival at the goal, and then the fields of a leg.
+        # Each entry is a lower bound on the arrival at the goal, followed by the fields of a `Leg`.
         queue: list[tuple[int, int, int, int, int, int, int, BookedContact | None]]
         queue = [(0, now_ns, 0, start, start, now_ns, now_ns, None)]
         while queue:
@@ -122,7 +123,8 @@ class ContactGraph:
         return found
 
     def way(self, start: int, goal: int, now_ns: int, size_bytes: int, out: Collection[Edge]) -> list[Leg]:
-        """The legs of the way that is there first; none if there is no way."""
+        """Return the hops of the earliest-arrival route from `start` to `goal`, or an empty list if there is
+        no route."""
         found = self.arrivals(start, now_ns, size_bytes, goal, out)
         legs: list[Leg] = []
         node = goal if goal in found else start
@@ -133,7 +135,8 @@ class ContactGraph:
 
 
 class ContactDelays:
-    """The least delays between members whose messages wait for contacts, but neither queue nor take time to send."""
+    """Zero-load delays in a store-and-forward network: messages wait for contacts, but have no queueing or transmission
+    time."""
 
     def __init__(self, plan: ContactPlan) -> None:
         self._plan = plan
@@ -141,7 +144,8 @@ class ContactDelays:
         self._changes_ns = sorted({time_ns for each in plan.contacts for time_ns in (each.begin_ns, each.end_ns)})
         self._known: dict[tuple[int, int], IntArray] = {}
         self._steady: dict[tuple[int, int], tuple[IntArray, int]] = {}
-        """By source and next change of the contacts: the delays of messages that arrive before it, and the longest."""
+        """Cache by (source, time of the next contact change): the delays of messages that arrive before it, and their
+        maximum."""
 
     def from_member(self, source: int, sent_ns: int) -> IntArray:
         """Return the delay to each member of a message sent at a time, int64[members], or `UNREACHABLE`."""

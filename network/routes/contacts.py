@@ -1,8 +1,8 @@
-"""Contacts: when a link carries, for how long, and what crossing it takes; all of a run follow from the orbits.
+"""Compute a contact plan from the orbits: when each link is up, and its delay and rate.
 
-Where satellites are few, there is seldom a route from here to there, but a message can wait for the next link. So the
-links of all times are found together, before anything is sent. A contact has the greatest length of its link, so no
-message is faster than light.
+With few satellites there is rarely an end-to-end route, but a message can wait for the next link. All contacts of a run
+are therefore computed in advance. A contact's delay uses the link's greatest length, so no message is faster than
+light.
 """
 
 from __future__ import annotations
@@ -22,37 +22,37 @@ from quorbit.network.space.isl import NO_PAIRS, lengths_km, pairs_in
 from quorbit.network.space.links import LinkRates, Links, Topology
 
 BEGIN, END = 2, 3
-"""Places of the times in a contact."""
+"""Indices of `begin_ns` and `end_ns` in a `Contact` tuple."""
 _AT_ONCE: Final = 20_000
-"""Number of pairs, times the instants, whose geometry is computed in one array."""
+"""Maximum number of (pair, instant) combinations whose geometry is computed in one array."""
 
 
 class Contact(NamedTuple):
-    """A directed link between two nodes that carries in [begin_ns, end_ns)."""
+    """A directed link between two nodes that is up during [begin_ns, end_ns)."""
 
     tail: int
     head: int
     begin_ns: int
     end_ns: int
     delay_ns: int
-    """Time that a message takes to cross it, without its transmission."""
+    """One-way delay of the link, excluding transmission time."""
     ns_per_byte: float
 
 
 class _Seen(NamedTuple):
-    """The links of one kind at all choices: one row for each pair and step in which it is linked."""
+    """Links of one kind (ISL or ground) over time: one row for each pair and each time step in which it is linked."""
 
     pairs: IntArray
-    """int64[k, 2]"""
+    """The two ends of each link, int64[k, 2]."""
     step: IntArray
     carries_ns: IntArray
-    """When the link can carry, by what is known in that step."""
+    """Time from which the link is usable, as far as is known in that step."""
     longest_km: FloatArray
-    """Greatest length at both ends of the step."""
+    """The greater of the link's lengths at the start and at the end of the step."""
 
 
 class ContactFinder:
-    """Finds the contacts of a network until any time. What was found once is not looked for again."""
+    """Computes the contacts of a network up to any time, reusing link selections from earlier calls."""
 
     def __init__(
         self, topology: Topology, nodes: RoutingNodes, rates: LinkRates, choices: Choices, acquisition_ns: int
@@ -66,7 +66,7 @@ class ContactFinder:
         self._chosen = _ChosenLinks(topology, choices, acquisition_ns)
 
     def until(self, until_ns: int) -> list[Contact]:
-        """All contacts between nodes until a time, in order of their ends' numbers and then of time."""
+        """Return all contacts up to `until_ns`, sorted by tail node, head node and time."""
         times_ns = np.array([0, *sorted(self._choices.until_ns(until_ns - 1)), until_ns], dtype=np.int64)
         if self._standing is None:
             seen = self._chosen.seen(times_ns)
@@ -83,7 +83,10 @@ class ContactFinder:
 
 
 def _at_once(topology: Topology, standing: IntArray, acquisition_ns: int, times_ns: IntArray) -> tuple[_Seen, _Seen]:
-    """Lasers and ground links where every link within its limits is there: all times together."""
+    """Find the ISLs and ground links of all time steps in one vectorised pass.
+
+    Precondition: links depend only on the geometric limits, not on a selection among candidates.
+    """
     track_km = topology.constellation.tracks_itrs_km(times_ns / SECOND_NS)
     lasers, ground = [_none()], [_none()]
     permanent = pairs_in(standing, topology.permanent)
@@ -105,9 +108,11 @@ def _at_once(topology: Topology, standing: IntArray, acquisition_ns: int, times_
 
 
 def _rows(pairs: IntArray, linked: BoolArray, length_km: FloatArray, times_ns: IntArray, wait_ns: IntArray) -> _Seen:
-    """Find the steps at whose beginning pairs of nodes are linked. The last of the times is an end alone.
+    """Return a row for each pair and time step at whose start the pair is linked. The last of `times_ns` starts no
+    step.
 
-    `linked` and `length_km` are [pairs * times]. A link that appears later carries after its pair's `wait_ns`.
+    `linked` and `length_km` are flat arrays of [pairs * times]. A link that appears after time 0 becomes usable after
+    its pair's `wait_ns`.
     """
     pair, step = np.nonzero(linked.reshape(len(pairs), -1)[:, :-1])
     place = pair * len(times_ns) + step
@@ -119,18 +124,19 @@ def _rows(pairs: IntArray, linked: BoolArray, length_km: FloatArray, times_ns: I
 
 
 class _ChosenLinks:
-    """Lasers and ground links where a choice among those within limits is made again and again."""
+    """Finds ISLs and ground links step by step, for topologies that select among candidates at each reconfiguration."""
 
     def __init__(self, topology: Topology, choices: Choices, acquisition_ns: int) -> None:
         self._topology = topology
         self._handover = Handover(topology, choices, acquisition_ns=acquisition_ns)
         self._choices: list[tuple[Links, IntArray]] = []
-        """The links of each choice, and when its lasers carry."""
+        """For each reconfiguration: its links, and the times at which its ISLs become usable."""
         self._steps: list[tuple[_Seen, _Seen]] = []
-        """Lasers and ground links of each step from one choice to the next."""
+        """The ISLs and ground links of each interval between two reconfigurations."""
 
     def seen(self, times_ns: IntArray) -> tuple[_Seen, _Seen]:
-        """The links between any two of these times: the choices from the start on, and an end."""
+        """Return the ISLs and ground links of each step. `times_ns` lists all reconfigurations from 0, and then an end
+        time."""
         *whole, last = zip(times_ns[:-1].tolist(), times_ns[1:].tolist(), strict=True)
         for at_ns, next_ns in whole[len(self._steps) :]:
             self._steps.append(self._between(len(self._steps), at_ns, next_ns))
@@ -161,7 +167,7 @@ def _together(found: Sequence[_Seen]) -> _Seen:
 
 
 def _joined(seen: _Seen, times_ns: IntArray) -> tuple[IntArray, FloatArray, IntArray]:
-    """Join steps that follow each other: pairs, greatest lengths, and begins and ends, int64[k, 2]."""
+    """Merge a link's consecutive steps into contacts. Returns pairs, greatest lengths, and (begin, end) times."""
     if not len(seen.step):
         return NO_PAIRS, np.empty(0), NO_PAIRS
     order = np.lexsort((seen.step, seen.pairs[:, 1], seen.pairs[:, 0]))
@@ -177,25 +183,25 @@ def _joined(seen: _Seen, times_ns: IntArray) -> tuple[IntArray, FloatArray, IntA
 
 
 class ContactPlan(NamedTuple):
-    """The contacts between the members of a network, as plain numbers, which can travel."""
+    """All contacts of a network, as plain data that can be sent to another process."""
 
     names: tuple[str, ...]
     """The endpoint at each node."""
     members: tuple[int, ...]
-    """The node of each member."""
+    """The node of each replica or client."""
     contacts: tuple[Contact, ...]
     within_ns: tuple[int, ...]
-    """Delay between each member and others at the same place."""
+    """For each member, the delay to other members at the same endpoint."""
     until_ns: int
     """The time until which contacts are known."""
 
 
 def longest_wait_ns(plan: ContactPlan, members: int, until_ns: int) -> int | None:
-    """The longest time that a message from one of the first `members` to another takes, if it is sent before
-    `until_ns`; None if the contacts known do not bring them all.
+    """Return the worst-case delivery time among the first `members` members, for messages sent before `until_ns`.
 
-    Light's way, which is shorter than a second, is left out. Between two changes of the contacts a message reaches all
-    who are linked then, and what they reach later: so the times of arrival follow from the last change to the first.
+    Returns None if some message cannot be delivered over the known contacts. Propagation delays, which are under a
+    second, are ignored. Between two contact changes a message reaches its whole connected component, so arrival times
+    are computed backwards from the last change.
     """
     there = np.unique(plan.members[:members])
     begins, ends = (sorted(plan.contacts, key=itemgetter(place)) for place in (BEGIN, END))
@@ -218,7 +224,7 @@ def longest_wait_ns(plan: ContactPlan, members: int, until_ns: int) -> int | Non
 
 
 def _groups(links: Iterable[tuple[int, int]]) -> list[list[int]]:
-    """The nodes that these links join, group by group."""
+    """Return the connected components of the graph with the edges `links`, as lists of nodes."""
     group_of: dict[int, list[int]] = {}
     for one, other in links:
         ours, theirs = group_of.setdefault(one, [one]), group_of.setdefault(other, [other])
@@ -229,12 +235,12 @@ def _groups(links: Iterable[tuple[int, int]]) -> list[list[int]]:
 
 
 def contacts_cut(plan: ContactPlan, outages: Sequence[Outage]) -> int:
-    """Number of contacts that these outages cut short or prevent, each way for itself."""
+    """Count the contacts that `outages` shorten or prevent. Each direction counts separately."""
     return sum(any(_outages_of(plan, contact, outages)) for contact in plan.contacts)
 
 
 def links_in_contact(plan: ContactPlan, outages: Sequence[Outage], from_ns: int) -> IntArray:
-    """Return the directed links that carry at any time from `from_ns` on despite the outages, int64[k, 2]."""
+    """Return the directed links that are up at any time after `from_ns` despite the outages, int64[k, 2]."""
     ascending, links = sorted(outages, key=attrgetter("begin_ns")), set()
     for contact in plan.contacts:
         if contact[:2] not in links and contact.end_ns > from_ns:
@@ -248,7 +254,7 @@ def links_in_contact(plan: ContactPlan, outages: Sequence[Outage], from_ns: int)
 
 
 def _outages_of(plan: ContactPlan, contact: Contact, outages: Sequence[Outage]) -> Iterator[Outage]:
-    """Yield the outages that strike a contact's link, or one of its ends, while the contact lasts."""
+    """Yield the outages that affect a contact's link, or one of its ends, while the contact lasts."""
     ends = {plan.names[contact.tail], plan.names[contact.head]}
     for outage in outages:
         overlaps = outage.begin_ns < contact.end_ns and (outage.end_ns is None or contact.begin_ns < outage.end_ns)

@@ -1,8 +1,8 @@
-"""Handover: when links are chosen anew, and when a newly chosen laser begins to carry.
+"""Handover: when links are reconfigured, and when a new inter-satellite link (ISL) becomes usable.
 
-Links are chosen at the start, on a grid, and where an outage begins or ends. A laser that was not chosen just before
-must be acquired first. All of it follows from the times and the geometry: what was in force before a choice is looked
-up by choosing it again, so that any time can be asked alone.
+Links are chosen at the start, at regular intervals, and when an outage begins or ends. An ISL that is new in a
+reconfiguration must be acquired first. Everything follows from the time and the geometry. Earlier links are recomputed
+if needed, so any time can be queried in any order.
 """
 
 from __future__ import annotations
@@ -24,7 +24,8 @@ from quorbit.network.space.links import Links, Topology
 
 
 def grid_ns(now_ns: int, interval_ns: int | None, offset_ns: int = 0) -> int:
-    """The last of the times 0 and offset + k * interval, k >= 0, that is not after `now_ns`; None: only 0."""
+    """Round `now_ns` down to the grid offset + k * interval, k >= 0. Returns 0 before the offset or without an
+    interval."""
     if interval_ns is None or now_ns < offset_ns:
         return 0
     return now_ns - (now_ns - offset_ns) % interval_ns
@@ -32,7 +33,7 @@ def grid_ns(now_ns: int, interval_ns: int | None, offset_ns: int = 0) -> int:
 
 @dataclass(frozen=True)
 class Choices:
-    """The times at which links are chosen: 0, offset + k * interval for k >= 0, and those in `more_ns`, ascending.
+    """The schedule of link reconfigurations: 0, offset + k * interval for k >= 0, and those in `more_ns`, ascending.
 
     With an interval of None there is no grid.
     """
@@ -42,13 +43,13 @@ class Choices:
     more_ns: tuple[int, ...] = ()
 
     def last_ns(self, now_ns: int) -> int:
-        """The last choice that is not after `now_ns`."""
+        """Return the time of the latest reconfiguration at or before `now_ns`."""
         at_ns = grid_ns(now_ns, self.interval_ns, self.offset_ns)
         passed = bisect_right(self.more_ns, now_ns)
         return max(at_ns, self.more_ns[passed - 1]) if passed else at_ns
 
     def next_ns(self, now_ns: int) -> int:
-        """The first choice after `now_ns`, or `NEVER_NS`."""
+        """Return the time of the first reconfiguration after `now_ns`, or `NEVER_NS`."""
         passed = bisect_right(self.more_ns, now_ns)
         next_ns = self.more_ns[passed] if passed < len(self.more_ns) else NEVER_NS
         if self.interval_ns is None:
@@ -57,7 +58,7 @@ class Choices:
         return min(next_ns, self.offset_ns if now_ns < self.offset_ns else on_grid_ns)
 
     def until_ns(self, until_ns: int) -> set[int]:
-        """The choices in (0, `until_ns`]."""
+        """Return the reconfiguration times in (0, `until_ns`]."""
         times_ns = {time_ns for time_ns in self.more_ns if 0 < time_ns <= until_ns}
         if self.interval_ns is not None:
             times_ns.update(range(self.offset_ns or self.interval_ns, until_ns + 1, self.interval_ns))
@@ -65,11 +66,11 @@ class Choices:
 
 
 class Turn(NamedTuple):
-    """News of one choice of links against the one before it, and what there is then.
+    """Link counts of one reconfiguration, compared with the previous one.
 
-    `handovers`     ground-satellite links that were not there
-    `acquisitions`  lasers that must be acquired
-    `lasers`        all chosen ones
+    - `handovers`: new ground-satellite links
+    - `acquisitions`: ISLs that must be acquired
+    - `lasers`: all chosen ISLs
     """
 
     handovers: int
@@ -78,14 +79,14 @@ class Turn(NamedTuple):
 
 
 class Handover:
-    """The choices of a topology under outages, with a time that new lasers take before they carry.
+    """Chooses a topology's links at each reconfiguration, taking outages and the acquisition time of new ISLs into
+    account.
 
-    A permanent pair, one within a plane that its policy names once and for all, is never torn down: where limits
-    part it, it carries again as soon as it is chosen. After an outage of the pair or of an end even it must be
-    acquired. What is chosen at the start counts as acquired.
+    A permanent in-plane link needs no acquisition after the geometric limits have interrupted it. It does need one
+    after an outage of the link or of either end. Links chosen at time 0 count as acquired.
 
-    A choice is made from the geometry alone, unless lasers are few or are kept: then those that exist go before new
-    ones, and a time that is asked alone is reached from the start, or from the last choice that is remembered.
+    Normally the choice depends only on the geometry. If terminals are limited or the policy keeps links, existing links
+    take priority. A query then replays the reconfigurations since the start, or since the last cached one.
     """
 
     def __init__(
@@ -103,7 +104,8 @@ class Handover:
         self._carries_ns: Cache[int, IntArray] = Cache(limit=KEPT)
 
     def links(self, chosen_ns: int) -> Links:
-        """The links of a choice, those under acquisition among them; links that an outage strikes as well."""
+        """Return the links chosen at `chosen_ns`, including those still being acquired and those cut by a
+        link outage."""
         links = self._links.get(chosen_ns)
         if links is None:
             lasers = self.lasers(chosen_ns)
@@ -114,7 +116,7 @@ class Handover:
         return links
 
     def span_ns(self, now_ns: int) -> tuple[int, int]:
-        """From when, and until when, the links that carry at `now_ns` do so: between choices and lasers made ready."""
+        """Return the interval [begin, end) around `now_ns` in which the set of usable links does not change."""
         chosen_ns, next_ns = self.choices.last_ns(now_ns), self.choices.next_ns(now_ns)
         if not self.acquisition_ns or not chosen_ns:
             return chosen_ns, next_ns
@@ -124,31 +126,32 @@ class Handover:
         return max([chosen_ns, *ready_ns[:passed]]), min([next_ns, *ready_ns[passed:]])
 
     def changes_anyway(self, now_ns: int) -> bool:
-        """True if the grid has links chosen at a time, or a laser of an earlier choice is ready then."""
+        """Return whether links change at `now_ns` even without an outage: by a regular reconfiguration or an
+        acquisition."""
         if grid_ns(now_ns, self.choices.interval_ns, self.choices.offset_ns) == now_ns:
             return True
         chosen_ns = self.choices.last_ns(now_ns - 1)
         return bool(self.acquisition_ns and chosen_ns and (self.carries_ns(chosen_ns) == now_ns).any())
 
     def carries_ns(self, chosen_ns: int) -> IntArray:
-        """Times at which the ISLs of a choice begin to carry, int64[k]; 0 for those that do so from the choice on."""
+        """Return when each ISL chosen at `chosen_ns` becomes usable, int64[k]. 0 means that it is usable at once."""
         carries_ns = self._carries_ns.get(chosen_ns)
         if carries_ns is None:
             carries_ns = self._carries_ns.put(chosen_ns, self._acquired(chosen_ns))
         return carries_ns
 
     def changes_ns(self, until_ns: int) -> set[int]:
-        """The times in (0, `until_ns`] at which links can change; a laser that was chosen at one is ready later."""
+        """Return the times in (0, `until_ns`] at which links can change: reconfigurations and the ends of
+        acquisitions."""
         times_ns = self.choices.until_ns(until_ns)
         return times_ns | {ready for time in times_ns if (ready := time + self.acquisition_ns) <= until_ns}
 
     def unseen(self, until_ns: int) -> int:
-        """Number of choices in (0, `until_ns`] that `turns` would still have to make, because nobody has asked for them
-        yet."""
+        """Count the reconfigurations in (0, `until_ns`] that `turns` would still have to compute."""
         return len(self.choices.until_ns(until_ns) - self._turns.keys())
 
     def turns(self, until_ns: int) -> list[Turn]:
-        """The turns at all choices in (0, `until_ns`], ascending."""
+        """Return the link counts of each reconfiguration in (0, `until_ns`], in time order."""
         times_ns = sorted(self.choices.until_ns(until_ns))
         for at_ns in times_ns:
             if at_ns not in self._turns:
@@ -163,25 +166,25 @@ class Handover:
         self._turns[chosen_ns] = Turn(handovers, acquisitions, len(links.isl))
 
     def over(self, topology: Topology) -> Handover:
-        """A handover with the same times, outages and acquisition for another topology of the same satellites and
-        lasers."""
+        """Return a handover with this one's schedule and outages for `topology`, which must have the same satellites
+        and ISLs."""
         other = Handover(topology, self.choices, self._outages, self.acquisition_ns)
         other.share(self)
         return other
 
     def share(self, other: Handover) -> None:
-        """Use the lasers that another handover of the same satellites has chosen, if it chooses as this one does."""
+        """Share the ISL cache of `other` if it has the same schedule and outages. It must have the same satellites."""
         if (self.choices, self._outages) == (other.choices, other._outages):
             self._lasers = other._lasers
 
     def follow(self, other: Handover, until_ns: int) -> None:
-        """Take all lasers that are chosen before a time from another handover of the same satellites, which has the
-        same outages until then."""
+        """Take all ISLs chosen before `until_ns` from `other`, which must have the same satellites and outages until
+        then."""
         self._alike = other, until_ns
 
     def _acquired(self, chosen_ns: int) -> IntArray:
-        """Find which pairs have been acquired: those that were held at every choice within the acquisition time
-        before."""
+        """Compute when each ISL chosen at `chosen_ns` becomes usable, from the reconfigurations within the acquisition
+        time."""
         if not self.acquisition_ns or not chosen_ns:
             return np.zeros(len(self.lasers(chosen_ns).pairs), dtype=np.int64)
         if (found := self._acquired_since(self.choices.last_ns(chosen_ns - 1), chosen_ns)) is not None:
@@ -202,8 +205,10 @@ class Handover:
         return carries_ns
 
     def _acquired_since(self, before_ns: int, chosen_ns: int) -> IntArray | None:
-        """The same from what is known of the choice before; None if that is forgotten, or if a pair is held that was
-        not chosen then."""
+        """Derive the times at which ISLs become usable from those of the previous reconfiguration, at `before_ns`.
+
+        Returns None if those are not cached, or if a permanent link returns that was not chosen then.
+        """
         if self._alike is not None and before_ns < self._alike[1]:
             known_ns: IntArray | None = self._alike[0].carries_ns(before_ns)
         else:
@@ -221,7 +226,7 @@ class Handover:
         return carries_ns
 
     def lasers(self, chosen_ns: int) -> Lasers:
-        """The ISLs of a choice."""
+        """Return the ISLs chosen at `chosen_ns`, first computing any earlier choices on which they depend."""
         missing, at_ns = [], chosen_ns
         while (known := self._known(at_ns)) is None:
             missing.append(at_ns)
@@ -234,7 +239,7 @@ class Handover:
         return known
 
     def _known(self, at_ns: int) -> Lasers | None:
-        """The ISLs of a choice that need not be made, as it is remembered or another handover's."""
+        """Return the ISLs chosen at `at_ns` from the followed handover or from the cache, or None."""
         if self._alike is not None and at_ns < self._alike[1]:
             return self._alike[0].lasers(at_ns)
         return self._lasers.find(at_ns)
@@ -249,7 +254,7 @@ class Handover:
         return Lasers(pairs, held)
 
     def _down(self, at_ns: int) -> BoolArray | None:
-        """The satellites that are out, as bool[n]; None if there is no outage."""
+        """Return a mask of the satellites that are down at `at_ns`, bool[n], or None if no outage is active."""
         active = [outage for outage in self._outages if outage.active(at_ns)]
         if not active:
             return None
@@ -260,7 +265,7 @@ class Handover:
         return down
 
     def _cut(self, at_ns: int) -> IntArray:
-        """The pairs of satellites whose link is out, int64[k, 2]."""
+        """Return the satellite pairs whose link is in an outage at `at_ns`, int64[k, 2]."""
         find = self._topology.constellation.endpoints.find
         links = [link for outage in self._outages if outage.active(at_ns) for link in outage.links]
         cut = [ends for one, other in links if None not in (ends := (find(one), find(other)))]

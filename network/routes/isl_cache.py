@@ -1,4 +1,4 @@
-"""The lasers of each choice, and which of them are remembered."""
+"""A cache of the inter-satellite links (ISLs) chosen at each reconfiguration."""
 
 from __future__ import annotations
 
@@ -12,22 +12,22 @@ from quorbit.network.cache import Cache
 from quorbit.network.space.constants import SECOND_NS
 
 KEPT: Final = 4
-"""Number of steps that are remembered: callers step back by an update when their clocks run ahead."""
+"""Number of recent steps that are cached. A caller whose clock ran ahead may step back by one update."""
 
 BLOCK_NS: Final = 900 * SECOND_NS
-"""Where lasers are kept, each choice hangs on the one before: one choice in a block of this length is kept for good."""
+"""Checkpoint interval. If each link choice depends on the previous one, one choice per interval is never evicted."""
 
 ROOM_BYTES: Final = 64_000_000
-"""Memory for all other choices, and for the delays of a plan. A day of OneWeb's choices takes 4 MB."""
+"""Memory limit for cached link choices, and separately for cached delays. A day of OneWeb's choices takes 4 MB."""
 
 
 @dataclass(frozen=True, eq=False)
 class Lasers:
-    """The ISLs of one choice.
+    """The inter-satellite links of one reconfiguration.
 
     `pairs`  int64[k, 2], the chosen ones
     `held`   int64[h, 2], the pairs that need no acquisition if they are chosen next: those that are chosen, and
-             the permanent ones, less what an outage strikes
+             the permanent ones, except those affected by an outage
     """
 
     pairs: IntArray
@@ -35,19 +35,19 @@ class Lasers:
 
     @property
     def nbytes(self) -> int:
-        """The memory that they take."""
+        """Memory used by the arrays, in bytes."""
         return self.pairs.nbytes + (0 if self.held is self.pairs else self.held.nbytes)
 
     def same_as(self, other: Lasers) -> bool:
-        """True if the other choice is no different."""
+        """Return whether `other` has the same chosen and held pairs."""
         return np.array_equal(self.pairs, other.pairs) and np.array_equal(self.held, other.held)
 
 
 class LaserMemory:
-    """The lasers of choices that have been made, by their times.
+    """A cache of ISL choices, keyed by time.
 
-    Where lasers are kept, most choices change nothing. Those share one object, so that there is room for all choices of
-    a day. Once it is full, the latest few are remembered and, where choices are a `chain`, one in each block of time.
+    Consecutive equal choices share one object, so a whole day usually fits. When memory is full, only the latest few
+    are kept. With `chain` (each choice depends on the previous one), one checkpoint per `BLOCK_NS` is kept as well.
     """
 
     def __init__(self, *, chain: bool) -> None:
@@ -59,11 +59,12 @@ class LaserMemory:
         self._room_bytes = ROOM_BYTES
 
     def find(self, at_ns: int) -> Lasers | None:
-        """The lasers of a choice, if they are remembered."""
+        """Return the cached ISLs chosen at `at_ns`, or None."""
         return self._latest.get(at_ns) or self._for_good.get(at_ns)
 
     def keep(self, at_ns: int, lasers: Lasers, latest: int) -> Lasers:
-        """Remember the lasers of a choice, at least until `latest` others are; returns what to use in their place."""
+        """Cache the ISLs chosen at `at_ns`, for at least `latest` further entries. Returns the shared object to use
+        instead."""
         if self._last is not None and lasers.same_as(self._last):
             lasers = self._last
         news_bytes = 0 if lasers is self._last else lasers.nbytes

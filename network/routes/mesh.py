@@ -1,6 +1,6 @@
-"""The mesh: the links of one moment as a directed graph, with what each can carry.
+"""The mesh: the links at one instant as a directed graph with delays and rates.
 
-A plan answers how long from here to there; a mesh is for those who go link by link.
+A `DelayMap` gives end-to-end delays. A mesh is for code that forwards messages hop by hop.
 """
 
 from __future__ import annotations
@@ -32,15 +32,13 @@ class LinkClass(IntEnum):
 class Mesh:
     """Links at one update step, in the order of the graph's edges; read-only.
 
-    `ways`         the graph and the ways through it, the same object until links are chosen anew or another laser
-                   is ready
-    `delay_ns`     int64[e], the least that a message takes to cross the link and to be passed on, see `Snapshot`
+    `ways`         the graph and its shortest paths; the same object until the usable links change
+    `delay_ns`     int64[e], the link's minimum delay including processing, see `Snapshot`
     `ns_per_byte`  float64[e], the time to transmit one byte, 0 for infinite rates
     `link_class`   int64[e], see `LinkClass`
-    `within_ns`    int64[members], the delay between two members at one place; `UNREACHABLE` while the place is down
-    `jitter_ns`    int64[e], the mean of what messages draw on top of the delay; None if they draw nothing
-    `waits_ns`     int64[e], the part of the delay for which messages wait for traffic that is not simulated; None if
-                   there is none
+    `within_ns`    int64[members], the delay between two members at one endpoint; `UNREACHABLE` while it is down
+    `jitter_ns`    int64[e], the mean random delay added per message; None without jitter
+    `waits_ns`     int64[e], the part of the delay that is caused by background traffic; None without such traffic
     """
 
     ways: ShortestPaths
@@ -53,16 +51,16 @@ class Mesh:
 
     @property
     def graph(self) -> Graph:
-        """Nodes and edges."""
+        """The directed graph of the links."""
         return self.ways.graph
 
 
 class MeshSource(Protocol):
-    """Knows the mesh at every time. Nodes keep their numbers; a member sends at one and receives at one."""
+    """Provides the mesh at any time. Node numbers are fixed, and each member has one sending and one receiving node."""
 
     @property
     def node_names(self) -> Sequence[str]:
-        """The endpoint at each node; a place that does not relay has two nodes of one name."""
+        """The endpoint name of each node. An endpoint that does not relay has two nodes with the same name."""
 
     @property
     def senders(self) -> IntArray:
@@ -73,15 +71,14 @@ class MeshSource(Protocol):
         """The node at which each member receives, int64[members]."""
 
     def mesh(self, now_ns: int) -> Mesh:
-        """The mesh in force; the same object within an update step."""
+        """Return the mesh at `now_ns`. It is the same object throughout an update step."""
 
     def changes_ns(self, until_ns: int) -> list[int]:
-        """The times in (0, `until_ns`] at which another mesh may come into force, ascending."""
+        """Return the times in (0, `until_ns`] at which the mesh may change, ascending."""
 
 
 class PrivateLinks:
-    """A matrix of delays as a mesh: every member has a link of its own to each one that receives, and members do not
-    relay."""
+    """Presents a delay matrix as a mesh: each sender has a direct link to each receiver, and no member relays."""
 
     def __init__(self, plan: MatrixDelays) -> None:
         self._plan = plan
@@ -93,16 +90,16 @@ class PrivateLinks:
         self._meshes: dict[int, Mesh] = {}
 
     def mesh(self, now_ns: int) -> Mesh:
-        """See `MeshSource.mesh`."""
+        """Return the mesh of direct links at `now_ns`, cached per snapshot of the delays."""
         snapshot = self._plan.at(now_ns)
         mesh = self._meshes.get(id(snapshot))
         if mesh is None:
-            # The plan keeps its snapshots for good, so their identities are never used again.
+            # The delay map never frees its snapshots, so their ids are not reused.
             mesh = self._meshes[id(snapshot)] = self._mesh(snapshot)
         return mesh
 
     def changes_ns(self, until_ns: int) -> list[int]:
-        """See `MeshSource.changes_ns`."""
+        """Return the times in (0, `until_ns`] at which the mesh may change, ascending."""
         return self._plan.changes_ns(until_ns)
 
     def _mesh(self, snapshot: Snapshot) -> Mesh:

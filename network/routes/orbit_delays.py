@@ -1,16 +1,16 @@
-"""The plan of a network in orbit: members at satellites and stations, routed over the links of the moment.
+"""The delay map of a satellite network: replicas and clients at satellites and stations, routed over the current links.
 
 Rules of this file:
 
 - Time goes in steps of two kinds. An *interval* begins when links and routes are chosen anew: on the reconfiguration
-  grid, and at once when an outage begins or ends. It also begins when a laser has been acquired: then the links stay,
+  grid, and at once when an outage begins or ends. It also begins when an ISL has been acquired: then the links stay,
   and the routes over them are new (see `quorbit.network.routes.handover`). Within an interval the delays are refreshed
   at multiples of the *update* interval.
-- So two times say which step it is. `begin_ns`, when the interval began, is the key of links and routes; `instant_ns`,
+- Two times identify a step. `begin_ns`, when the interval began, is the key of links and routes; `instant_ns`,
   when delays were refreshed last, is the key of delays.
-- All follows from the time alone: any time can be asked in any order, and the answer is the same.
-- Nothing is computed before somebody asks for it. The links of the latest few steps are remembered, and the delays of
-  as many as there is room for: bounds and the effects of outages ask for them once more.
+- Results depend only on the time, so times can be queried in any order.
+- Everything is computed on demand. Links are cached for the latest few steps. Delays are cached up to a memory limit,
+  because bounds and outage reports query them again.
 """
 
 from collections import Counter
@@ -35,7 +35,7 @@ from quorbit.network.space.links import LinkRates, Links, Topology
 
 
 class OrbitDelays(DelayMap):
-    """See `DelayMap`. With None for an interval, links or delays stay as they were at the start."""
+    """A `DelayMap` computed from orbits. An interval of None freezes the links or delays as they are at the start."""
 
     def __init__(
         self,
@@ -56,7 +56,7 @@ class OrbitDelays(DelayMap):
     ) -> None:
         """Raises ValueError for an endpoint that is not in the network, and for intervals that are not positive.
 
-        Where only the first `receivers` members receive, there are no routes to the others.
+        With `receivers`, routes are computed only to that many members at the start of `endpoints`.
         """
         if any(
             interval is not None and interval <= 0 for interval in (update_interval_ns, reconfiguration_interval_ns)
@@ -83,7 +83,7 @@ class OrbitDelays(DelayMap):
         choices = Choices(reconfiguration_interval_ns, reconfiguration_offset_ns, boundaries_ns)
         self.handover = Handover(topology, choices, outages, isl_acquisition_ns)
         self._now = (0, 0, 0)
-        """The step that was asked for last: `begin_ns`, `instant_ns`, and when it ends."""
+        """The most recently queried step, as (`begin_ns`, `instant_ns`, end time)."""
         self._intervals: Cache[int, OrbitInterval] = Cache(limit=KEPT)
         self._routes: Cache[int, OrbitRoutes] = Cache(limit=KEPT)
         self._snapshots: Cache[int, Snapshot] = Cache(limit=KEPT)
@@ -91,9 +91,9 @@ class OrbitDelays(DelayMap):
         self._contacts: dict[int, ContactPlan] = {}
         begins = Counter(time for outage in outages for time in outage.boundaries_ns)
         self._alone_ns = {outage.begin_ns for outage in outages if outage.begin_ns > 0 and begins[outage.begin_ns] == 1}
-        """Times at which one outage begins and no other does anything."""
+        """Times at which exactly one outage begins and no other begins or ends."""
         self._struck: dict[int, IntArray] = {}
-        """By such a time: what `struck` says."""
+        """Cached results of `struck`, by the start time of the outage."""
 
     @property
     def constant(self) -> bool:
@@ -102,7 +102,7 @@ class OrbitDelays(DelayMap):
         return not moves and not self.outages
 
     def at(self, now_ns: int) -> Snapshot:
-        """See `DelayMap.at`."""
+        """Return the snapshot of delays at `now_ns`. It is the same object throughout an update step."""
         begin_ns, instant_ns = self._step(now_ns)
         snapshot = self._snapshots.get(instant_ns)
         if snapshot is None:
@@ -111,15 +111,18 @@ class OrbitDelays(DelayMap):
             self._snapshots.limit = max(KEPT, ROOM_BYTES // size_bytes)
             snapshot = self._snapshots.put(instant_ns, found)
             if instant_ns in self._alone_ns and self.handover.span_ns(instant_ns - 1)[0] in self._routes:
-                self.struck(instant_ns)  # now that the routes before it are known, which take long to find again
+                self.struck(instant_ns)  # compute it while the previous routes are cached
         return snapshot
 
     def measured(self, now_ns: int) -> Snapshot:
-        """See `DelayMap.measured`."""
+        """Return a snapshot with the current routes and with delays computed for exactly `now_ns`."""
         return self._snapshot(self._step(now_ns)[0], now_ns)
 
     def struck(self, begin_ns: int) -> IntArray | None:
-        """See `DelayMap.struck`. It is None where links change for another reason, too."""
+        """Count, per receiver, the senders that the outage starting at `begin_ns` cuts off or reroutes.
+
+        Returns None if links also change at that time for another reason.
+        """
         if begin_ns not in self._alone_ns or self.handover.changes_anyway(begin_ns):
             return None
         if begin_ns not in self._struck:
@@ -130,7 +133,7 @@ class OrbitDelays(DelayMap):
         return self._struck[begin_ns]
 
     def mesh(self, now_ns: int) -> Mesh:
-        """See `MeshSource.mesh`."""
+        """Return the graph of links at `now_ns`. It is the same object throughout an update step."""
         begin_ns, instant_ns = self._step(now_ns)
         mesh = self._meshes.get(instant_ns)
         if mesh is None:
@@ -140,8 +143,10 @@ class OrbitDelays(DelayMap):
         return mesh
 
     def contacts(self, until_ns: int) -> ContactPlan:
-        """All contacts until a time, as the geometry alone has them: nobody foresees an outage. Links are chosen on the
-        grid of the plan."""
+        """Return the contact plan up to `until_ns`, with links chosen at the regular reconfigurations.
+
+        Outages are ignored, because routers cannot predict them.
+        """
         if until_ns in self._contacts:
             return self._contacts[until_ns]
         self._contacts[until_ns] = ContactPlan(
@@ -160,7 +165,10 @@ class OrbitDelays(DelayMap):
         return ContactFinder(self.topology, self._nodes, self._rates, foreseen, self.handover.acquisition_ns)
 
     def detour_ns(self) -> int | None:
-        """See `DelayMap.detour_ns`. Routes cost much more (see `ShortestPaths.detour_ns`)."""
+        """Return an upper bound on the delay between any two members at the start, or None if this check finds none.
+
+        It is much cheaper than computing all routes; see `ShortestPaths.detour_ns`.
+        """
         mesh = self.mesh(0)
         detour_ns = mesh.ways.detour_ns(self.senders, self.receivers)
         if detour_ns is None or (mesh.within_ns == UNREACHABLE).any():
@@ -168,7 +176,7 @@ class OrbitDelays(DelayMap):
         return max(detour_ns, int(mesh.within_ns.max()))
 
     def changes_ns(self, until_ns: int) -> list[int]:
-        """See `DelayMap.changes_ns`."""
+        """Return the times in (0, `until_ns`] at which links change or delays are updated, ascending."""
         times_ns = sorted(self.handover.changes_ns(until_ns))
         if self._update_interval_ns is None:
             return times_ns
@@ -178,15 +186,15 @@ class OrbitDelays(DelayMap):
         return both_ns
 
     def link_changes_ns(self, until_ns: int) -> set[int]:
-        """See `DelayMap.link_changes_ns`."""
+        """Return the times in (0, `until_ns`] at which links may come up or go down."""
         return self.handover.changes_ns(until_ns)
 
     def choices_ns(self, until_ns: int) -> set[int]:
-        """See `DelayMap.choices_ns`."""
+        """Return the times in (0, `until_ns`] at which links are reconfigured."""
         return self.handover.choices.until_ns(until_ns)
 
     def reuse_links(self, other: DelayMap, until_ns: int | None = None) -> None:
-        """See `DelayMap.reuse_links`."""
+        """Reuse the ISLs that `other` has computed for the same scenario: all of them, or those before `until_ns`."""
         if not isinstance(other, OrbitDelays):
             return
         if until_ns is None:
@@ -197,8 +205,8 @@ class OrbitDelays(DelayMap):
             self._contacts = other._contacts  # they do not depend on outages
 
     def _step(self, now_ns: int) -> tuple[int, int]:
-        """The times `begin_ns` and `instant_ns` of the step in force."""
-        # There is a question for each message, and nearly all are about the same step as the one before.
+        """Return (start of the current interval, time of the latest delay update) for `now_ns`."""
+        # Called for every message, and nearly always for the same step as last time.
         begin_ns, instant_ns, until_ns = self._now
         if not instant_ns <= now_ns < until_ns:
             begin_ns, until_ns = self.handover.span_ns(now_ns)
@@ -209,21 +217,21 @@ class OrbitDelays(DelayMap):
         return begin_ns, instant_ns
 
     def _interval(self, begin_ns: int) -> OrbitInterval:
-        """The interval that began then, remembered or chosen anew."""
+        """Return the links and routes of the interval that starts at `begin_ns`, from the cache if possible."""
         interval = self._intervals.get(begin_ns)
         if interval is None:
             interval = self._intervals.put(begin_ns, self._choose(begin_ns))
         return interval
 
     def _delays_ns(self, interval: OrbitInterval, begin_ns: int, instant_ns: int) -> IntArray:
-        """The delays of the edges in ns at an update step, int64[e]."""
+        """Return the delay of each edge of `interval` at the update time `instant_ns`, int64[e]."""
         if instant_ns == begin_ns:
             return interval.delay_ns
         links = self.topology.measured_at(instant_ns / SECOND_NS, interval.links)
         return self._nodes.delays_ns(links)[interval.used]
 
     def _snapshot(self, begin_ns: int, instant_ns: int) -> Snapshot:
-        """What is between all members: the interval's routes, with the delays of an update step."""
+        """Build the snapshot with the routes of the interval at `begin_ns` and the link delays at `instant_ns`."""
         interval = self._interval(begin_ns)
         routes = self._routes.get(begin_ns)
         if routes is None:
@@ -239,13 +247,13 @@ class OrbitDelays(DelayMap):
         )
 
     def _choose(self, begin_ns: int) -> OrbitInterval:
-        """The interval that begins at `begin_ns`, with those of the chosen links that carry."""
+        """Build the interval that starts at `begin_ns` from the chosen links that are acquired and not in an outage."""
         active = [outage for outage in self.outages if outage.active(begin_ns)]
         down = self._nodes.down(name for outage in active for name in outage.endpoints)
         chosen_ns = self.handover.choices.last_ns(begin_ns)
         links = self.handover.links(chosen_ns)
         if begin_ns > chosen_ns:
-            # A laser was ready after the choice: the links stay as chosen, but their lengths are those of now.
+            # An ISL was acquired after the reconfiguration: keep the chosen links, but update their lengths.
             links = self.topology.measured_at(begin_ns / SECOND_NS, links)
         tail, head = self._nodes.edges(links)
         up = ~(down[tail] | down[head])
@@ -282,7 +290,7 @@ class OrbitDelays(DelayMap):
         )
 
     def _classes(self, links: Links) -> IntArray:
-        """The class of each link, int64[e] in the order of `RoutingNodes.edges`."""
+        """Return the `LinkClass` of each edge, int64[e] in the order of `RoutingNodes.edges`."""
         shell_of = self.topology.constellation.shell_of
         isl = np.where(
             shell_of[links.isl[:, 0]] != shell_of[links.isl[:, 1]],

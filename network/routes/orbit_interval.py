@@ -1,6 +1,6 @@
-"""One interval of a plan in orbit: links and routes that hold until others take their place.
+"""The links and routes of a satellite network during one interval in which the usable links do not change.
 
-Everything about routes is computed when somebody asks for it: messages that go link by link need none of it.
+Routes are computed on demand, because messages that are forwarded hop by hop do not need them.
 """
 
 from __future__ import annotations
@@ -22,7 +22,8 @@ from quorbit.network.space.links import Links
 class OrbitRoutes:
     """The routes of one reconfiguration interval; see `Routes`.
 
-    `find` gives the interval: its links take far more memory than delays between members, which are remembered longer.
+    `find` returns the interval on demand. Holding it here would keep its large link arrays alive for as long as the
+    much smaller snapshot is cached.
     """
 
     endpoints: tuple[str, ...]
@@ -30,7 +31,7 @@ class OrbitRoutes:
     find: Callable[[], OrbitInterval]
 
     def path(self, source: int, target: int) -> tuple[str, ...]:
-        """See `Routes.path`; for two members at one place, that place."""
+        """Return the endpoint names along the route, or () if there is none. Co-located members give a single name."""
         interval = self.find()
         if interval.together[source, target]:
             return (self.endpoints[source],)
@@ -40,24 +41,24 @@ class OrbitRoutes:
 
     @property
     def links(self) -> IntArray:
-        """See `Routes.links`; stations of a hybrid network are called gs/NAME."""
+        """The directed links as node pairs, int64[links, 2]. Stations of a hybrid network are named gs/NAME."""
         graph = self.find().graph
         return np.stack([graph.tail, graph.head], axis=1)
 
     def load(self, amount: FloatArray) -> FloatArray:
-        """See `Routes.load`."""
+        """Sum a per-pair `amount`, float64[source, target], over the routes that cross each link, float64[links]."""
         interval = self.find()
         return interval.trees.edge_loads(np.where(interval.together, 0.0, amount))
 
 
 @dataclass(eq=False)
 class OrbitInterval:
-    """One interval. Arrays about links are in the order of the graph's edges.
+    """The links and routes of one interval without link changes. Per-link arrays are in the order of the graph's edges.
 
-    `links`        the links that were chosen, also those that do not carry
-    `used`         int64[e], the place of each edge of the graph in `RoutingNodes.edges`
-    `delay_ns`     int64[e], the delays at the begin of the interval
-    `within_ns`    int64[members], the delay between two members at one place; `UNREACHABLE` while the place is down
+    `links`        the links that were chosen, including those that are not usable
+    `used`         int64[e], the index of each edge of the graph in `RoutingNodes.edges`
+    `delay_ns`     int64[e], the delays at the start of the interval
+    `within_ns`    int64[members], the delay between two members at one endpoint; `UNREACHABLE` while it is down
     `senders`      int64[members], the node at which each member sends; `receivers` those at which members receive
     """
 
@@ -75,17 +76,17 @@ class OrbitInterval:
 
     @cached_property
     def ways(self) -> ShortestPaths:
-        """The ways through the graph, link by link."""
+        """Shortest paths through the graph, for hop-by-hop forwarding."""
         return ShortestPaths(self.graph, self.delay_ns)
 
     @cached_property
     def trees(self) -> RouteTrees:
-        """The routes between all members. They cost most of all here."""
+        """The routes between all members. This is the most expensive part of an interval."""
         return find_routes(self.graph, self.delay_ns, self.senders, self.receivers)
 
     @cached_property
     def together(self) -> BoolArray:
-        """True for members at one place, bool[source, target]: they need no route."""
+        """Mask of the member pairs at the same endpoint, which need no route, bool[source, target]."""
         return np.equal(self.senders[:, None], self.senders[None, : len(self.receivers)])
 
     @cached_property
@@ -100,8 +101,8 @@ class OrbitInterval:
 
     @cached_property
     def jitter(self) -> Jitter | None:
-        """The jitter of the routes; None if no link has any. Where a route crosses ground links of different jitter,
-        each draws their mean."""
+        """The jitter of each route, or None if no link has any. Links with different jitter on one route all use their
+        mean."""
         if self.jitter_ns is None:
             return None
         draws, total_ns = (
@@ -112,15 +113,14 @@ class OrbitInterval:
 
     @cached_property
     def within(self) -> IntArray:
-        """Delays in ns between members at one place, int64[source, target]."""
+        """The delay in ns that applies to a pair of members if they share an endpoint, int64[source, target]."""
         delay_ns = np.repeat(self.within_ns[:, None], len(self.receivers), axis=1)
         np.fill_diagonal(delay_ns, 0)
         return delay_ns
 
 
 class FreshMesh(Mesh):
-    """The mesh of an update step. Its delays are measured when somebody asks for them, as there can be thousands of
-    updates between two messages."""
+    """A mesh whose delays are computed on first use, because thousands of updates can pass between two messages."""
 
     def __init__(self, interval: OrbitInterval, measure: Callable[[], IntArray]) -> None:
         names = ("ways", "ns_per_byte", "link_class", "within_ns", "jitter_ns", "waits_ns")
@@ -128,6 +128,6 @@ class FreshMesh(Mesh):
 
     @cached_property
     def delay_ns(self) -> IntArray:
-        """See `Mesh`."""
+        """The minimum delay of each link at this update step, int64[e]."""
         delay_ns: IntArray = vars(self)["_measure"]()
         return delay_ns

@@ -1,9 +1,8 @@
 """Least-delay routes, exact in integer nanoseconds.
 
-A route is the least by (delay, hops, lowest next index), so that it does not hang on the order in which a
-queue was emptied. Dijkstra runs on `delay * 4096 + 1` per link, which orders by delay and then by hops and is
-exact in float64 below 2**53: routes of up to 2,199 s and 4,095 hops. As costs are exact, they are the same however they
-are found (see `settled_costs`).
+Routes minimise (delay, hops, index of the next node), so they do not depend on the order of a priority queue. Dijkstra
+runs on `delay * 4096 + 1` per link, which orders by delay and then by hops and is exact in float64 below 2**53: routes
+of up to 2,199 s and 4,095 hops. Because costs are exact, every algorithm finds the same ones (see `settled_costs`).
 """
 
 from __future__ import annotations
@@ -23,30 +22,30 @@ if TYPE_CHECKING:
     from scipy.sparse import csr_array
 
 HOPS: Final = 4096
-"""Weights are multiples of this for the delay, plus one for each hop."""
+"""Scale factor of edge costs: cost = delay_ns * HOPS + 1, so the remainder of a route's cost is its hop count."""
 
 STATES_AT_ONCE: Final = 200_000
-"""Number of (target, node) pairs worked on together, which bounds the memory for large networks."""
+"""Number of (target, node) pairs processed together, which bounds the memory for large networks."""
 
 
 FEW_COSTS: Final = 300_000
-"""Number of (target, edge) pairs that a process looks at before it loads scipy's compiled search: that saves a
-microsecond for each, and takes 300 ms to load, a quarter of a short run."""
+"""Number of (target, edge) pairs that a process searches with numpy before it switches to scipy's Dijkstra. Scipy saves
+1 µs per pair but takes 300 ms to import, a quarter of a short run."""
 _looked_at = 0
 
 
 def _compiled_search_pays(pairs: int) -> bool:
-    """Whether this process looks at more than a few (target, edge) pairs, with these."""
+    """Add `pairs` to this process's count of search work, and return whether importing scipy now pays off."""
     global _looked_at
     _looked_at += pairs
     return _looked_at > FEW_COSTS
 
 
 class Graph:
-    """A directed graph whose edges are sorted by (tail, head); of a pair of nodes at most one edge each way.
+    """A directed graph whose edges are sorted by (tail, head); it has no parallel edges.
 
     `tail`, `head`  int64[e], node indices
-    `order`         int64[e], the place that each edge had in the arrays the graph was made from
+    `order`         int64[e], each edge's index in the constructor's arrays
     """
 
     def __init__(self, nodes: int, tail: IntArray, head: IntArray) -> None:
@@ -54,26 +53,25 @@ class Graph:
         self.order: IntArray = np.argsort(tail * nodes + head, kind="stable")
         self.tail, self.head = tail[self.order], head[self.order]
         self.first_edge: IntArray = _firsts(self.tail, nodes)
-        # A node that no edge enters is on nobody's way: it need not be in Dijkstra's queue.
+        # A node without incoming edges is never an intermediate hop, so Dijkstra can skip it.
         self._entered = np.bincount(head, minlength=nodes) > 0
 
     @cached_property
     def _back(self) -> tuple[IntArray, IntArray, IntArray]:
-        """The edges the other way round, by head and tail: the number of each, its tail, and where each head begins."""
+        """The reversed graph in CSR form: edge indices sorted by head, their tails, and the offset of each head."""
         inner = np.flatnonzero(self._entered[self.tail])
         edge = inner[np.argsort(self.head[inner], kind="stable")]
         return edge, self.tail[edge], _firsts(self.head[edge], self.nodes)
 
     @cached_property
     def ranks(self) -> list[IntArray]:
-        """The last edge of each node that has one, then the last but one of each that has two, and so on: by ascending
-        tail, int64[k] each."""
+        """Edge indices grouped by rank: group r holds each node's r-th outgoing edge from the end, sorted by tail."""
         from_end = self.first_edge[self.tail + 1] - np.arange(len(self.tail))
         order = np.argsort(from_end, kind="stable")
         return np.split(order, np.flatnonzero(np.diff(from_end[order])) + 1)
 
     def costs_from(self, source: int, cost: FloatArray) -> FloatArray:
-        """The least cost to each node from one, float64[node]; inf where there is no way."""
+        """Return the least cost from `source` to each node, float64[node]; inf where there is no route."""
         if not _compiled_search_pays(len(cost)):
             return settled_costs(self.nodes, self.tail, self.head, cost, np.array([source])).ravel()
         from scipy.sparse import csr_array
@@ -84,7 +82,7 @@ class Graph:
         return np.asarray(dijkstra(forward, directed=True, indices=[source])).ravel()
 
     def costs_to(self, targets: IntArray, cost: FloatArray) -> FloatArray:
-        """The least cost from each node to each target, float64[target, node]; inf where there is no way."""
+        """Return the least cost from each node to each target, float64[target, node]; inf where there is no route."""
         if not _compiled_search_pays(len(targets) * len(cost)):
             return settled_costs(self.nodes, self.head, self.tail, cost, targets)
         from scipy.sparse import csr_array
@@ -100,15 +98,15 @@ class Graph:
             begins = np.flatnonzero(np.diff(self.tail[outer], prepend=NOWHERE))
             ahead = best[:, self.head[outer]] + cost[outer]
             best[:, self.tail[outer[begins]]] = np.minimum.reduceat(ahead, begins, axis=1)
-            # Such a node can be a target too: it is there already, whatever its edges cost.
+            # Such a node can itself be a target, and then its cost is 0.
             best[np.arange(len(targets)), targets] = 0.0
         return best
 
 
 def settled_costs(nodes: int, begin: IntArray, end: IntArray, cost: FloatArray, starts: IntArray) -> FloatArray:
-    """The least cost from each start to each node, float64[start, node]; inf where there is no way.
+    """Return the least cost from each start to each node by Bellman-Ford, float64[start, node]; inf without a route.
 
-    All edges, from `begin` to `end`, are tried again until no cost falls (Bellman and Ford).
+    Edge i leads from `begin[i]` to `end[i]`.
     """
     order = np.argsort(end, kind="stable")
     begin, end, cost = begin[order], end[order], cost[order]
@@ -126,16 +124,16 @@ def settled_costs(nodes: int, begin: IntArray, end: IntArray, cost: FloatArray, 
 
 
 def _firsts(ascending: IntArray, nodes: int) -> IntArray:
-    """Where each node begins in an ascending list of nodes, and the end, int64[nodes + 1]."""
+    """Return CSR offsets for a sorted array of nodes: each node's first index, then the length, int64[nodes + 1]."""
     return np.concatenate(([0], np.cumsum(np.bincount(ascending, minlength=nodes))))
 
 
 @dataclass(frozen=True, eq=False)
 class RouteTrees:
-    """Every target's tree of least-delay routes, cut down to the nodes on members' routes.
+    """A shortest-path tree for each target, pruned to the nodes on routes between members.
 
-    A state is a node on the way to a target. States are sorted by their hops to go, so that delays and loads
-    pass from level to level.
+    A *state* is a (node, target) pair. States are sorted by remaining hops, so that delays and loads can be accumulated
+    level by level.
 
     `edge`       int64[s], the edge taken from the state, `NOWHERE` at the target itself
     `following`  int64[s], the state that edge leads to
@@ -150,20 +148,20 @@ class RouteTrees:
     state: IntArray
 
     def hops(self) -> IntArray:
-        """The number of hops of each route, int64[source, target]; 0 without a route."""
+        """Return the number of hops of each route, int64[source, target]; 0 without a route."""
         return np.where(self.state == NOWHERE, 0, np.searchsorted(self.level, self.state, side="right") - 1)
 
     def delays_ns(self, delay_ns: IntArray, unreachable: int) -> IntArray:
-        """Delays along the routes, int64[source, target], when `delay_ns` is the present delay of each edge,
-        int64[edge]."""
+        """Sum the edge delays `delay_ns` along each route, int64[source, target]. Pairs without a route get
+        `unreachable`."""
         total = np.zeros(len(self.edge), dtype=np.int64)
         for begin, end in self._levels():
             total[begin:end] = delay_ns[self.edge[begin:end]] + total[self.following[begin:end]]
         return np.where(self.state == NOWHERE, unreachable, total[self.state])
 
     def slowest(self, ns_per_byte: FloatArray) -> FloatArray:
-        """The largest value along each route, float64[source, target], of those that the edges have, float64[edge]; 0
-        without a route."""
+        """Return the maximum of the per-edge `ns_per_byte` along each route, float64[source, target]; 0 without a
+        route."""
         worst = np.zeros(len(self.edge))
         for begin, end in self._levels():
             here = ns_per_byte[self.edge[begin:end]]
@@ -171,7 +169,7 @@ class RouteTrees:
         return np.where(self.state == NOWHERE, 0.0, worst[self.state])
 
     def edges(self, source: int, target: int) -> list[int]:
-        """The edges of one route, in order; none without a route."""
+        """Return the edges of the route from `source` to `target` in order, or an empty list if there is no route."""
         state = int(self.state[source, target])
         found: list[int] = []
         while state != NOWHERE and self.edge[state] != NOWHERE:
@@ -180,8 +178,7 @@ class RouteTrees:
         return found
 
     def edge_loads(self, amount: FloatArray) -> FloatArray:
-        """Loads of the edges, float64[edge]: the sum of the amounts, float64[source, target], of all pairs whose route
-        crosses an edge."""
+        """Return each edge's load: the sum of `amount`, float64[source, target], over the routes that cross it."""
         routed = self.state != NOWHERE
         load = np.bincount(self.state[routed], weights=amount[routed], minlength=len(self.edge)).astype(np.float64)
         for begin, end in reversed(self._levels()):
@@ -192,15 +189,15 @@ class RouteTrees:
         return loads.astype(np.float64)
 
     def _levels(self) -> list[tuple[int, int]]:
-        """Beginnings and ends of the states with 1, 2, … hops to go."""
+        """Return the index ranges of the states with 1, 2, … remaining hops."""
         bounds: list[int] = self.level.tolist()
         return list(pairwise(bounds))[1:]
 
 
 class ShortestPaths:
-    """Least-delay ways over one graph, found when somebody asks: for whoever goes hop by hop.
+    """Least-delay paths over one graph, computed on demand for hop-by-hop forwarding.
 
-    They are the routes of `find_routes`, chosen by the delays int64[edge] given here.
+    They equal the routes that `find_routes` chooses for the same edge delays.
     """
 
     def __init__(self, graph: Graph, delay_ns: IntArray) -> None:
@@ -210,9 +207,10 @@ class ShortestPaths:
         self._trees: dict[int, IntArray] = {}
 
     def detour_ns(self, sources: IntArray, targets: IntArray) -> int | None:
-        """A time within which every source gets to every target: all go by way of one node. None if one of them cannot.
+        """Return an upper bound on the delay from any source to any target, by routing all pairs through one hub node.
 
-        It takes two searches instead of one for each target, and is some twice as long as the slowest route.
+        Returns None if some pair cannot be routed that way. It needs two searches instead of one per target, and gives
+        about twice the delay of the slowest route.
         """
         first = self.graph.first_edge[sources[0]]
         if first == self.graph.first_edge[sources[0] + 1]:
@@ -223,7 +221,8 @@ class ShortestPaths:
         return int(there + onwards) // HOPS if np.isfinite(there + onwards) else None
 
     def towards(self, target: int) -> IntArray:
-        """The edge to take from each node to get to one, int64[node]; `NOWHERE` there and where there is no way."""
+        """Return each node's next edge towards `target`, int64[node]. It is `NOWHERE` at the target and without a
+        route."""
         found = self._towards.get(target)
         if found is None:
             best = self.graph.costs_to(np.array([target]), self._cost)
@@ -232,16 +231,17 @@ class ShortestPaths:
         return found
 
     def arrivals(self, source: int) -> tuple[IntArray, IntArray]:
-        """Delays from one node to each, int64[node], `UNREACHABLE` where there is no way, and hops, int64[node]."""
+        """Return the delay and hop count from `source` to each node, int64[node] each. No route gives `UNREACHABLE`."""
         cost = self.graph.costs_from(source, self._cost)
         there = np.isfinite(cost)
         delay_ns, hops = np.divmod(np.where(there, cost, 0.0).astype(np.int64), HOPS)
         return np.where(there, delay_ns, UNREACHABLE), hops
 
     def tree(self, source: int) -> IntArray:
-        """The edge by which a tree of least delay from one node enters each, int64[node]; `NOWHERE` outside the tree.
+        """Return each node's incoming edge in the shortest-path tree from `source`, int64[node]; `NOWHERE` if it has
+        none.
 
-        Among equals the lowest-numbered node before wins.
+        Ties go to the lowest-numbered predecessor.
         """
         found = self._trees.get(source)
         if found is None:
@@ -249,14 +249,16 @@ class ShortestPaths:
             ahead = best[self.graph.tail] + self._cost
             tight = np.flatnonzero(np.isfinite(ahead) & (ahead == best[self.graph.head]))
             found = np.full(self.graph.nodes, NOWHERE)
-            # Edges ascend by tail, and of several the last written stays.
+            # Edges are sorted by tail and the last write wins, so write them in reverse.
             found[self.graph.head[tight][::-1]] = tight[::-1]
             self._trees[source] = found
         return found
 
     def cut_off(self, source: int, senders: Sequence[int], receivers: Sequence[int]) -> list[int]:
-        """The members to which no way leads from a node, given the nodes at which each sends and receives. Members at
-        the node itself need none."""
+        """Return the members that cannot be reached from the node `source`. Members at that node count as reachable.
+
+        `senders` and `receivers` give each member's sending and receiving node.
+        """
         entered_by = self.tree(source)
         return [
             member
@@ -266,9 +268,9 @@ class ShortestPaths:
 
 
 def find_routes(graph: Graph, delay_ns: IntArray, sources: IntArray, targets: IntArray) -> RouteTrees:
-    """Routes between members, whose nodes are `sources[i]` when they send and `targets[i]` when they receive.
+    """Compute least-delay routes between all members. Member i sends at node `sources[i]` and receives at `targets[i]`.
 
-    `delay_ns` is int64[edge]. Routes to the same node are worked out once, however many members are there.
+    `delay_ns` is int64[edge]. Routes to the same node are computed once, even if several members share it.
     """
     cost = (delay_ns * HOPS + 1).astype(np.float64)
     ends, row_of_target = np.unique(targets, return_inverse=True)
@@ -276,7 +278,7 @@ def find_routes(graph: Graph, delay_ns: IntArray, sources: IntArray, targets: In
     blocks = [
         _walk(graph, cost, ends[begin : begin + rows_at_once], sources) for begin in range(0, len(ends), rows_at_once)
     ]
-    # Blocks number their states each from 0; here all get a common order, by their hops to go.
+    # Each block numbers its states from 0. Merge them into one order, by remaining hops.
     before = np.cumsum([0] + [len(block.edge) for block in blocks])
     hops = np.concatenate([block.hops for block in blocks])
     order = np.argsort(hops, kind="stable")
@@ -300,7 +302,7 @@ def find_routes(graph: Graph, delay_ns: IntArray, sources: IntArray, targets: In
 
 @dataclass(frozen=True, eq=False)
 class _Block:
-    """The states on the way to some of the targets, in no order; arrays as in `RouteTrees`.
+    """The unsorted route states for a subset of the targets; arrays as in `RouteTrees`.
 
     `hops` is int16[s], the hops to go; `state` is int64[target, source].
     """
@@ -312,15 +314,15 @@ class _Block:
 
 
 def _walk(graph: Graph, cost: FloatArray, ends: IntArray, sources: IntArray) -> _Block:
-    """Follow the best ways from all sources to a block of targets, each shared stretch once."""
-    # A code is one number for a node on the way to one target: its place in the flat `best`.
+    """Trace the shortest paths from all `sources` to the targets `ends`, visiting shared segments once."""
+    # A code identifies a (node, target) pair by its index in the flattened `best`.
     costs = np.ascontiguousarray(graph.costs_to(ends, cost).T)
     best, next_edge = costs.ravel(), _next_edges(graph, cost, costs).ravel()
     ahead = np.append((graph.head - graph.tail) * len(ends), 0)  # `NOWHERE`, at the target, is the last
     target = np.arange(len(ends))
     wanted = target[:, None] + sources[None, :] * len(ends)
     state = np.full(best.size, NOWHERE)
-    # From the targets too, so that there is a state even if nobody gets there.
+    # Include the targets, so that each has a state even if it is unreachable.
     frontier = _unseen(np.concatenate((wanted[np.isfinite(best[wanted])], target + ends * len(ends))), state, 0)
     codes: list[IntArray] = []
     nexts: list[IntArray] = []
@@ -334,13 +336,14 @@ def _walk(graph: Graph, cost: FloatArray, ends: IntArray, sources: IntArray) -> 
         nexts.append(following)
         edges.append(edge)
         frontier = _unseen(following, state, count)
-    # What a cost has beyond whole delays is its number of hops.
+    # A cost modulo HOPS is the hop count.
     hops = (best[np.concatenate(codes)].astype(np.int64) % HOPS).astype(np.int16)
     return _Block(np.concatenate(edges), state[np.concatenate(nexts)], hops, state[wanted])
 
 
 def _unseen(codes: IntArray, state: IntArray, count: int) -> IntArray:
-    """Number the codes that have no state yet from `count` on, and return each of them once."""
+    """Assign state numbers, starting at `count`, to the `codes` that have none yet. Returns those codes,
+    deduplicated."""
     new: IntArray = codes[state[codes] == NOWHERE]
     number = np.arange(count, count + len(new))
     state[new] = number  # where a code repeats, one of its numbers stays
@@ -350,12 +353,12 @@ def _unseen(codes: IntArray, state: IntArray, count: int) -> IntArray:
 
 
 def _next_edges(graph: Graph, cost: FloatArray, best: FloatArray) -> IntArray:
-    """The edge from each node to its lowest-numbered neighbour on a least-cost way, int64[node, target].
+    """Return each node's edge to its lowest-numbered neighbour on a least-cost path, int64[node, target].
 
     `best` is the least cost from each node to each target, float64[node, target]. At the target itself the edge is
-    `NOWHERE`; without a way it means nothing.
+    `NOWHERE`; without a route it is undefined.
     """
-    # Small numbers and buffers: what is done here to all nodes and targets takes as long as its memory.
+    # This loop is memory-bound, so use int32 and reuse buffers.
     rank = np.zeros(best.shape, dtype=np.int32)
     one, other = np.empty_like(best), np.empty_like(best)
     for number, edges in enumerate(graph.ranks, start=1):

@@ -1,7 +1,7 @@
 """The nodes of the routing graph, and the links between them as directed edges.
 
-A satellite is one node. A place on the ground that relays is one node too; one that does not is two, of which
-one only sends and one only receives, so that no route can pass through it.
+A satellite is one node. So is a ground endpoint that relays. One that does not relay is split into a send-only node and
+a receive-only node, so that no route can pass through it.
 """
 
 from collections.abc import Iterable, Sequence
@@ -25,8 +25,8 @@ NS_PER_BYTE_AT_1_MBPS: Final = 8000.0
 class Fibre:
     """Fibre between all ground stations: int64[m, m] one-way delays, `UNREACHABLE` where there is none.
 
-    Its ends are sites net/NAME apart from the satellites' stations gs/NAME. In a `hybrid` network both names
-    mean one place, where traffic passes between fibre and satellites.
+    Fibre connects sites net/NAME, which are separate from the ground stations gs/NAME. In a `hybrid` network both names
+    mean the same node, where traffic passes between fibre and satellites.
     """
 
     delay_ns: IntArray
@@ -34,14 +34,16 @@ class Fibre:
 
 
 class RoutingNodes:
-    """Satellites first, then places on the ground: stations gs/NAME, then fibre sites net/NAME if apart.
+    """Numbers the nodes of the routing graph, and turns links into directed edges with delays and rates.
 
-    A link's delay is the least that a message takes to cross it and to be passed on: propagation, `processing_ns`, on
-    ground links the station's access delay, and on lasers `isl_wait_ns`, the wait for other traffic. So routes are
-    chosen by all of these, and no message is faster than the plan says. What is drawn anew for each message comes on
-    top when it is carried (`delivery.channel.RouteJitter`, `delivery.fabric`).
+    Satellites come first, then stations gs/NAME, then any separate fibre sites net/NAME.
 
-    Where lasers have different rates, `isl_wait_ns` is int64[satellites], and the longer wait of both ends counts.
+    An edge's delay is the minimum time to cross it: propagation, `processing_ns`, the station's access delay on ground
+    links, and `isl_wait_ns` (queueing behind background traffic) on ISLs. Routes minimise this sum, so no message is
+    faster than the delay map says. Random jitter is added per message on delivery (`delivery.channel.RouteJitter`,
+    `delivery.fabric`).
+
+    If ISL rates differ, `isl_wait_ns` is int64[satellites], and a link uses the longer wait of its two ends.
     """
 
     def __init__(
@@ -85,11 +87,12 @@ class RoutingNodes:
 
     @property
     def fibres(self) -> int:
-        """Number of directed links of fibre."""
+        """Number of directed fibre links."""
         return len(self._fibre)
 
     def senders(self, endpoints: Sequence[str]) -> IntArray:
-        """The nodes at which endpoints send, int64[n]. Raises ValueError for a name that is not in the network."""
+        """Return the sending node of each endpoint, int64[n]. Raises ValueError for a name that is not in the
+        network."""
         nodes = [self._node(name) for name in endpoints]
         for name, node in zip(endpoints, nodes, strict=True):
             if node is None:
@@ -97,19 +100,20 @@ class RoutingNodes:
         return np.array(nodes, dtype=np.int64)
 
     def _node(self, endpoint: str) -> int | None:
-        """The node at which an endpoint sends; None for a name that is not in the network."""
+        """Return the sending node of `endpoint`, or None if it is not in the network."""
         if self._hybrid and endpoint.startswith("net/"):
             endpoint = f"gs/{endpoint.removeprefix('net/')}"
         return self.names.find(endpoint)
 
     def receivers(self, senders: IntArray) -> IntArray:
-        """The nodes at which the members that send at `senders` receive, int64[n]."""
+        """Return the receiving node that belongs to each sending node in `senders`, int64[n]."""
         place = np.maximum(senders - self._satellites, 0)
         on_ground = senders >= self._satellites
         return np.where(on_ground, self._receive[place], senders) if len(self._receive) else senders
 
     def edges(self, links: Links) -> tuple[IntArray, IntArray]:
-        """Tails and heads, int64[e] each: ISLs there and back, GSLs up and down, fibre."""
+        """Return the tails and heads of all edges, int64[e] each: ISLs forward, ISLs back, uplinks,
+        downlinks, fibre."""
         (one, other), (station, satellite), (begin, end) = links.isl.T, links.gsl.T, self._fibre.T
         return (
             np.concatenate((one, other, self._send[station], satellite, self._send[begin])),
@@ -117,14 +121,14 @@ class RoutingNodes:
         )
 
     def delays_ns(self, links: Links) -> IntArray:
-        """The least delays in ns, int64[e] in the order of `edges`, each part rounded once."""
+        """Return each edge's minimum delay, int64[e] in the order of `edges`. Each component is rounded separately."""
         isl = propagation_ns(links.isl_km) + self._isl_waits_ns(links)
         gsl = propagation_ns(links.gsl_km) + self._access_ns[links.gsl[:, 0]]
         return np.concatenate((isl, isl, gsl, gsl, self._fibre_ns)) + self._processing_ns
 
     def waits_ns(self, links: Links) -> IntArray | None:
-        """The part of the delays for which messages wait for other traffic, int64[e] in the order of `edges`; None if
-        there is no such traffic."""
+        """Return the part of each edge's delay that background traffic causes, int64[e], or None without such
+        traffic."""
         if not np.any(self._isl_wait_ns):
             return None
         isl, others = self._isl_waits_ns(links), np.zeros(2 * len(links.gsl) + self.fibres, dtype=np.int64)
@@ -134,14 +138,14 @@ class RoutingNodes:
         return np.asarray(np.broadcast_to(self._isl_wait_ns, self._satellites)[links.isl].max(axis=1))
 
     def jitter_ns(self, links: Links) -> IntArray | None:
-        """The mean of what each message draws on top, int64[e] in the order of `edges`; None if nobody draws."""
+        """Return each edge's mean jitter, int64[e] in the order of `edges`, or None if no station has jitter."""
         if not self._jitter_ns.any():
             return None
         isl, gsl = np.zeros(2 * len(links.isl), dtype=np.int64), self._jitter_ns[links.gsl[:, 0]]
         return np.concatenate((isl, gsl, gsl, np.zeros_like(self._fibre_ns)))
 
     def ns_per_byte(self, links: Links, rates: LinkRates) -> FloatArray:
-        """Transmission times of a byte in ns, float64[e] in the order of `edges`, for any links of this network."""
+        """Return each edge's transmission time per byte, float64[e] in the order of `edges`."""
         isl = NS_PER_BYTE_AT_1_GBPS / np.broadcast_to(rates.isl_gbps, self._satellites)[links.isl].min(axis=1)
         up, down = (
             NS_PER_BYTE_AT_1_MBPS / np.broadcast_to(mbps, self._stations)[links.gsl[:, 0]]
@@ -151,11 +155,11 @@ class RoutingNodes:
         return np.concatenate((isl, isl, up, down, fibre))
 
     def within_ns(self, endpoint: str) -> int:
-        """The delay between two replicas at the same endpoint: that of the fibre inside a site, else none."""
+        """Return the delay between two replicas at the same endpoint: the fibre delay within a site, otherwise 0."""
         return self._within_site_ns.get(endpoint, 0)
 
     def down(self, endpoints: Iterable[str]) -> BoolArray:
-        """All nodes of these endpoints, as bool[nodes]; names that are not in the network count for nothing."""
+        """Return a mask of the sending and receiving nodes of `endpoints`, bool[nodes]. Unknown names are ignored."""
         mask = np.zeros(len(self), dtype=np.bool_)
         known = np.array([node for name in endpoints if (node := self._node(name)) is not None], dtype=np.int64)
         mask[known] = mask[self.receivers(known)] = True

@@ -1,7 +1,4 @@
-"""A timetable: a plan as one member needs it, or all do, written down for a whole run.
-
-Whoever has the geometry writes it; whoever only sends needs nothing else.
-"""
+"""Timetables: the delays of a whole run, precomputed so that a node process needs no orbital geometry."""
 
 from __future__ import annotations
 
@@ -21,12 +18,11 @@ EVERYBODY: Final = slice(None)
 
 @dataclass(frozen=True, eq=False)
 class Timetable(DelayMap):
-    """See `DelayMap`; knows the routes of one member only, or those of all.
+    """A precomputed `DelayMap` with the routes from one member, or from all members.
 
-    `times_ns` is int64[steps], ascending from 0: from each of them the same row of `delay_ns` and `hops`, both
-    int64[steps, n], of `ns_per_byte`, float64[steps, n], and of the arrays in `jitter`, if there is any, is in force.
-    Snapshots show that row for every source. Where all members are known, each array has a further axis, the source,
-    after the first.
+    `times_ns`, int64[steps], ascends from 0. From `times_ns[i]`, row i of `delay_ns`, `hops`, `ns_per_byte` and the
+    `jitter` arrays applies; each is [steps, n]. Snapshots repeat that row for every source. A timetable for all members
+    has arrays of [steps, source, n] instead.
     """
 
     endpoints: tuple[str, ...]
@@ -46,7 +42,7 @@ class Timetable(DelayMap):
 
     @classmethod
     def of(cls, plan: DelayMap, source: int | slice, until_ns: int) -> Timetable:
-        """Write down what the plan says to member `source`, or to all with `EVERYBODY`, from 0 to `until_ns`."""
+        """Tabulate the delays from member `source`, or from all members with `EVERYBODY`, between 0 and `until_ns`."""
         times_ns = [0, *plan.changes_ns(until_ns)]
         rows = [plan.at(time_ns) for time_ns in times_ns]
         return cls(
@@ -65,21 +61,22 @@ class Timetable(DelayMap):
 
     @classmethod
     def without_routes(cls, plan: DelayMap) -> Timetable:
-        """The members alone, for a network in which messages need no routes."""
+        """Return a timetable with the endpoints of `plan` and zero delays, for models that do not use end-to-end
+        routes."""
         none = np.zeros((1, len(plan.endpoints)), dtype=np.int64)
         return cls(plan.endpoints, np.zeros(1, dtype=np.int64), none, none, none.astype(np.float64))
 
     @property
     def constant(self) -> bool:
-        """See `DelayMap.constant`."""
+        """True if the delays never change."""
         return len(self.times_ns) == 1
 
     def changes_ns(self, until_ns: int) -> list[int]:
-        """See `DelayMap.changes_ns`."""
+        """Return the times in (0, `until_ns`] at which the delays may change, ascending."""
         return [time_ns for time_ns in self.times_ns.tolist() if 0 < time_ns <= until_ns]
 
     def at(self, now_ns: int) -> Snapshot:
-        """See `DelayMap.at`."""
+        """Return the snapshot of delays at `now_ns`. Only the latest one is cached."""
         step = max(0, bisect_right(self._times_ns, now_ns) - 1)
         if step not in self._snapshots:
             self._snapshots.clear()
@@ -103,7 +100,7 @@ class Timetable(DelayMap):
 
 
 def _stacked(jitters: Sequence[Jitter | None], source: int | slice) -> Jitter | None:
-    """One member's rows of the jitter at each step; a plan has jitter always or never."""
+    """Stack the jitter rows of `source` over all steps. Returns None if the delay map has no jitter."""
     known = [jitter for jitter in jitters if jitter is not None]
     if not known:
         return None
