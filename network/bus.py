@@ -11,17 +11,17 @@ from quorbit.network.arrays import IntArray
 from quorbit.network.delivery.forwarding import Forwarding
 from quorbit.network.spreading.dissemination import Dissemination, Receiver
 
-Spoken = TypeVar("Spoken", contravariant=True)
+Payload = TypeVar("Spoken", contravariant=True)
 """The type of the payloads (parcels) that a bus carries."""
 
 
-class Bus(Protocol[Spoken]):
+class Bus(Protocol[Payload]):
     """Interface for sending parcels between members, independent of the underlying transport."""
 
-    def broadcast(self, source: int, size_bytes: int, parcel: Spoken, now_ns: int) -> IntArray:
+    def broadcast(self, source: int, size_bytes: int, parcel: Payload, now_ns: int) -> IntArray:
         """Send to all other members. Returns the due times, int64[n-1] in member order; see `Forwarding.carry`."""
 
-    def send(self, source: int, target: int, size_bytes: int, parcel: Spoken, now_ns: int) -> IntArray:
+    def send(self, source: int, target: int, size_bytes: int, parcel: Payload, now_ns: int) -> IntArray:
         """Send to one other member, and return the due time, int64[1]. `target` must differ from `source`."""
 
 

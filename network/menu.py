@@ -63,7 +63,7 @@ def keys_of(rules: type) -> Iterator[Key]:
         values, label = hints[each.name].__metadata__
         assert each.default is not MISSING, "a rule that a scenario leaves out has a default"
         default = each.default / _NS_PER_MS if each.name.endswith("_ns") else each.default
-        yield Key(_written(each.name), values, meanings[each.name], default, needed=False, label=label)
+        yield Key(_key_name(each.name), values, meanings[each.name], default, needed=False, label=label)
 
 
 def optional(key: Key) -> Key:
@@ -74,15 +74,15 @@ def optional(key: Key) -> Key:
 
 def rules_from(rules: type[_Rules], value: Callable[[str], object]) -> _Rules:
     """Build the dataclass `rules` from a scenario. `value(name)` returns a key's value, or None if it is not set."""
-    given = {each.name: value(_written(each.name)) for each in fields(rules)}  # type: ignore[arg-type]
-    return rules(**{name: _counted(name, found) for name, found in given.items() if found is not None})
+    given = {each.name: value(_key_name(each.name)) for each in fields(rules)}  # type: ignore[arg-type]
+    return rules(**{name: _field_value(name, found) for name, found in given.items() if found is not None})
 
 
-def _written(name: str) -> str:
+def _key_name(name: str) -> str:
     return f"{name.removesuffix('_ns')}_ms" if name.endswith("_ns") else name
 
 
-def _counted(name: str, value: object) -> object:
+def _field_value(name: str, value: object) -> object:
     return round(value * _NS_PER_MS) if name.endswith("_ns") and isinstance(value, int | float) else value
 
 

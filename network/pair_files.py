@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from quorbit.network.table_files import SOURCE, TARGET, Row, TableFile, is_error
-from quorbit.network.text_files import once
+from quorbit.network.text_files import cached_by_file
 
 _ENDS: Final = ("sat", "satellite", "node", "peer", "replica", "")
 _COLUMNS: Final = tuple(
@@ -29,7 +29,7 @@ class PairRows:
     warnings: tuple[str, ...]
 
 
-@once
+@cached_by_file
 def read_pair_rows(file: Path) -> PairRows:
     """Read the columns `source` and `target`, or all cells of a table without them. Raises TableError.
 

@@ -24,11 +24,11 @@ from quorbit.network.written_numbers import UnclearNumberError, WrittenNumbers
 _SEPARATORS: Final = "\t;,|"
 _SAMPLE: Final = 50
 """Number of rows sampled to detect the separator."""
-_ABOVE: Final = 20
+_HEADER_SEARCH_ROWS: Final = 20
 """Number of leading rows that are searched for the header."""
 _TITLE_CELLS: Final = 2
 """Maximum number of non-empty cells in a title row above a table without a header."""
-_SAID: Final = re.compile(r'\s*"?sep=(.)"?[\s,;]*', re.IGNORECASE)
+_SEP_DIRECTIVE: Final = re.compile(r'\s*"?sep=(.)"?[\s,;]*', re.IGNORECASE)
 """Matches a first line such as `sep=;`, which declares the separator for spreadsheets."""
 _ERROR: Final = re.compile(r"#([NН]/?[ADVД]|[^\s_a-zа-я,;]+[!?])")
 """Matches a spreadsheet error value in any language, such as #N/A, #DIV/0!, #NV or #¿NOMBRE?"""
@@ -79,7 +79,7 @@ class TableFile:
             rows = [] if self._converted.is_json else self._converted.rows
             self._text, self._separator = "\n".join("\t".join(cells) for _, cells in rows), "\t"
         else:
-            said = _SAID.fullmatch(read.text.partition("\n")[0])
+            said = _SEP_DIRECTIVE.fullmatch(read.text.partition("\n")[0])
             # Keep the newline, so that line numbers stay right.
             self._text = read.text if said is None else read.text[said.end() :]
             if trailing_comments:
@@ -139,7 +139,7 @@ class TableFile:
         The header is the first row that names them, else a comment above the table that does. A file without a header
         may have one of the `layouts`.
         """
-        above = list(islice(self.rows(comments=True), _ABOVE))
+        above = list(islice(self.rows(comments=True), _HEADER_SEARCH_ROWS))
         is_comment = _is_comment if self._converted is None else lambda _: False
         rows = [row for row in above if not is_comment(row[1])]
         comments = takewhile(lambda row: is_comment(row[1]), above)
@@ -169,7 +169,7 @@ class TableFile:
         found = self.find(columns, layouts)
         if found is not None:
             return found
-        headers = [Header.of(line, cells, columns) for line, cells in islice(self.rows(), _ABOVE)]
+        headers = [Header.of(line, cells, columns) for line, cells in islice(self.rows(), _HEADER_SEARCH_ROWS)]
         if not headers:
             raise TableError(self.file, 1, "is empty")
         best = max(headers, key=lambda header: len(header.places))

@@ -1,6 +1,7 @@
 """Read users' text files in any common encoding, and cache the parsed results.
 
-Every input file goes through `read_text`. Parsers are decorated with `once`, so that an unchanged file is parsed once.
+Every input file goes through `read_text`. Parsers are decorated with `cached_by_file`, so that an unchanged file is
+parsed only once.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from pathlib import Path
 from typing import Final, TypeVar, TypeVarTuple
 from unicodedata import normalize
 
-_MARKS: Final = {
+_BOMS: Final = {
     BOM_UTF32_LE: "utf-32-le",  # must precede UTF-16, whose BOM is a prefix of this one
     BOM_UTF32_BE: "utf-32-be",
     BOM_UTF8: "utf-8",
@@ -69,8 +70,8 @@ def read_text(file: Path, *, keep_blanks: bool = False) -> Text:
             raise ValueError(why)
     if b"\0" not in data.rstrip(b"\0") and data.endswith(b"\0\0"):
         data = data.rstrip(b"\0")  # padding after the text
-    mark = next((mark for mark in _MARKS if data.startswith(mark)), b"")
-    encoding = _MARKS[mark] if mark else _unmarked(data)
+    mark = next((mark for mark in _BOMS if data.startswith(mark)), b"")
+    encoding = _BOMS[mark] if mark else _guess_encoding(data)
     warning = line = None
     try:
         text = data[len(mark) :].decode(encoding)
@@ -78,10 +79,10 @@ def read_text(file: Path, *, keep_blanks: bool = False) -> Text:
         if encoding != "utf-8":
             raise ValueError("is not text: it begins as UTF-16 or UTF-32 does, but does not go on so") from None
         text = data[len(mark) :].decode(_LEGACY, errors="replace")
-        line = _one_line_end(text[: error.start]).count("\n") + 1
-        shown = _one_line_end(text).split("\n", line)[line - 1].strip()
+        line = _normalise_line_ends(text[: error.start]).count("\n") + 1
+        shown = _normalise_line_ends(text).split("\n", line)[line - 1].strip()
         warning = f'{file}:{line}: is not UTF-8; read as Windows-1252: "{shown[:_SHOWN]}"'
-    text = _one_line_end(text)
+    text = _normalise_line_ends(text)
     if not keep_blanks and not text.isascii():
         for blank, seen in _BLANKS.items():
             text = text.replace(blank, seen)
@@ -97,7 +98,7 @@ def _without_code_fence(text: str) -> str:
     return text[: fence.start(1)] + text.rstrip()[fence.end(1) : -3]
 
 
-def _unmarked(data: bytes) -> str:
+def _guess_encoding(data: bytes) -> str:
     """Guess the encoding of data without a BOM: UTF-16 if its zero bytes fit, else UTF-8. Raises ValueError
     if binary."""
     if b"\0" not in data:
@@ -108,14 +109,14 @@ def _unmarked(data: bytes) -> str:
     raise ValueError("is not text: it has zero bytes")
 
 
-def _one_line_end(text: str) -> str:
+def _normalise_line_ends(text: str) -> str:
     """Convert CR, CRLF and doubly converted CRCRLF line ends to LF."""
     if "\r" not in text:
         return text
     return text.replace("\r\r\n", "\n").replace("\r\n", "\n").replace("\r", "\n")
 
 
-def once(read: Callable[[Path, *_More], _Found]) -> Callable[[Path, *_More], _Found]:
+def cached_by_file(read: Callable[[Path, *_More], _Found]) -> Callable[[Path, *_More], _Found]:
     """Decorate a file parser to cache its result until the file's size or modification time changes.
 
     All callers share the cached object, and must not modify it. Errors are not cached.

@@ -199,7 +199,7 @@ class _Journey:
         """Go towards the receiver until something changes; returns why the copy is lost, if it is."""
         outages = self._channel.outages
         changes_ns = outages.end_ns(phase)
-        way = self._channel.graph.way(self._node, self._goal, self._now_ns, self._size_bytes, out)
+        way = self._channel.graph.route(self._node, self._goal, self._now_ns, self._size_bytes, out)
         for leg in way:
             breaks = leg.sent_ns > changes_ns and (leg.before, leg.node) in outages.out(phase + 1)
             if leg.leaves_ns >= changes_ns or breaks:

@@ -25,7 +25,7 @@ Receive = Callable[[str, bytes], None]
 _FIRST_PAUSE_S = 0.05
 _LONGEST_PAUSE_S = 1.0
 _KEEPALIVE_S = 20
-_ANSWER_S = 3.0
+_SUBSCRIBE_TIMEOUT_S = 3.0
 """Timeout for a subscription to be acknowledged. One supported broker drops some when many clients connect at once."""
 _REFUSED = {4, 5, 134, 135}
 """CONNACK codes of MQTT 3.1.1 and 5 for bad credentials and for a client that is not authorised."""
@@ -38,7 +38,7 @@ class BrokerError(Exception):
     """The broker is unreachable, untrusted or refuses the connection. The message is one sentence for the user."""
 
 
-class _Letter(NamedTuple):
+class _Outgoing(NamedTuple):
     topic: str
     payload: bytes
     retain: bool
@@ -72,9 +72,9 @@ class MqttLink:
         self._address = address
         self._receive = receive
         self._will = will
-        self._patience_s = patience_s
+        self._timeout_s = patience_s
         self._topics: list[str] = []
-        self._queue: deque[_Letter] = deque()
+        self._queue: deque[_Outgoing] = deque()
         self._work = asyncio.Event()
         self._idle = asyncio.Event()
         self._unanswered = asyncio.Event()
@@ -100,7 +100,7 @@ class MqttLink:
 
     def publish(self, topic: str, payload: bytes, *, retain: bool = False) -> None:
         """Queue a message for publishing. Messages are sent in order, and wait while there is no connection."""
-        self._queue.append(_Letter(topic, payload, retain))
+        self._queue.append(_Outgoing(topic, payload, retain))
         self._idle.clear()
         self._work.set()
 
@@ -129,7 +129,7 @@ class MqttLink:
                 self._client = None
                 self.connected.clear()
                 self.lost.set()
-                self._give_up(error, failed_since)
+                self._raise_if_fatal(error, failed_since)
                 await asyncio.sleep(pause_s)
                 pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
 
@@ -151,7 +151,7 @@ class MqttLink:
             socket_options=((socket.IPPROTO_TCP, socket.TCP_NODELAY, 1),),
         )
 
-    def _give_up(self, error: aiomqtt.MqttError, failed_since: float) -> None:
+    def _raise_if_fatal(self, error: aiomqtt.MqttError, failed_since: float) -> None:
         self.trouble = str(error)
         reason = getattr(error, "rc", None)
         code = getattr(reason, "value", reason)
@@ -159,14 +159,14 @@ class MqttLink:
             raise BrokerError(f"the broker at {self._address.url} refuses us: {error}") from error
         if "CERTIFICATE_VERIFY_FAILED" in self.trouble:
             raise BrokerError(f"the broker at {self._address.url} is not who it should be: {error}") from error
-        if time.monotonic() - failed_since > self._patience_s:
+        if time.monotonic() - failed_since > self._timeout_s:
             raise BrokerError(
-                f"the broker at {self._address.url} has not answered for {self._patience_s:g} s: {error}"
+                f"the broker at {self._address.url} has not answered for {self._timeout_s:g} s: {error}"
             ) from error
 
     async def _subscribe(self, client: aiomqtt.Client, topics: list[str] | tuple[str, ...]) -> None:
         if topics:
-            await client.subscribe([(topic, 0) for topic in topics], timeout=_ANSWER_S)
+            await client.subscribe([(topic, 0) for topic in topics], timeout=_SUBSCRIBE_TIMEOUT_S)
 
     async def _serve(self, client: aiomqtt.Client) -> None:
         """Read and write until the connection is lost, then raise the error of the first task that failed."""
@@ -200,8 +200,8 @@ class MqttLink:
         queue = self._queue
         while True:
             while queue:
-                letter = queue[0]
-                await client.publish(letter.topic, letter.payload, retain=letter.retain)
+                message = queue[0]
+                await client.publish(message.topic, message.payload, retain=message.retain)
                 queue.popleft()
             self._idle.set()
             self._work.clear()

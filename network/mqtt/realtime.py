@@ -85,16 +85,16 @@ class RealTimeClock:
         due_ns = self._heap[0][0] if self._heap and self._heap[0][0] <= self._end_ns else last_ns
         self._timer_ns = due_ns
         wait_ns = self._origin_ns + due_ns * self._scale - time.monotonic_ns()
-        self._timer = self._loop.call_later(max(0.0, wait_ns / 1e9), self._ring)
+        self._timer = self._loop.call_later(max(0.0, wait_ns / 1e9), self._on_timer)
 
-    def _ring(self) -> None:
+    def _on_timer(self) -> None:
         try:
-            self._ring_due()
+            self._run_due_actions()
         except BaseException as error:  # fail this clock's run, not the event loop
             if not self._over.done():
                 self._over.set_exception(error)
 
-    def _ring_due(self) -> None:
+    def _run_due_actions(self) -> None:
         heap = self._heap
         for _ in range(_BATCH):
             if not heap or heap[0][0] > min(self.passed_ns, self._end_ns):

@@ -122,7 +122,7 @@ class ContactGraph:
                         break
         return found
 
-    def way(self, start: int, goal: int, now_ns: int, size_bytes: int, out: Collection[Edge]) -> list[Leg]:
+    def route(self, start: int, goal: int, now_ns: int, size_bytes: int, out: Collection[Edge]) -> list[Leg]:
         """Return the hops of the earliest-arrival route from `start` to `goal`, or an empty list if there is
         no route."""
         found = self.arrivals(start, now_ns, size_bytes, goal, out)

@@ -15,7 +15,7 @@ import numpy as np
 
 from quorbit.network.arrays import FAR_NS, BoolArray, FloatArray, IntArray
 from quorbit.network.delay_map import Outage
-from quorbit.network.routes.handover import Choices, Handover
+from quorbit.network.routes.handover import Handover, ReconfigurationSchedule
 from quorbit.network.routes.routing_nodes import RoutingNodes
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.isl import NO_PAIRS, lengths_km, pairs_in
@@ -23,7 +23,7 @@ from quorbit.network.space.links import LinkRates, Links, Topology
 
 BEGIN, END = 2, 3
 """Indices of `begin_ns` and `end_ns` in a `Contact` tuple."""
-_AT_ONCE: Final = 20_000
+_SAMPLES_PER_BLOCK: Final = 20_000
 """Maximum number of (pair, instant) combinations whose geometry is computed in one array."""
 
 
@@ -39,7 +39,7 @@ class Contact(NamedTuple):
     ns_per_byte: float
 
 
-class _Seen(NamedTuple):
+class _LinkSteps(NamedTuple):
     """Links of one kind (ISL or ground) over time: one row for each pair and each time step in which it is linked."""
 
     pairs: IntArray
@@ -55,7 +55,12 @@ class ContactFinder:
     """Computes the contacts of a network up to any time, reusing link selections from earlier calls."""
 
     def __init__(
-        self, topology: Topology, nodes: RoutingNodes, rates: LinkRates, choices: Choices, acquisition_ns: int
+        self,
+        topology: Topology,
+        nodes: RoutingNodes,
+        rates: LinkRates,
+        choices: ReconfigurationSchedule,
+        acquisition_ns: int,
     ) -> None:
         self._topology = topology
         self._nodes = nodes
@@ -71,8 +76,8 @@ class ContactFinder:
         if self._standing is None:
             seen = self._chosen.seen(times_ns)
         else:
-            seen = _at_once(self._topology, self._standing, self._acquisition_ns, times_ns)
-        (isl, isl_km, isl_ns), (gsl, gsl_km, gsl_ns) = (_joined(each, times_ns) for each in seen)
+            seen = _find_links_vectorised(self._topology, self._standing, self._acquisition_ns, times_ns)
+        (isl, isl_km, isl_ns), (gsl, gsl_km, gsl_ns) = (_merge_into_contacts(each, times_ns) for each in seen)
         links = Links(isl, isl_km, gsl, gsl_km)
         tail, head = self._nodes.edges(links)
         always_ns = np.tile([0, until_ns], (self._nodes.fibres, 1))
@@ -82,32 +87,36 @@ class ContactFinder:
         return sorted(map(Contact, *(column.tolist() for column in columns)))
 
 
-def _at_once(topology: Topology, standing: IntArray, acquisition_ns: int, times_ns: IntArray) -> tuple[_Seen, _Seen]:
+def _find_links_vectorised(
+    topology: Topology, standing: IntArray, acquisition_ns: int, times_ns: IntArray
+) -> tuple[_LinkSteps, _LinkSteps]:
     """Find the ISLs and ground links of all time steps in one vectorised pass.
 
     Precondition: links depend only on the geometric limits, not on a selection among candidates.
     """
     track_km = topology.constellation.tracks_itrs_km(times_ns / SECOND_NS)
-    lasers, ground = [_none()], [_none()]
+    lasers, ground = [_no_steps()], [_no_steps()]
     permanent = pairs_in(standing, topology.permanent)
     serving = np.flatnonzero(topology.ground.serving(len(track_km)))
-    at_once = max(1, _AT_ONCE // len(times_ns))
+    at_once = max(1, _SAMPLES_PER_BLOCK // len(times_ns))
     for first in range(0, len(standing), at_once):
         some = slice(first, first + at_once)
         one_km, other_km = (track_km[ends].reshape(-1, 3) for ends in standing[some].T)
         allowed = topology.rules.isl_limits.allow(one_km, other_km)
         wait_ns = np.where(permanent[some], 0, acquisition_ns)
-        lasers.append(_rows(standing[some], allowed, lengths_km(one_km, other_km), times_ns, wait_ns))
+        lasers.append(_linked_steps(standing[some], allowed, lengths_km(one_km, other_km), times_ns, wait_ns))
     for first in range(0, len(serving) if topology.stations else 0, at_once):
         satellites = serving[first : first + at_once]
         there_km, no_wait_ns = track_km[satellites].reshape(-1, 3), np.zeros_like(satellites)
         for station in range(len(topology.stations)):
             pairs = np.column_stack((np.full_like(satellites, station), satellites))
-            ground.append(_rows(pairs, *topology.ground.in_sight(station, there_km), times_ns, no_wait_ns))
-    return _together(lasers), _together(ground)
+            ground.append(_linked_steps(pairs, *topology.ground.in_sight(station, there_km), times_ns, no_wait_ns))
+    return _concatenate(lasers), _concatenate(ground)
 
 
-def _rows(pairs: IntArray, linked: BoolArray, length_km: FloatArray, times_ns: IntArray, wait_ns: IntArray) -> _Seen:
+def _linked_steps(
+    pairs: IntArray, linked: BoolArray, length_km: FloatArray, times_ns: IntArray, wait_ns: IntArray
+) -> _LinkSteps:
     """Return a row for each pair and time step at whose start the pair is linked. The last of `times_ns` starts no
     step.
 
@@ -120,30 +129,30 @@ def _rows(pairs: IntArray, linked: BoolArray, length_km: FloatArray, times_ns: I
     begin_ns = times_ns[step[first]]
     ready_ns = np.where(begin_ns > 0, begin_ns + wait_ns[pair[first]], 0)[np.cumsum(first) - 1]
     longest_km = np.fmax(length_km[place], length_km[place + 1])
-    return _Seen(pairs[pair], step, np.maximum(times_ns[step], ready_ns), longest_km)
+    return _LinkSteps(pairs[pair], step, np.maximum(times_ns[step], ready_ns), longest_km)
 
 
 class _ChosenLinks:
     """Finds ISLs and ground links step by step, for topologies that select among candidates at each reconfiguration."""
 
-    def __init__(self, topology: Topology, choices: Choices, acquisition_ns: int) -> None:
+    def __init__(self, topology: Topology, choices: ReconfigurationSchedule, acquisition_ns: int) -> None:
         self._topology = topology
         self._handover = Handover(topology, choices, acquisition_ns=acquisition_ns)
         self._choices: list[tuple[Links, IntArray]] = []
         """For each reconfiguration: its links, and the times at which its ISLs become usable."""
-        self._steps: list[tuple[_Seen, _Seen]] = []
+        self._steps: list[tuple[_LinkSteps, _LinkSteps]] = []
         """The ISLs and ground links of each interval between two reconfigurations."""
 
-    def seen(self, times_ns: IntArray) -> tuple[_Seen, _Seen]:
+    def seen(self, times_ns: IntArray) -> tuple[_LinkSteps, _LinkSteps]:
         """Return the ISLs and ground links of each step. `times_ns` lists all reconfigurations from 0, and then an end
         time."""
         *whole, last = zip(times_ns[:-1].tolist(), times_ns[1:].tolist(), strict=True)
         for at_ns, next_ns in whole[len(self._steps) :]:
             self._steps.append(self._between(len(self._steps), at_ns, next_ns))
         lasers, ground = zip(*self._steps[: len(whole)], self._between(len(whole), *last), strict=True)
-        return _together(lasers), _together(ground)
+        return _concatenate(lasers), _concatenate(ground)
 
-    def _between(self, step: int, at_ns: int, next_ns: int) -> tuple[_Seen, _Seen]:
+    def _between(self, step: int, at_ns: int, next_ns: int) -> tuple[_LinkSteps, _LinkSteps]:
         if step == len(self._choices):
             links, handover = self._handover.links(at_ns), self._handover
             begin_ns = np.full(len(links.isl), at_ns)
@@ -152,21 +161,21 @@ class _ChosenLinks:
             )
         links, laser_ns = self._choices[step]
         later = self._topology.measured_at(next_ns / SECOND_NS, links)
-        lasers = _Seen(links.isl, np.full(len(links.isl), step), laser_ns, np.fmax(links.isl_km, later.isl_km))
+        lasers = _LinkSteps(links.isl, np.full(len(links.isl), step), laser_ns, np.fmax(links.isl_km, later.isl_km))
         ground_ns = np.full(len(links.gsl), at_ns)
-        ground = _Seen(links.gsl, np.full(len(links.gsl), step), ground_ns, np.fmax(links.gsl_km, later.gsl_km))
+        ground = _LinkSteps(links.gsl, np.full(len(links.gsl), step), ground_ns, np.fmax(links.gsl_km, later.gsl_km))
         return lasers, ground
 
 
-def _none() -> _Seen:
-    return _Seen(NO_PAIRS, np.empty(0, np.int64), np.empty(0, np.int64), np.empty(0))
+def _no_steps() -> _LinkSteps:
+    return _LinkSteps(NO_PAIRS, np.empty(0, np.int64), np.empty(0, np.int64), np.empty(0))
 
 
-def _together(found: Sequence[_Seen]) -> _Seen:
-    return _Seen(*(np.concatenate(column) for column in zip(*found, strict=True)))
+def _concatenate(found: Sequence[_LinkSteps]) -> _LinkSteps:
+    return _LinkSteps(*(np.concatenate(column) for column in zip(*found, strict=True)))
 
 
-def _joined(seen: _Seen, times_ns: IntArray) -> tuple[IntArray, FloatArray, IntArray]:
+def _merge_into_contacts(seen: _LinkSteps, times_ns: IntArray) -> tuple[IntArray, FloatArray, IntArray]:
     """Merge a link's consecutive steps into contacts. Returns pairs, greatest lengths, and (begin, end) times."""
     if not len(seen.step):
         return NO_PAIRS, np.empty(0), NO_PAIRS
@@ -214,7 +223,7 @@ def longest_wait_ns(plan: ContactPlan, members: int, until_ns: int) -> int | Non
             linked.add(ends.pop()[:2])
         while begins and begins[-1].begin_ns > begin_ns:
             linked.discard(begins.pop()[:2])
-        for together in _groups(linked):
+        for together in _connected_components(linked):
             arrives_ns[together] = arrives_ns[together].min(axis=0)
             arrives_ns[np.ix_(together, together)] = begin_ns
         np.fill_diagonal(arrives_ns, begin_ns)
@@ -223,7 +232,7 @@ def longest_wait_ns(plan: ContactPlan, members: int, until_ns: int) -> int | Non
     return longest_ns if longest_ns < FAR_NS // 2 else None
 
 
-def _groups(links: Iterable[tuple[int, int]]) -> list[list[int]]:
+def _connected_components(links: Iterable[tuple[int, int]]) -> list[list[int]]:
     """Return the connected components of the graph with the edges `links`, as lists of nodes."""
     group_of: dict[int, list[int]] = {}
     for one, other in links:

@@ -17,7 +17,7 @@ import numpy as np
 from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
 from quorbit.network.cache import Cache
 from quorbit.network.delay_map import Outage
-from quorbit.network.routes.isl_cache import KEPT, LaserMemory, Lasers
+from quorbit.network.routes.isl_cache import CACHED_STEPS, IslCache, Lasers
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.isl import NO_PAIRS, pairs_in, unique_pairs
 from quorbit.network.space.links import Links, Topology
@@ -32,7 +32,7 @@ def grid_ns(now_ns: int, interval_ns: int | None, offset_ns: int = 0) -> int:
 
 
 @dataclass(frozen=True)
-class Choices:
+class ReconfigurationSchedule:
     """The schedule of link reconfigurations: 0, offset + k * interval for k >= 0, and those in `more_ns`, ascending.
 
     With an interval of None there is no grid.
@@ -65,7 +65,7 @@ class Choices:
         return times_ns
 
 
-class Turn(NamedTuple):
+class ReconfigurationCounts(NamedTuple):
     """Link counts of one reconfiguration, compared with the previous one.
 
     - `handovers`: new ground-satellite links
@@ -90,18 +90,22 @@ class Handover:
     """
 
     def __init__(
-        self, topology: Topology, choices: Choices, outages: Sequence[Outage] = (), acquisition_ns: int = 0
+        self,
+        topology: Topology,
+        choices: ReconfigurationSchedule,
+        outages: Sequence[Outage] = (),
+        acquisition_ns: int = 0,
     ) -> None:
         self.choices = choices
         self.acquisition_ns = acquisition_ns
         self._topology = topology
         self._outages = tuple(outages)
-        self._lasers = LaserMemory(chain=topology.keeps_lasers)
-        self._alike: tuple[Handover, int] | None = None
-        self._kept = KEPT
-        self._links: Cache[int, Links] = Cache(limit=KEPT)
-        self._turns: dict[int, Turn] = {}
-        self._carries_ns: Cache[int, IntArray] = Cache(limit=KEPT)
+        self._lasers = IslCache(chain=topology.keeps_lasers)
+        self._followed: tuple[Handover, int] | None = None
+        self._kept = CACHED_STEPS
+        self._links: Cache[int, Links] = Cache(limit=CACHED_STEPS)
+        self._turns: dict[int, ReconfigurationCounts] = {}
+        self._carries_ns: Cache[int, IntArray] = Cache(limit=CACHED_STEPS)
 
     def links(self, chosen_ns: int) -> Links:
         """Return the links chosen at `chosen_ns`, including those still being acquired and those cut by a
@@ -112,7 +116,7 @@ class Handover:
             links = self._topology.links_at(chosen_ns / SECOND_NS, self._down(chosen_ns), lasers.pairs)
             self._links.put(chosen_ns, links)
             if chosen_ns and (before := self._links.get(self.choices.last_ns(chosen_ns - 1))) is not None:
-                self._note(chosen_ns, before, links)
+                self._record_counts(chosen_ns, before, links)
         return links
 
     def span_ns(self, now_ns: int) -> tuple[int, int]:
@@ -137,7 +141,7 @@ class Handover:
         """Return when each ISL chosen at `chosen_ns` becomes usable, int64[k]. 0 means that it is usable at once."""
         carries_ns = self._carries_ns.get(chosen_ns)
         if carries_ns is None:
-            carries_ns = self._carries_ns.put(chosen_ns, self._acquired(chosen_ns))
+            carries_ns = self._carries_ns.put(chosen_ns, self._compute_ready_ns(chosen_ns))
         return carries_ns
 
     def changes_ns(self, until_ns: int) -> set[int]:
@@ -150,20 +154,20 @@ class Handover:
         """Count the reconfigurations in (0, `until_ns`] that `turns` would still have to compute."""
         return len(self.choices.until_ns(until_ns) - self._turns.keys())
 
-    def turns(self, until_ns: int) -> list[Turn]:
+    def turns(self, until_ns: int) -> list[ReconfigurationCounts]:
         """Return the link counts of each reconfiguration in (0, `until_ns`], in time order."""
         times_ns = sorted(self.choices.until_ns(until_ns))
         for at_ns in times_ns:
             if at_ns not in self._turns:
                 before = self.links(self.choices.last_ns(at_ns - 1))
-                self._note(at_ns, before, self.links(at_ns))
+                self._record_counts(at_ns, before, self.links(at_ns))
         return [self._turns[at_ns] for at_ns in times_ns]
 
-    def _note(self, chosen_ns: int, before: Links, links: Links) -> None:
+    def _record_counts(self, chosen_ns: int, before: Links, links: Links) -> None:
         held = self.lasers(self.choices.last_ns(chosen_ns - 1)).held
         handovers = len(links.gsl) - int(pairs_in(links.gsl, before.gsl).sum())
         acquisitions = len(links.isl) - int(pairs_in(links.isl, held).sum())
-        self._turns[chosen_ns] = Turn(handovers, acquisitions, len(links.isl))
+        self._turns[chosen_ns] = ReconfigurationCounts(handovers, acquisitions, len(links.isl))
 
     def over(self, topology: Topology) -> Handover:
         """Return a handover with this one's schedule and outages for `topology`, which must have the same satellites
@@ -180,19 +184,19 @@ class Handover:
     def follow(self, other: Handover, until_ns: int) -> None:
         """Take all ISLs chosen before `until_ns` from `other`, which must have the same satellites and outages until
         then."""
-        self._alike = other, until_ns
+        self._followed = other, until_ns
 
-    def _acquired(self, chosen_ns: int) -> IntArray:
+    def _compute_ready_ns(self, chosen_ns: int) -> IntArray:
         """Compute when each ISL chosen at `chosen_ns` becomes usable, from the reconfigurations within the acquisition
         time."""
         if not self.acquisition_ns or not chosen_ns:
             return np.zeros(len(self.lasers(chosen_ns).pairs), dtype=np.int64)
-        if (found := self._acquired_since(self.choices.last_ns(chosen_ns - 1), chosen_ns)) is not None:
+        if (found := self._ready_ns_from_previous(self.choices.last_ns(chosen_ns - 1), chosen_ns)) is not None:
             return found
         window_ns = [chosen_ns]
         while window_ns[-1] > max(0, chosen_ns - self.acquisition_ns):
             window_ns.append(self.choices.last_ns(window_ns[-1] - 1))
-        self._kept = max(self._kept, len(window_ns) + KEPT)
+        self._kept = max(self._kept, len(window_ns) + CACHED_STEPS)
         known = [self.lasers(at_ns) for at_ns in reversed(window_ns)][::-1]
         pairs = known[0].pairs
         carries_ns = np.zeros(len(pairs), dtype=np.int64)
@@ -204,13 +208,13 @@ class Handover:
                 standing &= ~new
         return carries_ns
 
-    def _acquired_since(self, before_ns: int, chosen_ns: int) -> IntArray | None:
+    def _ready_ns_from_previous(self, before_ns: int, chosen_ns: int) -> IntArray | None:
         """Derive the times at which ISLs become usable from those of the previous reconfiguration, at `before_ns`.
 
         Returns None if those are not cached, or if a permanent link returns that was not chosen then.
         """
-        if self._alike is not None and before_ns < self._alike[1]:
-            known_ns: IntArray | None = self._alike[0].carries_ns(before_ns)
+        if self._followed is not None and before_ns < self._followed[1]:
+            known_ns: IntArray | None = self._followed[0].carries_ns(before_ns)
         else:
             known_ns = self._carries_ns.get(before_ns)
         if known_ns is None:
@@ -240,8 +244,8 @@ class Handover:
 
     def _known(self, at_ns: int) -> Lasers | None:
         """Return the ISLs chosen at `at_ns` from the followed handover or from the cache, or None."""
-        if self._alike is not None and at_ns < self._alike[1]:
-            return self._alike[0].lasers(at_ns)
+        if self._followed is not None and at_ns < self._followed[1]:
+            return self._followed[0].lasers(at_ns)
         return self._lasers.find(at_ns)
 
     def _choose(self, at_ns: int, existing: IntArray) -> Lasers:

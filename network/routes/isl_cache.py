@@ -11,13 +11,13 @@ from quorbit.network.arrays import IntArray
 from quorbit.network.cache import Cache
 from quorbit.network.space.constants import SECOND_NS
 
-KEPT: Final = 4
+CACHED_STEPS: Final = 4
 """Number of recent steps that are cached. A caller whose clock ran ahead may step back by one update."""
 
-BLOCK_NS: Final = 900 * SECOND_NS
+CHECKPOINT_NS: Final = 900 * SECOND_NS
 """Checkpoint interval. If each link choice depends on the previous one, one choice per interval is never evicted."""
 
-ROOM_BYTES: Final = 64_000_000
+CACHE_BYTES: Final = 64_000_000
 """Memory limit for cached link choices, and separately for cached delays. A day of OneWeb's choices takes 4 MB."""
 
 
@@ -43,24 +43,24 @@ class Lasers:
         return np.array_equal(self.pairs, other.pairs) and np.array_equal(self.held, other.held)
 
 
-class LaserMemory:
+class IslCache:
     """A cache of ISL choices, keyed by time.
 
     Consecutive equal choices share one object, so a whole day usually fits. When memory is full, only the latest few
-    are kept. With `chain` (each choice depends on the previous one), one checkpoint per `BLOCK_NS` is kept as well.
+    are kept. With `chain` (each choice depends on the previous one), one checkpoint per `CHECKPOINT_NS` is also kept.
     """
 
     def __init__(self, *, chain: bool) -> None:
-        self._latest: Cache[int, Lasers] = Cache(limit=KEPT)
-        self._for_good: dict[int, Lasers] = {}
+        self._latest: Cache[int, Lasers] = Cache(limit=CACHED_STEPS)
+        self._retained: dict[int, Lasers] = {}
         self._chain = chain
         self._blocks: set[int] = set()
         self._last: Lasers | None = None
-        self._room_bytes = ROOM_BYTES
+        self._free_bytes = CACHE_BYTES
 
     def find(self, at_ns: int) -> Lasers | None:
         """Return the cached ISLs chosen at `at_ns`, or None."""
-        return self._latest.get(at_ns) or self._for_good.get(at_ns)
+        return self._latest.get(at_ns) or self._retained.get(at_ns)
 
     def keep(self, at_ns: int, lasers: Lasers, latest: int) -> Lasers:
         """Cache the ISLs chosen at `at_ns`, for at least `latest` further entries. Returns the shared object to use
@@ -68,9 +68,9 @@ class LaserMemory:
         if self._last is not None and lasers.same_as(self._last):
             lasers = self._last
         news_bytes = 0 if lasers is self._last else lasers.nbytes
-        if news_bytes <= self._room_bytes or (self._chain and at_ns // BLOCK_NS not in self._blocks):
-            self._room_bytes -= news_bytes
-            self._blocks.add(at_ns // BLOCK_NS)
-            self._for_good[at_ns] = self._last = lasers
+        if news_bytes <= self._free_bytes or (self._chain and at_ns // CHECKPOINT_NS not in self._blocks):
+            self._free_bytes -= news_bytes
+            self._blocks.add(at_ns // CHECKPOINT_NS)
+            self._retained[at_ns] = self._last = lasers
         self._latest.limit = latest
         return self._latest.put(at_ns, lasers)

@@ -23,10 +23,10 @@ from quorbit.network.arrays import UNREACHABLE, IntArray
 from quorbit.network.cache import Cache
 from quorbit.network.delay_map import DelayMap, Outage, Snapshot
 from quorbit.network.routes.contacts import ContactFinder, ContactPlan
-from quorbit.network.routes.handover import Choices, Handover, grid_ns
-from quorbit.network.routes.isl_cache import KEPT, ROOM_BYTES
+from quorbit.network.routes.handover import Handover, ReconfigurationSchedule, grid_ns
+from quorbit.network.routes.isl_cache import CACHE_BYTES, CACHED_STEPS
 from quorbit.network.routes.mesh import LinkClass, Mesh
-from quorbit.network.routes.orbit_interval import FreshMesh, OrbitInterval, OrbitRoutes
+from quorbit.network.routes.orbit_interval import LazyMesh, OrbitInterval, OrbitRoutes
 from quorbit.network.routes.routing import Graph
 from quorbit.network.routes.routing_nodes import Fibre, RoutingNodes
 from quorbit.network.space.constants import SECOND_NS
@@ -80,17 +80,19 @@ class OrbitDelays(DelayMap):
         self._update_interval_ns = update_interval_ns
         self.outages = tuple(outages)
         boundaries_ns = tuple(sorted({time for outage in outages for time in outage.boundaries_ns}))
-        choices = Choices(reconfiguration_interval_ns, reconfiguration_offset_ns, boundaries_ns)
+        choices = ReconfigurationSchedule(reconfiguration_interval_ns, reconfiguration_offset_ns, boundaries_ns)
         self.handover = Handover(topology, choices, outages, isl_acquisition_ns)
         self._now = (0, 0, 0)
         """The most recently queried step, as (`begin_ns`, `instant_ns`, end time)."""
-        self._intervals: Cache[int, OrbitInterval] = Cache(limit=KEPT)
-        self._routes: Cache[int, OrbitRoutes] = Cache(limit=KEPT)
-        self._snapshots: Cache[int, Snapshot] = Cache(limit=KEPT)
-        self._meshes: Cache[int, Mesh] = Cache(limit=KEPT)
+        self._intervals: Cache[int, OrbitInterval] = Cache(limit=CACHED_STEPS)
+        self._routes: Cache[int, OrbitRoutes] = Cache(limit=CACHED_STEPS)
+        self._snapshots: Cache[int, Snapshot] = Cache(limit=CACHED_STEPS)
+        self._meshes: Cache[int, Mesh] = Cache(limit=CACHED_STEPS)
         self._contacts: dict[int, ContactPlan] = {}
         begins = Counter(time for outage in outages for time in outage.boundaries_ns)
-        self._alone_ns = {outage.begin_ns for outage in outages if outage.begin_ns > 0 and begins[outage.begin_ns] == 1}
+        self._lone_outage_starts_ns = {
+            outage.begin_ns for outage in outages if outage.begin_ns > 0 and begins[outage.begin_ns] == 1
+        }
         """Times at which exactly one outage begins and no other begins or ends."""
         self._struck: dict[int, IntArray] = {}
         """Cached results of `struck`, by the start time of the outage."""
@@ -108,9 +110,9 @@ class OrbitDelays(DelayMap):
         if snapshot is None:
             found = self._snapshot(begin_ns, instant_ns)
             size_bytes = found.delay_ns.nbytes + found.hops.nbytes + found.ns_per_byte.nbytes
-            self._snapshots.limit = max(KEPT, ROOM_BYTES // size_bytes)
+            self._snapshots.limit = max(CACHED_STEPS, CACHE_BYTES // size_bytes)
             snapshot = self._snapshots.put(instant_ns, found)
-            if instant_ns in self._alone_ns and self.handover.span_ns(instant_ns - 1)[0] in self._routes:
+            if instant_ns in self._lone_outage_starts_ns and self.handover.span_ns(instant_ns - 1)[0] in self._routes:
                 self.struck(instant_ns)  # compute it while the previous routes are cached
         return snapshot
 
@@ -123,7 +125,7 @@ class OrbitDelays(DelayMap):
 
         Returns None if links also change at that time for another reason.
         """
-        if begin_ns not in self._alone_ns or self.handover.changes_anyway(begin_ns):
+        if begin_ns not in self._lone_outage_starts_ns or self.handover.changes_anyway(begin_ns):
             return None
         if begin_ns not in self._struck:
             # Without the outage the routes of just before would have stayed.
@@ -138,7 +140,7 @@ class OrbitDelays(DelayMap):
         mesh = self._meshes.get(instant_ns)
         if mesh is None:
             interval = self._interval(begin_ns)
-            mesh = FreshMesh(interval, partial(self._delays_ns, interval, begin_ns, instant_ns))
+            mesh = LazyMesh(interval, partial(self._delays_ns, interval, begin_ns, instant_ns))
             self._meshes.put(instant_ns, mesh)
         return mesh
 
@@ -161,7 +163,7 @@ class OrbitDelays(DelayMap):
     @cached_property
     def _contact_finder(self) -> ContactFinder:
         choices = self.handover.choices
-        foreseen = Choices(choices.interval_ns, choices.offset_ns)
+        foreseen = ReconfigurationSchedule(choices.interval_ns, choices.offset_ns)
         return ContactFinder(self.topology, self._nodes, self._rates, foreseen, self.handover.acquisition_ns)
 
     def detour_ns(self) -> int | None:
@@ -220,7 +222,7 @@ class OrbitDelays(DelayMap):
         """Return the links and routes of the interval that starts at `begin_ns`, from the cache if possible."""
         interval = self._intervals.get(begin_ns)
         if interval is None:
-            interval = self._intervals.put(begin_ns, self._choose(begin_ns))
+            interval = self._intervals.put(begin_ns, self._build_interval(begin_ns))
         return interval
 
     def _delays_ns(self, interval: OrbitInterval, begin_ns: int, instant_ns: int) -> IntArray:
@@ -246,7 +248,7 @@ class OrbitDelays(DelayMap):
             jitter=interval.jitter,
         )
 
-    def _choose(self, begin_ns: int) -> OrbitInterval:
+    def _build_interval(self, begin_ns: int) -> OrbitInterval:
         """Build the interval that starts at `begin_ns` from the chosen links that are acquired and not in an outage."""
         active = [outage for outage in self.outages if outage.active(begin_ns)]
         down = self._nodes.down(name for outage in active for name in outage.endpoints)

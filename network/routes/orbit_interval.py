@@ -119,7 +119,7 @@ class OrbitInterval:
         return delay_ns
 
 
-class FreshMesh(Mesh):
+class LazyMesh(Mesh):
     """A mesh whose delays are computed on first use, because thousands of updates can pass between two messages."""
 
     def __init__(self, interval: OrbitInterval, measure: Callable[[], IntArray]) -> None:

@@ -2,7 +2,7 @@
 
 Routes minimise (delay, hops, index of the next node), so they do not depend on the order of a priority queue. Dijkstra
 runs on `delay * 4096 + 1` per link, which orders by delay and then by hops and is exact in float64 below 2**53: routes
-of up to 2,199 s and 4,095 hops. Because costs are exact, every algorithm finds the same ones (see `settled_costs`).
+of up to 2,199 s and 4,095 hops. Because costs are exact, every algorithm finds the same ones (see `bellman_ford`).
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ STATES_AT_ONCE: Final = 200_000
 """Number of (target, node) pairs processed together, which bounds the memory for large networks."""
 
 
-FEW_COSTS: Final = 300_000
+SCIPY_THRESHOLD: Final = 300_000
 """Number of (target, edge) pairs that a process searches with numpy before it switches to scipy's Dijkstra. Scipy saves
 1 µs per pair but takes 300 ms to import, a quarter of a short run."""
 _looked_at = 0
@@ -38,7 +38,7 @@ def _compiled_search_pays(pairs: int) -> bool:
     """Add `pairs` to this process's count of search work, and return whether importing scipy now pays off."""
     global _looked_at
     _looked_at += pairs
-    return _looked_at > FEW_COSTS
+    return _looked_at > SCIPY_THRESHOLD
 
 
 class Graph:
@@ -52,7 +52,7 @@ class Graph:
         self.nodes = nodes
         self.order: IntArray = np.argsort(tail * nodes + head, kind="stable")
         self.tail, self.head = tail[self.order], head[self.order]
-        self.first_edge: IntArray = _firsts(self.tail, nodes)
+        self.first_edge: IntArray = _csr_offsets(self.tail, nodes)
         # A node without incoming edges is never an intermediate hop, so Dijkstra can skip it.
         self._entered = np.bincount(head, minlength=nodes) > 0
 
@@ -61,7 +61,7 @@ class Graph:
         """The reversed graph in CSR form: edge indices sorted by head, their tails, and the offset of each head."""
         inner = np.flatnonzero(self._entered[self.tail])
         edge = inner[np.argsort(self.head[inner], kind="stable")]
-        return edge, self.tail[edge], _firsts(self.head[edge], self.nodes)
+        return edge, self.tail[edge], _csr_offsets(self.head[edge], self.nodes)
 
     @cached_property
     def ranks(self) -> list[IntArray]:
@@ -73,7 +73,7 @@ class Graph:
     def costs_from(self, source: int, cost: FloatArray) -> FloatArray:
         """Return the least cost from `source` to each node, float64[node]; inf where there is no route."""
         if not _compiled_search_pays(len(cost)):
-            return settled_costs(self.nodes, self.tail, self.head, cost, np.array([source])).ravel()
+            return bellman_ford(self.nodes, self.tail, self.head, cost, np.array([source])).ravel()
         from scipy.sparse import csr_array
         from scipy.sparse.csgraph import dijkstra
 
@@ -84,7 +84,7 @@ class Graph:
     def costs_to(self, targets: IntArray, cost: FloatArray) -> FloatArray:
         """Return the least cost from each node to each target, float64[target, node]; inf where there is no route."""
         if not _compiled_search_pays(len(targets) * len(cost)):
-            return settled_costs(self.nodes, self.head, self.tail, cost, targets)
+            return bellman_ford(self.nodes, self.head, self.tail, cost, targets)
         from scipy.sparse import csr_array
         from scipy.sparse.csgraph import dijkstra
 
@@ -103,7 +103,7 @@ class Graph:
         return best
 
 
-def settled_costs(nodes: int, begin: IntArray, end: IntArray, cost: FloatArray, starts: IntArray) -> FloatArray:
+def bellman_ford(nodes: int, begin: IntArray, end: IntArray, cost: FloatArray, starts: IntArray) -> FloatArray:
     """Return the least cost from each start to each node by Bellman-Ford, float64[start, node]; inf without a route.
 
     Edge i leads from `begin[i]` to `end[i]`.
@@ -123,7 +123,7 @@ def settled_costs(nodes: int, begin: IntArray, end: IntArray, cost: FloatArray, 
     return best
 
 
-def _firsts(ascending: IntArray, nodes: int) -> IntArray:
+def _csr_offsets(ascending: IntArray, nodes: int) -> IntArray:
     """Return CSR offsets for a sorted array of nodes: each node's first index, then the length, int64[nodes + 1]."""
     return np.concatenate(([0], np.cumsum(np.bincount(ascending, minlength=nodes))))
 
@@ -276,7 +276,8 @@ def find_routes(graph: Graph, delay_ns: IntArray, sources: IntArray, targets: In
     ends, row_of_target = np.unique(targets, return_inverse=True)
     rows_at_once = max(1, STATES_AT_ONCE // graph.nodes)
     blocks = [
-        _walk(graph, cost, ends[begin : begin + rows_at_once], sources) for begin in range(0, len(ends), rows_at_once)
+        _trace_paths(graph, cost, ends[begin : begin + rows_at_once], sources)
+        for begin in range(0, len(ends), rows_at_once)
     ]
     # Each block numbers its states from 0. Merge them into one order, by remaining hops.
     before = np.cumsum([0] + [len(block.edge) for block in blocks])
@@ -313,7 +314,7 @@ class _Block:
     state: IntArray
 
 
-def _walk(graph: Graph, cost: FloatArray, ends: IntArray, sources: IntArray) -> _Block:
+def _trace_paths(graph: Graph, cost: FloatArray, ends: IntArray, sources: IntArray) -> _Block:
     """Trace the shortest paths from all `sources` to the targets `ends`, visiting shared segments once."""
     # A code identifies a (node, target) pair by its index in the flattened `best`.
     costs = np.ascontiguousarray(graph.costs_to(ends, cost).T)
@@ -323,7 +324,9 @@ def _walk(graph: Graph, cost: FloatArray, ends: IntArray, sources: IntArray) -> 
     wanted = target[:, None] + sources[None, :] * len(ends)
     state = np.full(best.size, NOWHERE)
     # Include the targets, so that each has a state even if it is unreachable.
-    frontier = _unseen(np.concatenate((wanted[np.isfinite(best[wanted])], target + ends * len(ends))), state, 0)
+    frontier = _number_new_states(
+        np.concatenate((wanted[np.isfinite(best[wanted])], target + ends * len(ends))), state, 0
+    )
     codes: list[IntArray] = []
     nexts: list[IntArray] = []
     edges: list[IntArray] = []
@@ -335,13 +338,13 @@ def _walk(graph: Graph, cost: FloatArray, ends: IntArray, sources: IntArray) -> 
         codes.append(frontier)
         nexts.append(following)
         edges.append(edge)
-        frontier = _unseen(following, state, count)
+        frontier = _number_new_states(following, state, count)
     # A cost modulo HOPS is the hop count.
     hops = (best[np.concatenate(codes)].astype(np.int64) % HOPS).astype(np.int16)
     return _Block(np.concatenate(edges), state[np.concatenate(nexts)], hops, state[wanted])
 
 
-def _unseen(codes: IntArray, state: IntArray, count: int) -> IntArray:
+def _number_new_states(codes: IntArray, state: IntArray, count: int) -> IntArray:
     """Assign state numbers, starting at `count`, to the `codes` that have none yet. Returns those codes,
     deduplicated."""
     new: IntArray = codes[state[codes] == NOWHERE]

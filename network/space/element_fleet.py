@@ -16,7 +16,7 @@ from quorbit.network.space.elements import read_elements
 from quorbit.network.space.frames import Epoch
 from quorbit.network.space.planes import MeanElements, OrbitalPlanes, recognise_planes
 from quorbit.network.space.walker import LOWEST_ALTITUDE_KM
-from quorbit.network.text_files import once
+from quorbit.network.text_files import cached_by_file
 
 STALE_EPOCH_DAYS: Final = 14.0
 """SGP4 elements drift by kilometres a day; beyond two weeks positions are only indicative."""
@@ -50,7 +50,7 @@ class ElementFleet:
     warnings: tuple[str, ...]
 
 
-@once
+@cached_by_file
 def fleet_at(file: Path, start: datetime) -> ElementFleet:
     """Load the satellites of an element file that have a valid orbit at `start`.
 

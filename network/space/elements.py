@@ -23,7 +23,7 @@ from quorbit.network.space.omm import read_omm
 from quorbit.network.space.omm_records import csv_records, json_records, kvn_records, xml_records
 from quorbit.network.space.tle import read_tle
 from quorbit.network.table_files import TableError, TableFile
-from quorbit.network.text_files import once, read_text
+from quorbit.network.text_files import cached_by_file, read_text
 
 FORMS: Final = "TLE with two or three lines for each satellite, and OMM as CSV, JSON, XML or KVN"
 """The supported file formats, worded for error messages."""
@@ -50,7 +50,7 @@ class ElementSets:
     warnings: tuple[str, ...]
 
 
-@once
+@cached_by_file
 def read_elements(file: Path) -> ElementSets:
     """Read all element sets of a file.
 

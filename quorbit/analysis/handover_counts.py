@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from quorbit.network.model import NetworkModel
-from quorbit.network.routes.handover import Turn
+from quorbit.network.routes.handover import ReconfigurationCounts
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.links import Topology
 
@@ -12,7 +12,7 @@ MOST_UNSEEN: Final = 2000
 """Greatest number of choices of links that a result looks at again: about 10 s of work for a shell of Starlink."""
 
 
-def turns_until(network: NetworkModel, until_ns: int) -> dict[int, Turn] | None:
+def turns_until(network: NetworkModel, until_ns: int) -> dict[int, ReconfigurationCounts] | None:
     """What each choice of links after the start brought that was not there before, by its time.
 
     None without satellites, and where a run passed by more than `MOST_UNSEEN` choices without asking for a route.

@@ -15,7 +15,7 @@ from quorbit.measure.report_part import GERVAIS16, NEITHER, AtMost, Beside, Repo
 from quorbit.measure.statistics import MS, Summary, summary
 from quorbit.measure.transport_cost import TransportCost, transport_cost
 from quorbit.network.delivery.relay_buffers import Waiting
-from quorbit.network.routes.handover import Turn
+from quorbit.network.routes.handover import ReconfigurationCounts
 from quorbit.network.routes.mesh import LinkClass
 from quorbit.network.spreading.gossip import GossipAccount
 from quorbit.network.usage import LinkUse, NetworkUsage
@@ -227,7 +227,7 @@ def network_metrics(
     carried: NetworkUsage,
     ledger: Ledger,
     seconds: float,
-    turns: Mapping[int, Turn] | None,
+    turns: Mapping[int, ReconfigurationCounts] | None,
     receiver_down: int = 0,
     lasers: int | None = None,
 ) -> NetworkMetrics:

@@ -16,7 +16,7 @@ from quorbit.measure.ledger import NOT_YET, Ledger
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.recorder import Disturbance
 from quorbit.network.arrays import IntArray
-from quorbit.network.routes.handover import Turn
+from quorbit.network.routes.handover import ReconfigurationCounts
 from quorbit.network.usage import NetworkUsage
 from quorbit.world.run_settings import Setup
 
@@ -204,7 +204,7 @@ def messages_table(recorded: Table, end_ns: int) -> Table:
     return recorded.set_column(recorded.schema.get_field_index("due_ns"), "due_ns", arrived)
 
 
-def events_table(disturbances: Sequence[Disturbance], turns: Mapping[int, Turn] | None) -> Table:
+def events_table(disturbances: Sequence[Disturbance], turns: Mapping[int, ReconfigurationCounts] | None) -> Table:
     """The table `events`, in order of time; `turns` are the choices of links."""
     import pyarrow as pa
 
@@ -222,7 +222,7 @@ def records_table(records: Sequence[tuple[int, bytes]]) -> Table:
     return _table("records", *(pa.array([record[i] for record in records], kind) for i, kind in enumerate(kinds)))
 
 
-def _new_links(turns: Mapping[int, Turn]) -> Iterator[tuple[int, str, int]]:
+def _new_links(turns: Mapping[int, ReconfigurationCounts]) -> Iterator[tuple[int, str, int]]:
     for at_ns, turn in turns.items():
         if turn.handovers:
             yield at_ns, "handover", turn.handovers

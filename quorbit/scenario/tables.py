@@ -33,7 +33,7 @@ from quorbit.network.table_columns import (
     Units,
 )
 from quorbit.network.table_files import Row, TableError, TableFile, is_error
-from quorbit.network.text_files import once
+from quorbit.network.text_files import cached_by_file
 from quorbit.network.written_numbers import UnclearNumberError
 from quorbit.scenario.coordinates import SIDES, degrees, signs_in
 from quorbit.scenario.delay_rows import MAX_DELAY_MS, delays_in_rows
@@ -149,7 +149,7 @@ class StationRows:
     warnings: tuple[str, ...]
 
 
-@once
+@cached_by_file
 def read_transactions(path: Path, default_bytes: int) -> Transactions:
     """A table with a column at_s and, if wanted, bytes: one line for each transaction, in any order."""
     at_ns, size_bytes, warnings = _read_trace(path, default_bytes)
@@ -272,7 +272,7 @@ def _station_value(table: TableFile, line: int, column: Column, cell: str, signs
         return cell
 
 
-@once
+@cached_by_file
 def read_peers(path: Path) -> list[tuple[int, int]]:
     """Pairs of replica numbers, two in a line, the smaller first; each pair once."""
     pairs: dict[tuple[int, int], None] = {}
@@ -291,7 +291,7 @@ def read_regions(path: Path) -> Regions:
     return read_region_table(path)[0]
 
 
-@once
+@cached_by_file
 def read_region_table(path: Path) -> tuple[Regions, tuple[str, ...]]:
     """Read regions as `read_regions` does, and return them with the warnings about the file."""
     table = TableFile(path)
@@ -348,7 +348,7 @@ def _within(least: float, most: float, units: Units, table: TableFile, line: int
     return number
 
 
-@once
+@cached_by_file
 def read_delays(path: Path) -> DelayMatrix:
     """A matrix of delays in ms, long or wide.
 
@@ -362,7 +362,7 @@ def read_delays(path: Path) -> DelayMatrix:
     return _read_matrix(path, round_trips=False)
 
 
-@once
+@cached_by_file
 def read_rtts(path: Path) -> DelayMatrix:
     """One-way delays from round-trip times: as `read_delays`, but wide tables hold RTTs, which are halved.
 

@@ -18,8 +18,8 @@ from quorbit.network.delivery.faults import Window
 from quorbit.network.space.conditions import LOOKED_BACK_S, SAMPLE_S, windows
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
-from quorbit.node.random_streams import python_random
 from quorbit.network.space.upsets import Hazard, constant_hazard, radiation_hazards
+from quorbit.node.random_streams import python_random
 from quorbit.scenario.fault_menu import FAULTS
 from quorbit.scenario.quantities import seconds
 from quorbit.world.resource_estimate import crash_need, require, sampling_need

@@ -11,13 +11,13 @@ from quorbit.network.routes.contact_graph import ContactDelays, ContactGraph
 from quorbit.network.routes.contacts import (
     Contact,
     ContactPlan,
-    _at_once,
     _ChosenLinks,
-    _joined,
+    _find_links_vectorised,
+    _merge_into_contacts,
     contacts_cut,
     longest_wait_ns,
 )
-from quorbit.network.routes.handover import Choices
+from quorbit.network.routes.handover import ReconfigurationSchedule
 from quorbit.scenario import load_scenario
 from quorbit.world.build import build_world
 from tests.few_satellites import HOUR_NS, drawn_satellites, five_satellites
@@ -46,15 +46,17 @@ def test_all_times_at_once_give_the_contacts_of_each_step(tmp_path: Path, orbits
     drawn = drawn_satellites(tmp_path, np.random.default_rng(3), 7)
     topology = build_world(five_satellites() if orbits == "stations" else drawn).topology
     assert topology is not None
-    choices, until_ns = Choices(STEP_NS, 7 * SECOND_NS), 6 * HOUR_NS
+    choices, until_ns = ReconfigurationSchedule(STEP_NS, 7 * SECOND_NS), 6 * HOUR_NS
     times_ns = np.array([0, *sorted(choices.until_ns(until_ns - 1)), until_ns])
     lasers = topology.lasers_within_limits()
     assert lasers is not None
-    at_once = _at_once(topology, lasers, acquisition_s * SECOND_NS, times_ns)
+    at_once = _find_links_vectorised(topology, lasers, acquisition_s * SECOND_NS, times_ns)
     step_by_step = _ChosenLinks(topology, choices, acquisition_s * SECOND_NS).seen(times_ns)
     found = 0
     for one, other in zip(at_once, step_by_step, strict=True):
-        for ours, theirs in zip(_joined(one, times_ns), _joined(other, times_ns), strict=True):
+        for ours, theirs in zip(
+            _merge_into_contacts(one, times_ns), _merge_into_contacts(other, times_ns), strict=True
+        ):
             np.testing.assert_array_equal(ours, theirs)
             found += len(ours)
     assert found
@@ -141,11 +143,11 @@ def test_somebody_out_of_reach_has_no_longest_wait() -> None:
 
 def test_a_message_that_does_not_fit_into_a_contact_waits_for_the_next() -> None:
     graph = ContactGraph([contact(0, 1, 10, 11, ns_per_byte=1e6), contact(0, 1, 20, 30, ns_per_byte=1e6)], 2)
-    (leg,) = graph.way(0, 1, 0, 999, frozenset())
+    (leg,) = graph.route(0, 1, 0, 999, frozenset())
     assert (leg.leaves_ns, leg.arrives_ns) == (10 * SECOND_NS, 10 * SECOND_NS + 999 * 10**6 + 5)
-    (leg,) = graph.way(0, 1, 0, 1001, frozenset())
+    (leg,) = graph.route(0, 1, 0, 1001, frozenset())
     assert leg.leaves_ns == 20 * SECOND_NS
-    assert graph.way(0, 1, 0, 10_001, frozenset()) == []
+    assert graph.route(0, 1, 0, 10_001, frozenset()) == []
 
 
 def test_an_outage_cuts_the_contacts_that_it_meets() -> None:
@@ -174,7 +176,7 @@ def test_the_search_for_one_goal_finds_the_route_of_the_search_for_all(seed: int
         for start in range(8):
             everywhere = graph.arrivals(start, now_ns, 2)
             for goal in everywhere.keys() - {start}:
-                route = graph.way(start, goal, now_ns, 2, frozenset())
+                route = graph.route(start, goal, now_ns, 2, frozenset())
                 assert route[-1].node == goal
                 assert route == [everywhere[leg.node] for leg in route]
 

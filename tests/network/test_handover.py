@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from quorbit.network.arrays import NEVER_NS
 from quorbit.network.delay_map import Outage
 from quorbit.network.routes import isl_cache
-from quorbit.network.routes.handover import Choices, Handover
+from quorbit.network.routes.handover import Handover, ReconfigurationSchedule
 from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.routes.timetable import Timetable
 from quorbit.network.space.constants import SECOND_NS
@@ -60,7 +60,7 @@ class Slideshow:
 def slides(star, *shown, seconds=1, acquisition_s=3, permanent=(), outages=()):
     """A handover on a grid of so many seconds; each slide stands for one second."""
     boundaries = tuple(sorted({time for outage in outages for time in outage.boundaries_ns}))
-    choices = Choices(seconds * SECOND_NS, 0, boundaries)
+    choices = ReconfigurationSchedule(seconds * SECOND_NS, 0, boundaries)
     topology: Any = Slideshow(star.constellation, shown, permanent)
     return Handover(topology, choices, outages, acquisition_s * SECOND_NS)
 
@@ -77,7 +77,7 @@ A, B = (0, 1), (2, 3)
 
 def test_the_grid_of_starlink():
     """Seconds 12, 27, 42 and 57 of each minute."""
-    grid = Choices(15 * SECOND_NS, 12 * SECOND_NS)
+    grid = ReconfigurationSchedule(15 * SECOND_NS, 12 * SECOND_NS)
     assert sorted(time // SECOND_NS for time in grid.until_ns(72 * SECOND_NS)) == [12, 27, 42, 57, 72]
     assert [grid.last_ns(time * SECOND_NS) // SECOND_NS for time in (0, 11, 12, 26, 27, 71, 72)] == [
         *(0, 0, 12, 12, 27, 57, 72)
@@ -87,11 +87,11 @@ def test_the_grid_of_starlink():
 
 
 def test_choices_without_grid_or_with_more_times():
-    assert Choices(None).until_ns(10**15) == set()
-    assert Choices(None, more_ns=(0, 7)).until_ns(10) == {7}
-    assert [Choices(None, more_ns=(0, 7)).last_ns(now) for now in (0, 6, 7, 8)] == [0, 0, 7, 7]
-    assert [Choices(None, more_ns=(0, 7)).next_ns(now) for now in (0, 6, 7)] == [7, 7, NEVER_NS]
-    both = Choices(10, 4, (0, 13, 20))
+    assert ReconfigurationSchedule(None).until_ns(10**15) == set()
+    assert ReconfigurationSchedule(None, more_ns=(0, 7)).until_ns(10) == {7}
+    assert [ReconfigurationSchedule(None, more_ns=(0, 7)).last_ns(now) for now in (0, 6, 7, 8)] == [0, 0, 7, 7]
+    assert [ReconfigurationSchedule(None, more_ns=(0, 7)).next_ns(now) for now in (0, 6, 7)] == [7, 7, NEVER_NS]
+    both = ReconfigurationSchedule(10, 4, (0, 13, 20))
     assert [both.next_ns(now) for now in (0, 4, 12, 13, 14, 20, 24)] == [4, 13, 13, 14, 20, 24, 34]
     assert sorted(both.until_ns(24)) == [4, 13, 14, 20, 24]
     assert [both.last_ns(now) for now in (3, 4, 13, 14, 19, 20, 23, 24)] == [0, 4, 13, 14, 14, 20, 20, 24]
@@ -359,13 +359,13 @@ def test_turns_are_counted_by_hand(star):
 def test_handovers_over_the_same_satellites_share_what_they_have_chosen(star):
     """Where lasers are short, each choice hangs on the one before, and each is made once."""
     few = Topology(star.constellation, rules=LinkRules({"s1": IslPolicy(kind="nearest")}, isl_terminals=3))
-    alone, first = (Handover(few, Choices(15 * SECOND_NS)) for _ in range(2))
+    alone, first = (Handover(few, ReconfigurationSchedule(15 * SECOND_NS)) for _ in range(2))
     times_ns = range(0, 3600 * SECOND_NS, 15 * SECOND_NS)
     expected = [first.lasers(at_ns).pairs.tolist() for at_ns in times_ns]
     other = first.over(few.serving([GroundStation("a", 0, 0)]))
     assert all(other.lasers(at_ns) is first.lasers(at_ns) for at_ns in times_ns)
     assert [alone.lasers(at_ns).pairs.tolist() for at_ns in reversed(times_ns)] == expected[::-1]
-    elsewhere = Handover(few, Choices(30 * SECOND_NS))
+    elsewhere = Handover(few, ReconfigurationSchedule(30 * SECOND_NS))
     elsewhere.share(first)
     assert elsewhere.lasers(60 * SECOND_NS) is not first.lasers(60 * SECOND_NS), "it chooses at other times"
 
@@ -374,8 +374,8 @@ def test_handovers_over_the_same_satellites_share_what_they_have_chosen(star):
 def test_without_room_for_all_choices_any_time_can_still_be_asked(star, monkeypatch):
     few = Topology(star.constellation, rules=LinkRules({"s1": IslPolicy(kind="nearest")}, isl_terminals=3))
     times_ns = range(0, 3600 * SECOND_NS, 15 * SECOND_NS)
-    roomy = Handover(few, Choices(15 * SECOND_NS))
-    monkeypatch.setattr(isl_cache, "ROOM_BYTES", 0)
-    narrow = Handover(few, Choices(15 * SECOND_NS))
+    roomy = Handover(few, ReconfigurationSchedule(15 * SECOND_NS))
+    monkeypatch.setattr(isl_cache, "CACHE_BYTES", 0)
+    narrow = Handover(few, ReconfigurationSchedule(15 * SECOND_NS))
     for at_ns in (*times_ns, *Random(1).sample(times_ns, 20)):
         assert narrow.lasers(at_ns).pairs.tolist() == roomy.lasers(at_ns).pairs.tolist()

@@ -13,7 +13,7 @@ from scipy.sparse.csgraph import connected_components
 
 from quorbit.network.arrays import NO_PLANE
 from quorbit.network.delay_map import Outage
-from quorbit.network.routes.handover import Choices, Handover
+from quorbit.network.routes.handover import Handover, ReconfigurationSchedule
 from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation, ElementShell, Shell
@@ -172,7 +172,7 @@ def test_after_an_outage_neighbours_find_each_other_again(tmp_path):
     """Nobody else is disturbed, and what comes back has to be acquired."""
     topology = made(tmp_path, *orbits(START, 12, 12, 1))
     struck = Outage(20 * SECOND_NS, 50 * SECOND_NS, endpoints=frozenset({"sat/x/6"}))
-    choices = Choices(GRID_NS, more_ns=struck.boundaries_ns)
+    choices = ReconfigurationSchedule(GRID_NS, more_ns=struck.boundaries_ns)
     handover = Handover(topology, choices, [struck], TWELVE_NS)
     before, during, after = (lasers(handover.lasers(at_s * SECOND_NS).pairs) for at_s in (15, 20, 50))
     own = {pair for pair in before if 5 in pair}

@@ -68,7 +68,7 @@ small_graphs = st.integers(2, 6).flatmap(
 def test_routes_are_the_least_by_delay_hops_and_next_node(few_costs, drawn):
     nodes, edges = drawn
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("quorbit.network.routes.routing.FEW_COSTS", few_costs)
+        patch.setattr("quorbit.network.routes.routing.SCIPY_THRESHOLD", few_costs)
         delay_ns, hops, path = routed(edges, nodes, range(nodes))
     for source in range(nodes):
         for target in range(nodes):
