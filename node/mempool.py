@@ -165,3 +165,35 @@ class PartitionedMempool(Mempool):
         capacity = max_bytes // self._transaction_bytes if self._transaction_bytes else 0
         count = max(0, min(self._assigned_count(me, now_ns) - first, capacity))
         return LanePayload(first, count, count * self._transaction_bytes, ((me, first, count),))
+
+
+class FullBlocks(Mempool):
+    """A `Mempool` that fills every block to an exact size. Transactions are made when they are proposed, so they have
+    no arrival times. The last one in a block may be shorter than the others."""
+
+    def __init__(self, transaction_bytes: int, block_bytes: int, per_replica: bool) -> None:
+        """`per_replica` is True if all replicas propose at once, each its own transactions."""
+        super().__init__(None, transaction_bytes)
+        self._block_bytes = block_bytes
+        self._count = -(-block_bytes // transaction_bytes)
+        self._per_replica = per_replica
+
+    def payloads(self, me: ReplicaId) -> Payloads:
+        """See `Pool.payloads`."""
+        return partial(self._fill, me)
+
+    def valid(self, payload: AnyPayload, parent: Block, now_ns: int) -> bool:
+        """See `Pool.valid`. A protocol may also propose an empty block."""
+        first, count = parent.payload.end, payload.count
+        return (
+            payload.first == first
+            and (count, payload.size_bytes) in ((self._count, self._block_bytes), (0, 0))
+            and [span[1:] for span in payload.lanes] == [(first, count)] * self._per_replica
+        )
+
+    def _fill(self, me: ReplicaId, now_ns: int, max_bytes: int, parent: Block) -> AnyPayload:
+        first = parent.payload.end
+        count, size_bytes = (self._count, self._block_bytes) if max_bytes >= self._block_bytes else (0, 0)
+        if self._per_replica:
+            return LanePayload(first, count, size_bytes, ((me, first, count),))
+        return Payload(first, count, size_bytes)

@@ -22,7 +22,7 @@ from quorbit.consensus.types import Committee, Leaders, ReplicaId
 from quorbit.network.arrays import NEVER_NS, IntArray
 from quorbit.network.delivery.stack import ChannelConfig
 from quorbit.node.cpu import Cpu
-from quorbit.node.mempool import Gaps, Mempool, PartitionedMempool
+from quorbit.node.mempool import FullBlocks, Gaps, Mempool, PartitionedMempool
 from quorbit.node.protocol_menu import protocol_of
 from quorbit.node.random_streams import numpy_random, python_random
 
@@ -48,6 +48,8 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
     transactions_per_s: float
     transaction_bytes: int
     block_max_bytes: int
+    full_blocks: bool = False
+    """True if every block is filled to `block_max_bytes` with new transactions."""
     first_leader: int = 0
     """Offset of the round-robin order of leaders."""
     recent_voters: bool = False
@@ -95,6 +97,8 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     def mempool(self, facts: ProtocolFacts) -> Mempool:
         """Create the run's mempool. Arrivals derive from the seed, so all nodes agree on them without communicating."""
+        if self.full_blocks:
+            return FullBlocks(self.transaction_bytes, self.block_max_bytes, per_replica=isinstance(facts.shape, Dag))
         if isinstance(facts.shape, Dag):
             return PartitionedMempool(self._gaps(), self.transaction_bytes, self.committee.n)
         return Mempool(self._gaps(), self.transaction_bytes)

@@ -64,7 +64,7 @@ def sky(
         raise typer.BadParameter("goes with --at, --out and --open alone", param_hint="--view")
     if (out or show) and not view:
         raise typer.BadParameter("goes with --view", param_hint="--out" if out else "--open")
-    from quorbit.scenario import load_scenario
+    from quorbit.scenario.load import load_scenario, with_cities
     from quorbit.scenario.quantities import ETERNITY_S
 
     settings = settings_of(seed, sets)
@@ -74,6 +74,7 @@ def sky(
         # Cuts are shown by a run, and faults that follow the orbit strike until its end.
         settings += (f"duration_s={min(last_s + 60, ETERNITY_S):.12g}",)
         loaded = load_scenario(scenario, settings, to_run=domains)
+    loaded = with_cities(loaded, [*(between or ()), *(spread_from or ())])
     if view:
         from quorbit.commands.sky_files import write_view
 

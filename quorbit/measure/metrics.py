@@ -36,7 +36,7 @@ from quorbit.measure.reversals import MinerRevenue, ReversalRate
 from quorbit.measure.shares import GINI, ChainQuality, PlaneShare, ShareRatios, chain_quality, fairness, plane_share
 from quorbit.measure.statistics import MS, Rate, Summary, proportion, reached_at, summary
 from quorbit.network.arrays import NEVER_NS, BoolArray, FloatArray, IntArray
-from quorbit.node.mempool import Pool
+from quorbit.node.mempool import FullBlocks, Pool
 
 ROSENFELD14 = Source("Rosenfeld, Analysis of hashrate-based double-spending, 2014")
 EYAL14 = Source("Eyal and Sirer, Majority is not enough, FC 2014")
@@ -401,6 +401,8 @@ class BlockMetrics:
 
     def _transaction_latencies_ms(self, mempool: Pool) -> FloatArray:
         """Times from a transaction's arrival to the median replica's commit of its block."""
+        if isinstance(mempool, FullBlocks):
+            return np.zeros(0)
         latencies = np.zeros(int(self.final_counts.sum()))
         end = 0
         for block, _, at_ns in self.blocks(*self.final_ns):

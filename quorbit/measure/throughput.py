@@ -18,7 +18,7 @@ from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.report_part import LESS, MORE, NEITHER, OF_TRANSACTIONS, SIGNED, AtMost, ReportPart, Source, Unit
 from quorbit.measure.statistics import MS, Summary, summary
 from quorbit.network.arrays import FloatArray
-from quorbit.node.mempool import Pool
+from quorbit.node.mempool import FullBlocks, Pool
 from quorbit.time_units import three_digits
 
 FULL = "mempool_full"
@@ -47,7 +47,8 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
     """The `workload` part of a result."""
 
     submitted: Annotated[int, NEITHER]
-    """Number of transactions that were submitted, dropped ones included."""
+    """Number of transactions that were submitted, dropped ones included. With `workload.block_bytes` it is the
+    number of final ones."""
     submitted_per_s: Annotated[float | None, Unit("1/s"), NEITHER]
     """Number of transactions submitted per second of virtual time: the offered load."""
     dropped: Annotated[Mapping[str, int], LESS]
@@ -87,8 +88,8 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
 def workload_metrics(metrics: BlockMetrics, pool: Pool, reached_ns: int, bytes_sent: int) -> WorkloadMetrics:
     """The `workload` part of a result."""
     seconds = reached_ns / 1e9
-    submitted = pool.arrived(reached_ns)
     final = int(metrics.final_counts.sum())
+    submitted = final if isinstance(pool, FullBlocks) else pool.arrived(reached_ns)
     size_bytes = metrics.payload_bytes
     growth = _growth(metrics, pool, reached_ns)
     to_replica, in_mempool, in_consensus = _parts(metrics, pool)
@@ -133,6 +134,8 @@ def growth_in_words(found: WorkloadMetrics) -> str:
 def _parts(metrics: BlockMetrics, pool: Pool) -> FloatArray:
     """Times in ms of each final transaction, float64[3, transactions]: to its replica's mempool, from there to a
     proposal, from there to finality."""
+    if isinstance(pool, FullBlocks):
+        return np.zeros((3, 0))
     # Made at once: there may be a hundred million transactions, and pieces would be there beside the whole.
     parts = np.zeros((3, int(metrics.final_counts.sum())))
     end = 0

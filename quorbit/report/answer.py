@@ -138,7 +138,7 @@ def _not_final(result: Result, *, also_under_way: bool) -> str:
     take three standard deviations of their count. These are mentioned only if asked for.
     """
     workload, latency_ms = result.workload, result.consensus.transaction_latency_ms
-    if not workload.submitted:
+    if not workload.submitted or result.scenario.workload.block_bytes is not None:
         return ""
     if latency_ms is None:
         return f" No transaction became final, of {workload.submitted:,} that were submitted."

@@ -27,6 +27,8 @@ def check_client(places: Places, client: Client, path: KeyPath) -> Iterator[Mist
 def check_workload(places: Places) -> Iterator[Mistake]:
     """With clients there is no other source of transactions; without them there is no mempool to speak of."""
     workload = places.draft.workload
+    if workload.block_bytes is not None:
+        yield from _exact_size(workload, has_clients=bool(places.draft.client))
     if not places.draft.client:
         for key in _OF_CLIENTS:
             value = getattr(workload, key)
@@ -40,6 +42,17 @@ def check_workload(places: Places) -> Iterator[Mistake]:
     if workload.block_max_bytes < workload.transaction_bytes:
         text = f"must be at least transaction_bytes = {workload.transaction_bytes}, or clients wait for ever"
         yield Mistake(("workload", "block_max_bytes"), text, workload.block_max_bytes)
+
+
+def _exact_size(workload: Workload, has_clients: bool) -> Iterator[Mistake]:
+    """Check that nothing but `block_bytes` decides what blocks hold."""
+    path, size = ("workload", "block_bytes"), workload.block_bytes
+    if has_clients:
+        yield Mistake(path, "leaves no room for the transactions of a [[client]]; use block_max_bytes", size)
+    elif workload.transactions_per_s is not None:
+        yield Mistake(path, "takes the place of transactions_per_s; give one", size)
+    elif workload.block_max_bytes != size:
+        yield Mistake(path, "takes the place of block_max_bytes; give one", size)
 
 
 def _place(places: Places, client: Client, path: KeyPath) -> Iterator[Mistake]:

@@ -4,14 +4,18 @@ import re
 from collections.abc import Mapping, Sequence
 from copy import deepcopy
 from pathlib import Path
+from typing import TypeGuard
 
 from quorbit.example_menu import Example, example_names, shipped_study
 from quorbit.network.nested_text import NestingError, parse_toml
 from quorbit.network.table_files import TableError
 from quorbit.network.text_files import read_text
 from quorbit.scenario.access_presets import fill_in_access
+from quorbit.scenario.alternatives import convert_duration, drop_replaced_keys, fill_in_block_size
 from quorbit.scenario.check_protocol import make_whole, protocol_in, remember_folder
+from quorbit.scenario.cities import cities_among, expand_cities
 from quorbit.scenario.compute import fill_in
+from quorbit.scenario.constellations import expand_all_shells, expand_constellation
 from quorbit.scenario.crosscheck import cross_check
 from quorbit.scenario.draft import Reader
 from quorbit.scenario.lines import KeyPath, index_lines
@@ -19,8 +23,10 @@ from quorbit.scenario.mistakes import Mistake, ScenarioError, Sources
 from quorbit.scenario.models import DEFAULT_START, Scenario
 from quorbit.scenario.overrides import Setting, apply_overrides, settings_of
 from quorbit.scenario.place_names import PlaceNames
+from quorbit.scenario.places import GROUND, TERRESTRIAL
 from quorbit.scenario.programs import name_folder
 from quorbit.scenario.quantities import did_you_mean, existing_file
+from quorbit.scenario.space import GroundStationTable
 from quorbit.scenario.tables import read_stations
 
 _ELEMENT_SET = re.compile(r"^1 [0-9A-Z ]{5}[A-Z ] .{60}$", re.MULTILINE)
@@ -100,9 +106,9 @@ def _build(
     *,
     to_run: bool = True,
 ) -> Scenario:
-    _name_shells(tables)  # before the overrides, which may speak of shell.s1
-    placed, problems = apply_overrides(tables, overrides, _ARRAYS)
+    lines, placed, problems = _apply_settings(tables, overrides, sources.lines)
     shells = _name_shells(tables)
+    expand_all_shells(_tables(tables, "committee"), shells)
     if all(shell.get("pattern") != "elements" for shell in shells):
         tables.setdefault("start", DEFAULT_START)
     remember_folder(tables, folder)
@@ -113,20 +119,52 @@ def _build(
     fill_in(tables, None if protocol is None else protocol.facts)
     fill_in_access(tables)
     _fill_in_rates(tables)
-    station_lines, warnings, mistakes = _read_station_table(tables, folder)
-    sources = Sources(sources.name, sources.lines, placed, station_lines, warnings)
+    mistakes = [*convert_duration(tables, protocol), *expand_cities(tables, folder)]
+    station_lines, warnings, table_mistakes = _read_station_table(tables, folder)
+    sources = Sources(sources.name, lines, placed, station_lines, warnings)
+    _add_named_cities(tables)
     _spell_stations(tables)
     reader = Reader(folder, to_run)
     draft = reader.scenario(tables)
     if "ground_stations" in tables:
         # They could not be read, which is a mistake already: nobody knows which stations there are.
         draft.__dict__.pop("ground_station", None)
-    mistakes += reader.mistakes
+    # Likewise for the keys that should have been expanded.
+    for key, expanded in (("constellation", "shell"), ("duration_blocks", "duration_s")):
+        if key in tables:
+            draft.__dict__.pop(expanded, None)
+    mistakes += [*table_mistakes, *reader.mistakes]
     mistakes += cross_check(draft)
     if mistakes or problems:
         raise sources.error(mistakes, problems)
     draft._sources = sources
     return draft
+
+
+def _apply_settings(
+    tables: dict[str, object], overrides: Sequence[str | Setting], lines: Mapping[KeyPath, int]
+) -> tuple[Mapping[KeyPath, int], dict[KeyPath, str], list[str]]:
+    """Apply the overrides; return the line numbers that hold afterwards, and what `apply_overrides` returns.
+
+    The constellation is expanded and shells are named first, because other overrides may refer to shell.s1.
+    """
+    settings = [Setting.read(each) if isinstance(each, str) else each for each in overrides]
+    chosen = {key: value for key, value in tables.items() if key == "constellation"}
+    first, problems = apply_overrides(chosen, [each for each in settings if each.key == "constellation"], _ARRAYS)
+    if chosen:
+        lines = expand_constellation(tables, chosen["constellation"], lines)
+    _name_shells(tables)
+    placed, more = apply_overrides(tables, [each for each in settings if each.key != "constellation"], _ARRAYS)
+    drop_replaced_keys(tables, list(placed))
+    return lines, first | placed, problems + more
+
+
+def with_cities(scenario: Scenario, names: Sequence[str]) -> Scenario:
+    """Add a station for each of these endpoints or bare names that is a known city and not yet a station."""
+    endpoints = [name if "/" in name else f"gs/{name}" for name in names]
+    added = cities_among(endpoints, (station.name for station in scenario.ground_station))
+    stations = (*scenario.ground_station, *map(GroundStationTable.model_validate, added))
+    return scenario.model_copy(update={"ground_station": stations}) if added else scenario
 
 
 def station_warnings(scenario: Scenario) -> tuple[str, ...]:
@@ -135,7 +173,8 @@ def station_warnings(scenario: Scenario) -> tuple[str, ...]:
 
 
 def _fill_in_rates(tables: dict[str, object]) -> None:
-    """Where clients have rates of their own, the default of all of them together must not stand."""
+    """Remove the default load where clients have rates of their own, or blocks an exact size."""
+    fill_in_block_size(tables)
     if tables.get("client"):
         workload = tables.setdefault("workload", {})
         if isinstance(workload, dict):
@@ -173,6 +212,26 @@ def _read_station_table(
     }
     tables["ground_station"] = [*stations, *(table for _, table in read.tables)]
     return lines, read.warnings, []
+
+
+def _add_named_cities(tables: dict[str, object]) -> None:
+    """Add a station for each city in which a replica, a client or a program is placed.
+
+    Nothing is added if a committee chooses among all stations, because that would change the committee.
+    """
+    stations, committees = tables.get("ground_station", []), _tables(tables, "committee")
+    chooses = any(each.get("on") in (GROUND, TERRESTRIAL) and not _is_list(each.get("select")) for each in committees)
+    if chooses or not isinstance(stations, list):
+        return
+    written = [each.get("select") for each in committees]
+    written += [each.get("at") for array in ("client", "program") for each in _tables(tables, array)]
+    endpoints = [name for value in written for name in (value if _is_list(value) else [value])]
+    if added := cities_among(endpoints, (str(table.get("name")) for table in _tables(tables, "ground_station"))):
+        tables["ground_station"] = [*stations, *added]
+
+
+def _is_list(value: object) -> TypeGuard[Sequence[object]]:
+    return isinstance(value, list | tuple)
 
 
 def _spell_stations(tables: dict[str, object]) -> None:

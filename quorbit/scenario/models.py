@@ -12,13 +12,14 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
 import tomli_w
-from pydantic import AfterValidator, Field, PrivateAttr, Strict
+from pydantic import AfterValidator, Field, PrivateAttr, Strict, WithJsonSchema
 
 from quorbit.network.menu import described, keys_of, optional, rules_from
 from quorbit.network.space.conditions import CONDITIONS, Condition
 from quorbit.node.protocol_menu import PROTOCOLS
 from quorbit.scenario.base import Table, key_fields, with_fields
 from quorbit.scenario.compute import Compute
+from quorbit.scenario.constellations import CONSTELLATION_TITLES, CONSTELLATIONS
 from quorbit.scenario.fault_menu import FAULTS
 from quorbit.scenario.labels import Label, find_label
 from quorbit.scenario.mistakes import Mistake, ScenarioError, Sources
@@ -55,6 +56,11 @@ Names = Annotated[
     Text | tuple[Text, ...],
     Allowed("a name in quotes, or a list of names", kind=""),
 ]
+Stations = Annotated[
+    DataFile,
+    WithJsonSchema({"anyOf": [{"type": "string", "format": "path"}, {"type": "array", "items": {"type": "string"}}]}),
+]
+ConstellationName = Annotated[str, Choice(tuple(CONSTELLATIONS))]
 Window = Annotated[
     tuple[Instant, Instant] | tuple[Instant],
     Allowed("[begin, end] or [begin] in seconds, 0 or more", kind=""),
@@ -114,7 +120,8 @@ class CommitteeTable(Table):
     on: Annotated[Names, Label("Replica location", values=_LOCATIONS)]
     """Place of the replicas: the name of a shell, "ground" for stations that speak through satellites, "terrestrial"
     for stations that speak over fibre, or "laboratory" for a network without geometry. A list of shells, such as ["s1",
-    "s2"], counts as one place, with the satellites of the first before those of the next."""
+    "s2"], counts as one place, with the satellites of the first before those of the next. "orbit" is the list of all
+    shells."""
     select: Annotated[Names, Label("Replica placement")] = "spread"
     """Endpoints at that place that get a replica. all: every one. spread: `count` of them at equal distances in their
     order. random: `count` drawn from the seed. first: the first `count`. plane:N: all of orbital plane N. Or a list of
@@ -314,6 +321,9 @@ class Scenario(Table):
     When left out, it is the median epoch of the element sets or, without any, 2026-01-01."""
     duration_s: Annotated[Duration, Label("Run length")] = 60.0
     """Virtual time in seconds from start to end."""
+    duration_blocks: Annotated[Count | None, Label("Run length in blocks")] = None
+    """Length of the run in block intervals, in place of `duration_s`. The protocol needs a parameter that sets the
+    interval. Loading turns this key into `duration_s` and leaves it empty."""
     times_from: Annotated[Literal["start", "ready"], Choice(), Label("Time origin")] = "start"
     """Moment from which `duration_s` and the windows of faults count. start: the start of the run. ready: the moment at
     which all programs of `quorbit emulate` are ready; until then satellites stand still and no fault strikes. Nothing
@@ -322,14 +332,19 @@ class Scenario(Table):
     """The protocol and its parameters."""
     committee: tuple[CommitteeTable, ...]
     """The replicas, in one `[[committee]]` table or more; only `quorbit sky` needs none."""
+    constellation: Annotated[ConstellationName | None, Label("Constellation", values=CONSTELLATION_TITLES)] = None
+    """A known satellite system, whose shells are called s1, s2 and so on. A `[[shell]]` table changes the shell of its
+    name or position, or adds one. Set from outside a file that names no constellation, it replaces the file's shells.
+    Loading turns this key into `shell` and leaves it empty."""
     shell: tuple[Shell, ...] = ()
     """The satellites, one table for each shell."""
     ground_station: tuple[GroundStationTable, ...] = ()
-    """The ground stations, one table for each."""
-    ground_stations: Annotated[DataFile | None, Label("Ground stations")] = None
+    """The ground stations, one table for each. A station with the name of a known city needs no coordinates."""
+    ground_stations: Annotated[Stations | None, Label("Ground stations")] = None
     """CSV of further ground stations, with the columns name, latitude_deg, longitude_deg and, if wanted, altitude_m,
-    elevation_mask_deg, access_delay_ms, access_jitter_ms, up_mbps, down_mbps, weight, operator and id. Loading reads it
-    into `ground_station` and leaves this key empty."""
+    elevation_mask_deg, access_delay_ms, access_jitter_ms, up_mbps, down_mbps, weight, operator and id. Or a list of
+    known cities, such as ["Tokyo", "London"], or "cities" for all 50. Loading reads it into `ground_station` and leaves
+    this key empty."""
     network: Network = Field(default_factory=Network.model_construct)
     """Links, rates and delays."""
     workload: Workload = Field(default_factory=Workload.model_construct)

@@ -4,10 +4,11 @@ import re
 from collections.abc import Iterable
 from functools import cached_property
 from typing import Final
-from unicodedata import normalize
+from unicodedata import combining, normalize
 
 SUMMARY_LABELS: Final = frozenset({"total", "grand-total", "sum", "average", "avg", "mean"})
 """The `place_key` of labels that spreadsheets give to a row or column that summarises the others."""
+_FORMER_NAMES: Final = {"bangalore": "bengaluru", "bombay": "mumbai", "kiev": "kyiv", "peking": "beijing"}
 _STATION: Final = re.compile(r"(?:(?<=^)|(?<=^link/)|(?<=~))(gs|net)/([^~]+)")
 """A station in the name of an endpoint or of a link."""
 
@@ -16,6 +17,12 @@ def place_key(name: str) -> str:
     """What counts in a name: letter case does not, nor what divides words, nor how an accent is stored."""
     folded = normalize("NFKC", normalize("NFKC", name).casefold())
     return re.sub(r"[\s_/-]+", "-", folded.strip())
+
+
+def city_key(name: str) -> str:
+    """Return the `place_key` without accents, and with a city's former name replaced: "São Paulo" is sao-paulo."""
+    key = "".join(letter for letter in normalize("NFD", place_key(name)) if not combining(letter))
+    return _FORMER_NAMES.get(key, key)
 
 
 def first_spellings(names: Iterable[str]) -> dict[str, str]:
@@ -45,4 +52,9 @@ class PlaceNames:
 
     def spell(self, endpoint: str) -> str:
         """An endpoint, or a link between two, with the names of its stations as they are written."""
-        return _STATION.sub(lambda found: f"{found[1]}/{self.find(found[2]) or found[2]}", endpoint)
+        return _STATION.sub(lambda found: f"{found[1]}/{self.find(found[2]) or self._find_city(found[2])}", endpoint)
+
+    def _find_city(self, name: str) -> str:
+        """Return the only place with the same `city_key`, or else the name itself."""
+        same = [other for other in self._names if city_key(other) == city_key(name)]
+        return same[0] if len(same) == 1 else name

@@ -13,9 +13,10 @@ from quorbit.network.arrays import NO_PLANE
 from quorbit.network.space.elements import median_epoch, read_elements
 from quorbit.network.table_files import TableError
 from quorbit.scenario.base import UnreadableError
+from quorbit.scenario.cities import find_city, suggest_city
 from quorbit.scenario.models import CommitteeTable, Scenario
 from quorbit.scenario.place_names import PlaceNames
-from quorbit.scenario.quantities import nothing_called
+from quorbit.scenario.quantities import did_you_mean, nothing_called
 from quorbit.scenario.space import Elements, Shell, Walker
 from quorbit.scenario.tables import DelayMatrix, read_regions
 
@@ -130,8 +131,9 @@ class Places:
         return f"sat/{shell.name}/{self._catalogue[shell.name][0] if isinstance(shell, Elements) else '00/00'}"
 
     def meant(self, name: str) -> str | None:
-        """`, did you mean "gs/Tokyo"?` if a station is called so; else None."""
+        """`, did you mean "gs/Tokyo"?` if a station or a known city is called so; else None."""
         station = PlaceNames(self.station_names).find(name)
+        station = name if station is None and find_city(name) else station
         return None if station is None else f', did you mean "{"gs" if self.draft.shell else "net"}/{station}"?'
 
     @property
@@ -219,13 +221,22 @@ class Places:
             case "gs" | "net" if rest in self.station_names:
                 return None
             case "gs" | "net":
-                return nothing_called(rest, "ground station", self.station_names)
+                return self._station_mistake(rest)
             case "lab":
                 return _number_mistake("lab", rest, self.laboratory_members)
             case _:
                 others = "lab/0, plane/SHELL/4, shell/NAME, operator/NAME, link/A~B, ground or all"
                 meant = self.meant(endpoint) or f"; a target is replica/3, {self.kinds}, {others}"
                 return f'"{endpoint}" matches nothing{meant}'
+
+    def _station_mistake(self, name: str) -> str:
+        """Suggest a similar station or, without one, a known city."""
+        if not did_you_mean(name, self.station_names):
+            if find_city(name) is not None:
+                return f'no ground station is called "{name}"; to use that city, add a [[ground_station]] of that name'
+            if hint := suggest_city(name):
+                return f'no ground station or city is called "{name}"{hint}'
+        return nothing_called(name, "ground station", self.station_names)
 
     def _shell_mistake(self, name: str) -> str | None:
         if self.shell(name) is not None:

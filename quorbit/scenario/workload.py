@@ -18,6 +18,9 @@ class Workload(Table):
     block_max_bytes: Annotated[WholeOrZero, Label("Block size limit")] = 1_000_000
     """Greatest size in bytes of a block's transactions. The time between blocks is a parameter of the protocol:
     `consensus.parameters.block_interval_ms`, or block_interval_s for longest_chain."""
+    block_bytes: Annotated[Count | None, Label("Block size")] = None
+    """Exact size in bytes of every block's transactions, in place of `transactions_per_s` and `block_max_bytes`. Each
+    proposer fills its block with new transactions, so none waits, and no transaction latency is reported."""
     mempool_max_bytes: Annotated[Count | None, Label("Mempool size")] = None
     """Size in bytes of a replica's mempool, which keeps transactions from its clients until they are committed.
     Transactions that arrive when it is full are dropped. When left out, there is no limit."""

@@ -142,7 +142,8 @@ DETAILS: Final = (
 """Keys that only have an effect within a feature. An engine that supports the feature must implement them all."""
 
 ALL_ENGINES: Final = (
-    _keys("", "title question expectation seed start duration_s times_from ground_stations")
+    _keys("", "title question expectation seed start duration_s duration_blocks times_from")
+    | _keys("", "constellation ground_stations")
     | _keys("consensus", "protocol protocol_folder delta_ms timeout_ms first_leader quorum parameters")
     | _keys("committee", "on select count offset weight")
     | _keys("shell", "name pattern file operator planes satellites_per_plane phasing altitude_km inclination_deg")
@@ -157,7 +158,7 @@ ALL_ENGINES: Final = (
     | _keys("network", "isl_max_range_km isl_grazing_altitude_km isl_terminals isl_acquisition_s")
     | _keys("network", "gsl_policy gsl_best gsl_terminals gsl_max_range_km gsl_rate_mbps.up gsl_rate_mbps.down")
     | _keys("network", "access_preset access_delay_ms ground_relay hybrid terrestrial terrestrial_rate_gbps")
-    | _keys("workload", "transactions_per_s transaction_bytes block_max_bytes")
+    | _keys("workload", "transactions_per_s transaction_bytes block_max_bytes block_bytes")
     | _keys("compute", "signatures preset verification")
     | _keys("expect", "progress progress_after_s safety reversals_at_most")
     | _keys("mqtt", "broker time_scale lateness_budget_ms")

@@ -120,6 +120,7 @@ def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
         transactions_per_s=scenario.workload.transactions_per_s or 0.0,
         transaction_bytes=scenario.workload.transaction_bytes,
         block_max_bytes=scenario.workload.block_max_bytes,
+        full_blocks=scenario.workload.block_bytes is not None,
         signatures=scenario.compute.signatures,
         cpu=cpu_of(scenario),
         conditions=replace(conditions_of(world), transport=_transport_of(world)),

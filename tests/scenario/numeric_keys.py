@@ -66,7 +66,8 @@ _USES = (
     (r"network\.terrestrial_rate_gbps", [(ORBIT, "network.hybrid=true", *more) for more in ((), (_LINKS,))]),
     (r".*_rate_[gm]bps.*", [(ORBIT,), (ORBIT, _LINKS), (ORBIT, *_WAITING)]),
     (r"(shell|ground_station|network)\..*", [(ORBIT,)]),
-    (r"workload\.(transaction|block_max)_bytes", [(LABORATORY,), (ORBIT, _LINKS)]),
+    (r"duration_blocks", [(LABORATORY, *_MINED)]),
+    (r"workload\.(transaction|block_max|block)_bytes", [(LABORATORY,), (ORBIT, _LINKS)]),
     (r"workload\.(mempool|share).*|client\..*", [(LABORATORY, _CLIENT)]),
     (
         r"compute\.batch.*",

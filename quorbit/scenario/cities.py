@@ -1,0 +1,84 @@
+"""Cities by name: ground stations whose coordinates come from the table that ships with Quorbit."""
+
+import csv
+from collections.abc import Iterable, Iterator, Mapping
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+from quorbit.example_menu import FOLDER
+from quorbit.scenario.lines import KeyPath
+from quorbit.scenario.mistakes import Mistake
+from quorbit.scenario.place_names import city_key
+from quorbit.scenario.quantities import did_you_mean
+
+ALL_CITIES: Final = "cities"
+"""The value of `ground_stations` that stands for the whole table."""
+
+
+@cache
+def cities() -> Mapping[str, Mapping[str, float]]:
+    """Read the coordinates of each city, as the keys of a ground station."""
+    with (FOLDER / "data" / "cities.csv").open(encoding="utf-8", newline="") as file:
+        rows = list(csv.DictReader(file))
+    return {row["name"]: {key: float(value) for key, value in row.items() if key != "name"} for row in rows}
+
+
+def find_city(name: str) -> Mapping[str, float] | None:
+    """Return the coordinates of a city, in any spelling of its name: "São Paulo" is sao-paulo."""
+    return cities().get(city_key(name))
+
+
+def suggest_city(name: str) -> str:
+    """Return `, did you mean …?` with all cities that a partial name fits, or the most similar one; else nothing."""
+    key = city_key(name)
+    partial = [f'"{city}"' for city in cities() if len(key) > 1 and (city.startswith(key) or key in city.split("-"))]
+    return f", did you mean {' or '.join(partial)}?" if partial else did_you_mean(key, tuple(cities()))
+
+
+def expand_cities(tables: dict[str, object], folder: Path) -> Iterator[Mistake]:
+    """Turn the city names in `ground_stations` into stations, and give coordinates to stations that have only a name.
+
+    A station with an unknown name is reported once: it gets the coordinates 0, 0, so that no other check fails.
+    """
+    stations = tables.get("ground_station", [])
+    if not isinstance(stations, list | tuple):
+        return
+    named: list[tuple[KeyPath, object]] = [
+        (("ground_station", index, *(("name",) if isinstance(station, dict) else ())), station)
+        for index, station in enumerate(stations)
+    ]
+    listed = tables.get("ground_stations")
+    all_cities = listed == ALL_CITIES and not (folder / ALL_CITIES).is_file()
+    if all_cities or (isinstance(listed, list | tuple) and all(isinstance(name, str) for name in listed)):
+        del tables["ground_stations"]
+        names = listed if isinstance(listed, list | tuple) else cities()
+        named += [(("ground_stations", index), name) for index, name in enumerate(names)]
+    expanded: list[object] = []
+    for path, written in named:
+        station = {"name": written} if isinstance(written, str) else written
+        if isinstance(station, dict) and isinstance(name := station.get("name"), str) and _lacks_position(station):
+            if (city := find_city(name)) is None:
+                text = f"needs latitude_deg and longitude_deg, as it is none of the {len(cities())} known cities"
+                yield Mistake(path, text + suggest_city(name), name)
+            station = {**(city or {"latitude_deg": 0.0, "longitude_deg": 0.0}), **station}
+        expanded.append(station)
+    if expanded:
+        tables["ground_station"] = expanded
+
+
+def cities_among(endpoints: Iterable[object], stations: Iterable[str]) -> list[dict[str, object]]:
+    """Make a station for each endpoint gs/NAME or net/NAME that names a city and none of these stations."""
+    known = set(map(city_key, stations))
+    added: list[dict[str, object]] = []
+    for endpoint in endpoints:
+        kind, _, name = str(endpoint).partition("/")
+        if kind in ("gs", "net") and city_key(name) not in known and (city := find_city(name)) is not None:
+            known.add(city_key(name))
+            added.append({"name": " ".join(name.split()), **city})
+    return added
+
+
+def _lacks_position(station: Mapping[str, object]) -> bool:
+    """Return True if no key looks like a coordinate, not even a misspelt one."""
+    return not any(str(key).startswith(("lat", "lon")) for key in station)

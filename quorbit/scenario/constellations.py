@@ -1,0 +1,150 @@
+"""Named constellations: `constellation = "kuiper"` stands for the `[[shell]]` tables of that system.
+
+Altitudes, inclinations and the numbers of planes and satellites come from the sources below. Most are what an operator
+filed, not what flies. The phasing, the spacing of planes unless it is given, and all links are assumptions.
+"""
+
+from collections.abc import Mapping
+from copy import deepcopy
+from dataclasses import dataclass
+from typing import Any, Final, TypeAlias
+
+from quorbit.example_menu import Example
+from quorbit.scenario.lines import KeyPath
+
+ShellTable: TypeAlias = dict[str, Any]
+ALL_SHELLS: Final = "orbit"
+"""The value of `committee.on` that stands for all shells."""
+_GEOMETRY: Final = ("altitude_km", "inclination_deg", "planes", "satellites_per_plane")
+
+
+@dataclass(frozen=True)
+class NamedConstellation:
+    """The shells of a satellite system, and where their numbers come from."""
+
+    source: str
+    shells: tuple[tuple[float, float, int, int], ...] = ()
+    """The values of `_GEOMETRY` for each shell."""
+    keys: Mapping[str, object] | None = None
+    """Further keys of each shell."""
+    example: str | None = None
+    """The example whose shells and `[network]` keys to take instead."""
+
+    def shell_tables(self) -> list[ShellTable]:
+        """Make the `[[shell]]` tables, named s1, s2 and so on. Each later shell links to the first."""
+        if self.example is not None:
+            shells: Any = Example(self.example).tables["shell"]
+            return _renamed(shells, [f"s{number}" for number in range(1, len(shells) + 1)])
+        return [
+            {"name": f"s{index + 1}", **dict(zip(_GEOMETRY, shell, strict=True)), "phasing": 1, **(self.keys or {})}
+            | ({"links_to": ["s1"]} if index else {})
+            for index, shell in enumerate(self.shells)
+        ]
+
+    def network_keys(self) -> dict[str, object]:
+        """Return the keys of `[network]` that the links of these shells need."""
+        network: Any = {} if self.example is None else Example(self.example).tables["network"]
+        return {key: value for key, value in network.items() if key.startswith("isl_")}
+
+
+def _with_each_shell(name: str, system: NamedConstellation) -> dict[str, NamedConstellation]:
+    singles = (NamedConstellation(system.source, (shell,)) for shell in system.shells)
+    return {name: system} | {f"{name}_shell{number}": single for number, single in enumerate(singles, start=1)}
+
+
+_STARLINK: Final = NamedConstellation(
+    "first generation, as filed in April 2020 (J. McDowell, planet4589.org/astro/starsim/con.html)",
+    ((550, 53.0, 72, 22), (540, 53.2, 72, 22), (570, 70.0, 36, 20), (560, 97.6, 6, 58), (560, 97.6, 4, 43)),
+)
+_HYPATIA: Final = "as filed (Hypatia, github.com/snkas/hypatia, satviz/scripts/visualize_constellation.py)"
+
+CONSTELLATIONS: Final[Mapping[str, NamedConstellation]] = {
+    **_with_each_shell("starlink", _STARLINK),
+    **_with_each_shell(
+        "kuiper", NamedConstellation(_HYPATIA, ((630, 51.9, 34, 34), (610, 42.0, 36, 36), (590, 33.0, 28, 28)))
+    ),
+    **_with_each_shell("telesat", NamedConstellation(_HYPATIA, ((1015, 98.98, 27, 13), (1325, 50.88, 40, 33)))),
+    # In both stars, neighbouring planes are half a slot apart, as in SaVi.
+    "oneweb": NamedConstellation(
+        "the polar shell of filing SAT-MPL-20200526-00062, as SaVi has it; it has no inter-satellite links",
+        ((1200, 87.9, 12, 49),),
+        {"pattern": "walker_star", "plane_spacing_deg": 15.23, "phasing": 6, "isl": "none"},
+    ),
+    "iridium": NamedConstellation(
+        "as deployed, without spares (SaVi, data/iridium-66.tcl)",
+        ((780, 86.4, 6, 11),),
+        {"pattern": "walker_star", "plane_spacing_deg": 31.6, "phasing": 3},
+    ),
+    "starmind": NamedConstellation(
+        "only reported; the shells of the example million/starmind, of which the last is a Starlink shell",
+        example="million/starmind",
+    ),
+}
+CONSTELLATION_TITLES: Final = {
+    name: name.capitalize().replace("_shell", " shell ").replace("Oneweb", "OneWeb") for name in CONSTELLATIONS
+}
+
+
+def expand_constellation(tables: dict[str, object], name: object, lines: Mapping[KeyPath, int]) -> dict[KeyPath, int]:
+    """Write the shells of a named constellation into `tables`, and return the line numbers for the new layout.
+
+    In a file that names a constellation, `[[shell]]` tables change its shells or add others. In any other file the
+    constellation replaces the shells, and takes over their names. An unknown name is left for the reader to report.
+    """
+    written = tables.get("shell", [])
+    if not isinstance(name, str) or name not in CONSTELLATIONS or not _is_array_of_tables(written):
+        tables["constellation"] = name
+        return dict(lines)
+    assert isinstance(written, list)
+    shells = CONSTELLATIONS[name].shell_tables()
+    if tables.pop("constellation", None) is None:
+        shells = _renamed(shells, [shell.get("name", f"s{index + 1}") for index, shell in enumerate(written)])
+        written = []
+    moved = {index: _merge_shell(shells, shell, index) for index, shell in enumerate(written)}
+    tables["shell"] = shells
+    for key, value in CONSTELLATIONS[name].network_keys().items():
+        if isinstance(network := tables.setdefault("network", {}), dict):
+            network.setdefault(key, value)
+    kept = {path: line for path, line in lines.items() if path[:1] != ("shell",)}
+    if ("constellation",) in lines:
+        kept["shell",] = lines["constellation",]
+    for index, target in moved.items():
+        kept |= {("shell", target, *path[2:]): line for path, line in lines.items() if path[:2] == ("shell", index)}
+    return kept
+
+
+def expand_all_shells(committees: list[dict[str, object]], shells: list[dict[str, object]]) -> None:
+    """Replace `on = "orbit"` by the names of all shells, unless a shell has that name."""
+    names = [shell["name"] for shell in shells]
+    for committee in committees if names and ALL_SHELLS not in names else ():
+        if committee.get("on") == ALL_SHELLS:
+            committee["on"] = names if len(names) > 1 else names[0]
+
+
+def _is_array_of_tables(value: object) -> bool:
+    return isinstance(value, list) and all(isinstance(table, dict) for table in value)
+
+
+def _merge_shell(shells: list[ShellTable], written: ShellTable, position: int) -> int:
+    """Apply a table to the shell of its name or position, or append it if it is a new shell. Return its index."""
+    names = [shell.get("name") for shell in shells]
+    if "name" in written:
+        index = names.index(written["name"]) if written["name"] in names else len(shells)
+    else:
+        complete = "file" in written or all(key in written for key in _GEOMETRY)
+        index = len(shells) if complete else min(position, len(shells))
+    if index == len(shells):
+        shells.append({})
+    shells[index].update(written)
+    return index
+
+
+def _renamed(shells: list[ShellTable], names: list[object]) -> list[ShellTable]:
+    """Copy shells, giving the first ones these names, also where other shells link to them."""
+    new = {shell["name"]: name for shell, name in zip(shells, names, strict=False)}
+    copies = deepcopy(shells)
+    for shell in copies:
+        shell["name"] = new.get(shell["name"], shell["name"])
+        if "links_to" in shell:
+            shell["links_to"] = [new.get(name, name) for name in shell["links_to"]]
+    return copies
