@@ -1,8 +1,8 @@
-"""Data kept in orbit: coded columns spread over planes, and clients on the ground who check by samples if all is there.
+"""Data availability in orbit: erasure-coded columns stored on satellites, and sampled by clients on the ground.
 
-A block is cut and coded (Reed-Solomon) into `columns`, of which any `needed` rebuild it. A client that asks for some of
-them at random, and gets them all, may believe that enough are there: Al-Bassam et al., arXiv 1809.09044. Nothing is
-coded here: counting columns answers all this.
+A block is Reed-Solomon coded into `columns`, of which any `needed` rebuild it. A client that receives all of its random
+samples can be confident that the block is available (Al-Bassam et al., arXiv 1809.09044). No data is actually coded
+here, because counting columns is enough.
 """
 
 from __future__ import annotations
@@ -21,15 +21,16 @@ from quorbit.world.build import World
 from quorbit.world.episodes import outages_of
 
 SAMPLES: Final = (8, 16, 30)
-"""Numbers of columns that clients ask for. 8 is what PeerDAS has (EIP-7594)."""
+"""Numbers of columns that a client samples. PeerDAS uses 8 (EIP-7594)."""
 
 _GOLDEN_RATIO: Final = (5**0.5 - 1) / 2
-"""Its multiples, less whole numbers, are as far from each other as can be (Knuth, volume 3, section 6.4)."""
+"""Its multiples modulo 1 are spread as evenly as possible (Knuth, volume 3, section 6.4)."""
 
 
 @dataclass(frozen=True)
 class Coding:
-    """How a block is coded: any `needed` of its `columns` rebuild it. Raises ValueError for numbers that cannot be."""
+    """An erasure code in which any `needed` of `columns` rebuild a block. Raises ValueError unless 0 < needed <=
+    columns."""
 
     needed: int = 64
     columns: int = 128
@@ -40,27 +41,32 @@ class Coding:
 
     @property
     def samples(self) -> tuple[int, ...]:
-        """The numbers of columns that clients ask for; where there are fewer, all."""
+        """The sample sizes to report: `SAMPLES`, capped at the number of columns."""
         return tuple(dict.fromkeys(min(samples, self.columns) for samples in SAMPLES))
 
     def to_spare(self, held: IntArray, left: int) -> int:
-        """How many holders may vanish, whichever they are, if each holds so many of the columns that are left,
-        int64[holder]."""
+        """Return how many holders can fail, in the worst case, without losing the block.
+
+        `held`, int64[holder], counts each holder's columns. `left` is the total number of remaining columns.
+        """
         lost = np.cumsum(np.sort(held)[::-1])
         return int(np.searchsorted(lost, left - self.needed, side="right"))
 
     def fooled(self, samples: int) -> float:
-        """The chance that all samples are answered although one column too few is there to rebuild the block."""
+        """Return the probability that all samples succeed although only `needed` - 1 columns are available."""
         return comb(self.needed - 1, samples) / comb(self.columns, samples)
 
     def column_bytes(self, block_bytes: int) -> int:
-        """The size of a column of a block."""
+        """Return the size of one coded column of a block of `block_bytes`."""
         return -(-block_bytes // self.needed)
 
 
 def orbits_of(constellation: Constellation) -> tuple[IntArray, IntArray]:
-    """All planes, int64[p, 2] with the shell's number and their own, and the place there of each satellite's, int64[n]:
-    `NOWHERE` for those in none."""
+    """Number the planes of all shells. Returns their (shell, plane) pairs, int64[p, 2], and each satellite's row in
+    them.
+
+    A satellite that is in no plane gets `NOWHERE`.
+    """
     settled = constellation.plane_of != NO_PLANE
     orbits = np.column_stack((constellation.shell_of, constellation.plane_of))[settled]
     found, number = np.unique(orbits, axis=0, return_inverse=True)
@@ -70,9 +76,9 @@ def orbits_of(constellation: Constellation) -> tuple[IntArray, IntArray]:
 
 
 def holders(constellation: Constellation, columns: int) -> IntArray:
-    """The satellite that holds each column, int64[column]: spread evenly over the planes, and over the Earth.
+    """Return the satellite that stores each column, int64[column], spread evenly over and within the planes.
 
-    Satellites that fly in no plane hold nothing, unless none does.
+    Satellites outside any plane are used only if there are no planes.
     """
     orbit_of = orbits_of(constellation)[1]
     satellites = np.argsort(orbit_of, kind="stable")
@@ -85,7 +91,7 @@ def holders(constellation: Constellation, columns: int) -> IntArray:
 
 
 def columns_left(world: World, coding: Coding, at_s: float) -> IntArray:
-    """The satellites whose columns are there at a time, as no outage has struck them."""
+    """Return the holder of each column that is still available at `at_s`, omitting satellites in an outage."""
     assert world.constellation is not None, "satellites keep the data"
     found = holders(world.constellation, coding.columns)
     now_ns = round(at_s * SECOND_NS)
@@ -95,8 +101,8 @@ def columns_left(world: World, coding: Coding, at_s: float) -> IntArray:
 
 
 def data_in_orbit(world: World, coding: Coding, at_s: float) -> dict[str, object]:
-    """What `quorbit sky --data` shows, fit for JSON: rows for clients and for numbers of samples, and how many of all
-    planes may vanish, whichever they are, before data is lost."""
+    """Compute the JSON data of `quorbit sky --data`: rows per client and per sample size, and the tolerated plane
+    failures."""
     assert world.constellation is not None, "satellites keep the data"
     orbits, orbit_of = orbits_of(world.constellation)
     left = columns_left(world, coding, at_s)
@@ -114,10 +120,10 @@ def data_in_orbit(world: World, coding: Coding, at_s: float) -> dict[str, object
 
 
 def client_rows(world: World, coding: Coding, at_s: float) -> Iterator[dict[str, object]]:
-    """A row for each ground station: how many columns can be reached from there, and the median time in ms until all
-    samples have come, over all choices of samples; None if half of them or more meet a column that cannot be reached.
+    """Yield a row per ground station: its reachable columns, and the median time in ms to receive all samples.
 
-    Samples are asked for at once. What all of them weigh comes down the client's own link.
+    The median is over all choices of samples. It is None if at least half of them include an unreachable column.
+    Samples are requested in parallel and share the client's downlink.
     """
     assert world.constellation is not None, "columns are kept by satellites"
     places = [world.constellation.endpoints[satellite] for satellite in holders(world.constellation, coding.columns)]
@@ -139,7 +145,8 @@ def client_rows(world: World, coding: Coding, at_s: float) -> Iterator[dict[str,
 
 
 def _median_of_slowest_ms(taken_ns: FloatArray, samples: int) -> float | None:
-    """The median of the longest of some times, drawn without putting back."""
+    """Return the median of the maximum of `samples` times drawn from `taken_ns` without replacement; None if
+    infinite."""
     count = len(taken_ns)
     rank = next(rank for rank in range(samples, count + 1) if 2 * comb(rank, samples) >= comb(count, samples))
     median_ns = float(np.sort(taken_ns)[rank - 1])
@@ -147,7 +154,7 @@ def _median_of_slowest_ms(taken_ns: FloatArray, samples: int) -> float | None:
 
 
 def sample_rows(coding: Coding, block_bytes: int) -> Sequence[dict[str, object]]:
-    """For each number of samples what a client can believe, and what it costs in bytes."""
+    """Return a row per sample size: the probability of accepting an unavailable block, and the bytes downloaded."""
     return [
         {"samples": samples, "fooled": coding.fooled(samples), "bytes": samples * coding.column_bytes(block_bytes)}
         for samples in coding.samples

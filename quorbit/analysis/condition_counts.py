@@ -1,4 +1,4 @@
-"""How many satellites, and members among them, meet each condition of the orbit: darkness, radiation."""
+"""Count the satellites and replicas that are in each orbital condition, such as eclipse or strong radiation."""
 
 from collections.abc import Sequence
 from typing import Final
@@ -11,18 +11,21 @@ from quorbit.network.space.constellation import Propagator
 from quorbit.world.build import World
 
 STEP_S: Final = 60.0
-"""Time between two counts; where the run is long, they are further apart."""
+"""Preferred interval between counts. Long runs use a larger one."""
 ENOUGH_TIMES: Final = 30
 MOST_LOOKS: Final = 200_000
-"""Number of satellites that are looked at in all these counts together, if `ENOUGH_TIMES` do not need more."""
+"""Limit on satellites times sampled instants, unless that would leave fewer than `ENOUGH_TIMES` instants."""
 MOST_MEMBER_LOOKS: Final = 1_000_000
-"""The same for members, whose quorum depends on short peaks: a day of 700 members is counted every `STEP_S`."""
+"""Limit on replicas times sampled instants. It is higher because short peaks can break a quorum: 700 replicas are
+sampled every `STEP_S` for a day."""
 MOST_MEMBER_TIMES: Final = 5_000
 
 
 def condition_rows(world: World, at_s: float, until_s: float) -> Sequence[dict[str, object]]:
-    """A row for each condition, fit for JSON: satellites and members that meet it at a time, and the least and most of
-    them at once from the start until `until_s`. Without satellites there is none."""
+    """Return a JSON row per condition: the satellites and replicas in it at `at_s`, and their extremes up to `until_s`.
+
+    Returns no rows if the network has no satellites.
+    """
     constellation = world.constellation
     if constellation is None:
         return []
@@ -30,7 +33,7 @@ def condition_rows(world: World, at_s: float, until_s: float) -> Sequence[dict[s
     members = np.array([satellite for satellite in found if satellite is not None], dtype=np.int64)
     times_s = [at_s, *_times_s(until_s, min(MOST_MEMBER_TIMES, MOST_LOOKS // len(constellation)))]
     counts = _count(constellation, members, times_s)
-    # Members are few, so they can be counted by themselves, and more often than a large constellation.
+    # Replicas are few, so they can be sampled separately and more often than a large constellation.
     finer_s = _times_s(until_s, min(MOST_MEMBER_TIMES, MOST_MEMBER_LOOKS // len(members))) if len(members) else []
     finer = {}
     if len(finer_s) >= len(times_s):

@@ -1,6 +1,6 @@
-"""Cuts: the fewest parts of a network that must fail before no quorum hangs together.
+"""Minimum cuts: the fewest failure domains that must fail so that no quorum remains connected.
 
-A part is a domain, such as an orbital plane: whatever fails with it. Nothing here knows what the domains are.
+A domain is a set of nodes that fail together, such as an orbital plane. This module sees only their numbers.
 """
 
 from __future__ import annotations
@@ -15,20 +15,20 @@ import numpy as np
 from quorbit.network.arrays import NOWHERE, BoolArray, IntArray
 
 MOST_EXACT: Final = 200
-"""Number of domains up to which the smallest cut is looked for; where there are more, there are bounds."""
+"""Largest number of domains for which the minimum cut is searched. Above it, only bounds are computed."""
 MOST_CONNECTED: Final = 1000
-"""Number of domains up to which it is counted how well they hang together, which takes minutes for some thousand."""
+"""Largest number of relay nodes for which node connectivity is computed. A few thousand would take minutes."""
 MOST_STEPS: Final = 50
-"""Number of branches after which the search gives up. Time would end it elsewhere on each machine."""
+"""Branch limit of the integer-programming solver. A time limit would give different results on different machines."""
 
 
 @dataclass(frozen=True, eq=False)
 class VotingGraph:
-    """Places with votes, and the links between them.
+    """An undirected graph of network nodes with their votes, and the size of a quorum.
 
-    `links`   int64[k, 2], pairs of places
-    `relays`  bool[place], false for those that pass on nothing, and only speak for themselves
-    `votes`   int64[place]
+    - `links`: int64[k, 2], pairs of nodes
+    - `relays`: bool[node], false for nodes that do not forward messages
+    - `votes`: int64[node]
     """
 
     links: IntArray
@@ -37,9 +37,9 @@ class VotingGraph:
     quorum: int
 
     def together(self, down: BoolArray) -> BoolArray:
-        """The places, bool[place], that hang together with the most votes where those in `down` have failed.
+        """Return a mask of the connected group with the most votes, after the nodes in the mask `down` have failed.
 
-        A place that passes on nothing may hear several parts, and can lead all of them: what it collects is enough.
+        A non-relaying node that is linked to several components can collect the votes of all of them as their leader.
         """
         from scipy.sparse import coo_array
         from scipy.sparse.csgraph import connected_components
@@ -49,7 +49,7 @@ class VotingGraph:
         inner = links[self.relays[links].all(axis=1)]
         joined = coo_array((np.ones(len(inner)), tuple(inner.T)), shape=(count, count))
         part = connected_components(joined, directed=False)[1]
-        # Places that pass on nothing count in every part that they reach.
+        # A non-relaying node counts in every component that it is linked to.
         leaf, relay = self.ends()
         heard = ~(down[leaf] | down[relay])
         reached = np.unique(np.column_stack((leaf[heard], part[relay[heard]])), axis=0).astype(np.int64)
@@ -71,8 +71,11 @@ class VotingGraph:
         return found & ~down
 
     def in_play(self) -> BoolArray:
-        """The places, bool[place], that count for a cut: all that links join to a quorum, over whatever places; where
-        there is none, those that hang together with the most votes."""
+        """Return a mask of the nodes that matter for a cut: those joined to a quorum by any path, even through
+        non-relays.
+
+        If no quorum is connected, return the connected group with the most votes.
+        """
         from scipy.sparse import coo_array
         from scipy.sparse.csgraph import connected_components
 
@@ -86,19 +89,20 @@ class VotingGraph:
         return found
 
     def ends(self) -> tuple[IntArray, IntArray]:
-        """The links that end at a place which passes on nothing: these places, and the relays at their other ends."""
+        """Return the links that have a non-relaying end, as two arrays: those ends, and the nodes at the other ends."""
         outer = self.links[~self.relays[self.links].all(axis=1)]
         turned: IntArray = np.where(self.relays[outer[:, :1]], outer[:, ::-1], outer)
         return turned[:, 0], turned[:, 1]
 
     def among(self, places: BoolArray) -> VotingGraph:
-        """The same with some of the places alone, bool[place], which are numbered anew."""
+        """Return the subgraph of the nodes in the mask `places`, renumbered from 0."""
         links = self.links[places[self.links].all(axis=1)]
         number = np.cumsum(places) - 1
         return VotingGraph(number[links], self.relays[places], self.votes[places], self.quorum)
 
     def merged(self, domain_of: IntArray) -> tuple[VotingGraph, IntArray]:
-        """The same with one place for relays of one domain that hang together, and the domain of each such place."""
+        """Contract connected relays of the same domain into single nodes. Returns the new graph and each
+        node's domain."""
         from scipy.sparse import coo_array
         from scipy.sparse.csgraph import connected_components
 
@@ -115,14 +119,18 @@ class VotingGraph:
 
 @dataclass(frozen=True)
 class Cut:
-    """Domains without which no quorum hangs together, and how many it takes `at_least`: so many if that is exact."""
+    """A set of domains whose failure disconnects every quorum, and a lower bound `at_least` on the size of such sets.
+
+    The cut is minimal if its size equals the bound.
+    """
 
     domains: tuple[int, ...]
     at_least: int
 
 
 def fullest(held: IntArray, wanted: int) -> tuple[int, ...] | None:
-    """The fewest domains that hold so many votes together, int64[domain]; None if all of them hold fewer."""
+    """Return the fewest domains whose votes, `held`, add up to at least `wanted`, or None if all together
+    have fewer."""
     if wanted <= 0:
         return ()
     order = np.argsort(-held, kind="stable")
@@ -131,12 +139,13 @@ def fullest(held: IntArray, wanted: int) -> tuple[int, ...] | None:
 
 
 def smallest_cut(graph: VotingGraph, domain_of: IntArray, count: int) -> Cut | None:
-    """The fewest of `count` domains without which no quorum hangs together; None if there is one without all of them.
+    """Find the fewest of `count` domains whose failure leaves no connected quorum; None if a quorum survives them all.
 
-    `domain_of` is int64[place], `NOWHERE` for those that never fail. Each cut is checked by looking at what is left.
+    `domain_of` gives each node's domain, or `NOWHERE` for a node that never fails. Each cut is verified on the
+    remaining graph.
     """
     graph, domain_of = graph.merged(domain_of)
-    # Whoever is cut off already counts for nothing.
+    # Ignore nodes that are already disconnected.
     there = graph.in_play()
     graph, domain_of = graph.among(there), domain_of[there]
 
@@ -150,7 +159,7 @@ def smallest_cut(graph: VotingGraph, domain_of: IntArray, count: int) -> Cut | N
         return None
     held = np.zeros(count + 1, dtype=np.int64)
     np.add.at(held, domain_of, graph.votes)  # those in no domain come last
-    # Without the votes of a third there is no quorum, however well the others hang together.
+    # Upper bound: removing enough votes prevents a quorum, however well the rest is connected.
     best = fullest(held[:count], int(graph.votes.sum()) - graph.quorum + 1) or tuple(range(count))
     at_least = min(len(best), _connectivity(graph, domain_of))
     if count > MOST_EXACT:
@@ -162,7 +171,7 @@ def smallest_cut(graph: VotingGraph, domain_of: IntArray, count: int) -> Cut | N
         at_least += 1
     if at_least < len(best):
         better, needed = _programme(graph, domain_of, count)
-        if better is not None and not halts(better):  # a station hears both sides
+        if better is not None and not halts(better):  # a station is linked to both sides
             failing = set(best) | set(better)
             for domain in sorted(failing, key=set(better).__contains__):
                 if halts(failing - {domain}):
@@ -174,7 +183,7 @@ def smallest_cut(graph: VotingGraph, domain_of: IntArray, count: int) -> Cut | N
 
 
 def _connectivity(graph: VotingGraph, domain_of: IntArray) -> int:
-    """A number of domains that every cut needs which leaves a quorum, but lays it apart."""
+    """Return a lower bound on the domains in a cut that disconnects the voters, as opposed to removing their votes."""
     import networkx as nx
 
     inner = graph.relays[graph.links].all(axis=1)
@@ -189,23 +198,25 @@ def _connectivity(graph: VotingGraph, domain_of: IntArray) -> int:
 
 
 def _programme(graph: VotingGraph, domain_of: IntArray, count: int) -> tuple[tuple[int, ...] | None, int]:
-    """The smallest cut as an integer programme: the best one found, and how many domains every cut needs.
+    """Solve the minimum cut as an integer programme. Returns the best cut found, or None, and a lower bound on its
+    size.
 
-    A cut halts a committee if the places that are left can be laid on two sides, with no link between them and no
-    quorum on either. The unknowns are 0 or 1: for each domain if it fails, and for each place and side if it is there.
-    A cut that takes no votes and leaves exactly a third of them in each of three parts is not found. Nor is it
-    looked at if a place that passes on nothing hears both sides, so that cuts may need more domains than this.
+    The surviving nodes must split into two sides with no link between them and no quorum on either. Binary variables
+    say whether each domain fails, and whether each node is on each side.
+
+    A cut that removes no votes and leaves exactly a third in each of three parts is not found. The model also ignores
+    that a non-relaying node can collect votes from both sides, so a real cut may need more domains.
     """
     from scipy.optimize import Bounds, LinearConstraint, milp
     from scipy.sparse import coo_array
 
     places = len(graph.votes)
-    unknowns = count + 1 + 2 * places  # one domain more, which never fails, for places that are in none
+    unknowns = count + 1 + 2 * places  # an extra domain that never fails holds the nodes without one
     fails = np.where(domain_of == NOWHERE, count, domain_of)
     sides = [count + 1 + side * places + np.arange(places) for side in (0, 1)]
 
     def rule(low: float, high: float, *terms: tuple[IntArray, float]) -> LinearConstraint:
-        """Sums of unknowns that lie between two numbers; each term has a column for each sum."""
+        """Build the constraints low <= sum <= high. Each term is (its variable in each sum, coefficient)."""
         rows = np.tile(np.arange(len(terms[0][0])), len(terms))
         columns = np.concatenate([column for column, _ in terms])
         values = np.repeat([value for _, value in terms], len(terms[0][0]))
@@ -214,7 +225,7 @@ def _programme(graph: VotingGraph, domain_of: IntArray, count: int) -> tuple[tup
 
     relays, inner = np.flatnonzero(graph.relays), graph.relays[graph.links].all(axis=1)
     one, other = graph.links[inner].T
-    leaf, relay = graph.ends()  # places that pass on nothing may hear both sides
+    leaf, relay = graph.ends()  # non-relaying nodes may be on both sides
     scale = min(1.0, 1e6 / graph.votes.sum())  # stakes in lamports are too large for the solver
     rules = [rule(1, 1, (fails[relays], 1), *((side[relays], 1) for side in sides))]
     for here, there in (sides, sides[::-1]):

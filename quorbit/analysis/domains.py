@@ -1,6 +1,6 @@
-"""Failure domains: which parts of a network fail together, and how few of them halt a committee or lose its data.
+"""Failure domains: the parts of a network that fail together, and how few of them stop the chain or lose its data.
 
-To divide a network in another way, write a function that returns `Domains`, and put it into `DOMAINS`.
+To add a kind of domain, write a function that returns `Domains`, and add it to `DOMAINS`.
 """
 
 from __future__ import annotations
@@ -34,19 +34,19 @@ from quorbit.world.plans import plan_of
 from quorbit.world.run_settings import committee_of
 
 SLAB_KM: Final = 50.0
-"""Planes that fly less than this above the lowest of them share an altitude. In SpaceX's filing for data centres
-(SAT-LOA-20260108-00016) a shell is up to so deep."""
+"""Thickness of an altitude domain, measured up from its lowest plane. Shells in SpaceX's filing for data centres
+(SAT-LOA-20260108-00016) are up to this thick."""
 MOST_LOOKS: Final = 200
-"""Number of changes of the network up to which it is looked at whether a cut still halts the committee."""
+"""Maximum number of network changes at which a cut is checked for still stopping the chain."""
 
 
 @dataclass(frozen=True, eq=False)
 class Domains:
-    """Parts of a network that fail together, by number.
+    """A division of a network into numbered failure domains.
 
-    `targets`     the names by which faults know what is in each
-    `satellites`  int64[satellite], the domain of each, `NOWHERE` for those in none
-    `stations`    the domain of ground stations by their names; those that are not there are in none
+    - `targets`: for each domain, the fault targets that select it
+    - `satellites`: int64[satellite], each satellite's domain, or `NOWHERE`
+    - `stations`: the domain of each ground station by name; stations without an entry are in none
     """
 
     targets: Sequence[tuple[str, ...]]
@@ -54,11 +54,11 @@ class Domains:
     stations: Mapping[str, int] = field(default_factory=dict)
 
     def named(self, domains: Sequence[int]) -> list[str]:
-        """The names by which faults know what is in some of them."""
+        """Return the fault targets that select the given domains."""
         return [name for domain in domains for name in self.targets[domain]]
 
     def of_places(self, plan: OrbitDelays) -> IntArray:
-        """The domain of each node of a plan, int64[node]."""
+        """Return the domain of each routing node of `plan`, int64[node]."""
         on_ground = islice(plan.node_names, len(self.satellites), None)
         stations = [self.stations.get(name.partition("/")[2], NOWHERE) for name in on_ground]
         return np.concatenate((self.satellites, np.array(stations, dtype=np.int64)))
@@ -83,11 +83,11 @@ def _altitudes(plan: OrbitDelays, scenario: Scenario) -> Domains:
             slabs, lowest_km = slabs + 1, altitude_km[orbit]
         slab_of[orbit] = slabs - 1
     targets = [_in_short(constellation, orbits, slab_of == slab) for slab in range(slabs)]
-    return Domains(targets, np.append(slab_of, NOWHERE)[orbit_of])  # those in no plane have the last place
+    return Domains(targets, np.append(slab_of, NOWHERE)[orbit_of])  # NOWHERE (-1) indexes the appended entry
 
 
 def _altitudes_km(constellation: Constellation) -> FloatArray:
-    """The mean altitude of each satellite, float64[n]."""
+    """Return the mean altitude of each satellite, float64[n]."""
     found: list[FloatArray] = []
     for shell, planes in zip(constellation.shells, constellation.planes, strict=True):
         if isinstance(shell, WalkerShell):
@@ -98,7 +98,8 @@ def _altitudes_km(constellation: Constellation) -> FloatArray:
 
 
 def _in_short(constellation: Constellation, orbits: IntArray, chosen: BoolArray) -> tuple[str, ...]:
-    """Names for some of all planes: those of a shell have one if they are all chosen."""
+    """Return fault targets for the `chosen` planes. A shell whose planes are all chosen gets the single target
+    shell/NAME."""
     names: list[str] = []
     for number, shell in enumerate(constellation.shells):
         own = orbits[:, 0] == number
@@ -115,7 +116,7 @@ def _shells(plan: OrbitDelays, scenario: Scenario) -> Domains:
 
 
 def _operators(plan: OrbitDelays, scenario: Scenario) -> Domains:
-    """Shells and stations by who runs them; those for which the scenario does not say so have one operator."""
+    """Group shells and stations into one domain per operator. Those without an operator share one domain."""
     stations = _speaking(plan, scenario)
     names = {f"shell/{table.name}": table.operator for table in scenario.shell}
     names |= {f"gs/{table.name}": table.operator for table in stations}
@@ -135,7 +136,7 @@ def _stations(plan: OrbitDelays, scenario: Scenario) -> Domains:
 
 
 def _speaking(plan: OrbitDelays, scenario: Scenario) -> list[GroundStationTable]:
-    """The ground stations that vote or relay."""
+    """Return the ground stations that host replicas or relay traffic."""
     speaking = {station.name for station in plan.topology.stations}
     return [table for table in scenario.ground_station if table.name in speaking]
 
@@ -147,26 +148,25 @@ DOMAINS: Final[dict[str, Callable[[OrbitDelays, Scenario], Domains]]] = {
     "operators": _operators,
     "stations": _stations,
 }
-"""All ways to divide a network, by what their parts are called."""
+"""The functions that divide a network into failure domains, by kind of domain."""
 
 
 def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatched) -> list[dict[str, object]]:
-    """A row for each way to divide the network, fit for JSON; ways that give no parts are left out.
+    """Return a JSON row for each kind of failure domain that the network has, with these keys:
 
-    `hold_a_third`   how many hold so many votes that the others are no quorum; None if all of them hold fewer
-    `cut_at_least`,  the fewest without which no quorum hangs together lie between these; None if there is a quorum
-    `cut_at_most`    without all of them
-    `cut`            names that faults have for those of a cut that is as large as `cut_at_most`
-    `cut_until_s`    when a quorum hangs together again during the run, because satellites move on or replicas come
-                     back; None if it never does
-    `data_survives`  how many may vanish, whichever they are, before coded data is lost
+    - `hold_a_third`: the fewest domains whose votes are needed for any quorum; None if all together hold too few
+    - `cut_at_least`, `cut_at_most`: bounds on the fewest domains whose failure leaves no connected quorum; None if a
+      quorum survives them all
+    - `cut`: the fault targets of a cut of size `cut_at_most`
+    - `cut_until_s`: when a quorum is connected again, as satellites move or replicas restart; None if not during the
+      run
+    - `data_survives`: how many domains can fail, in the worst case, without losing coded data
 
-    Where blocks are mined there is no quorum to lose: those about one are None then. Where messages wait for contacts,
-    links are those of the following day (see `NetworkModel.connectivity`).
-
-    Raises ValueError if members do not speak through satellites.
+    Mining protocols have no quorum, so their quorum values are None. With store-and-forward, the links are those of the
+    following day (see `NetworkModel.connectivity`). Raises ValueError if the replicas do not communicate through
+    satellites.
     """
-    # Clients have places in the world's own plan, and no votes.
+    # The world's own delay map includes clients, which have no votes.
     world = world.over(world.plan_between(world.plan.endpoints))
     plan, scenario = world.network.orbits, world.scenario
     if plan is None or not plan.endpoints:
@@ -221,15 +221,18 @@ def _stakes(committee: Committee) -> IntArray:
 
 
 def _stops(world: World) -> Iterator[Episodes]:
-    """The episodes of each fault that stops replicas."""
+    """Yield the episodes of each fault that stops replicas."""
     for fault, episodes in zip(world.scenario.fault, world.episodes, strict=True):
         if FAULTS[fault.kind].stops_nodes:
             yield episodes
 
 
 def _halted_until_s(world: World, committee: Committee, down: BoolArray, at_s: float) -> float | None:
-    """When a quorum hangs together again after the places in `down`, bool[place], have failed at a time, and the others
-    have chosen their links anew: that time itself if they halt nobody, None if it is not before the end of the run."""
+    """Return when a quorum is first connected after the nodes in the mask `down` fail at `at_s` and links are
+    reconfigured.
+
+    Returns `at_s` if the failure does not stop the chain, and None if no recovery is found before the end of the run.
+    """
     scenario, at_ns = world.scenario, round(at_s * SECOND_NS)
     mesh = world.network.mesh()
     outage = Outage(at_ns, None, frozenset(mesh.node_names[place] for place in np.flatnonzero(down).tolist()))
@@ -250,20 +253,20 @@ def _halted_until_s(world: World, committee: Committee, down: BoolArray, at_s: f
 
 
 def _held(domain_of: IntArray, count: int, amount: IntArray | int = 1) -> IntArray:
-    """The sum of an amount over each domain, int64[domain]."""
+    """Sum a per-item `amount` by domain, int64[count]. Items in no domain are ignored."""
     held = np.zeros(count + 1, dtype=np.int64)
     np.add.at(held, domain_of, amount)  # those in no domain come last
     return held[:count]
 
 
 def voting_graph(network: NetworkModel, votes: IntArray, quorum: int, at_s: float) -> VotingGraph:
-    """Build the graph of a network's nodes, with their votes out of int64[replica] and the links usable at a time."""
+    """Build the graph of the links usable at `at_s`, with each replica's `votes` assigned to its node."""
     mesh = network.mesh()
     held = np.zeros(len(mesh.node_names), dtype=np.int64)
     np.add.at(held, mesh.senders, votes)
     relays = np.ones(len(held), dtype=np.bool_)
     relays[mesh.senders[mesh.senders != mesh.receivers]] = False
-    # A place that does not relay has a node that sends and one that receives: here it is the first alone.
+    # A non-relaying endpoint has a sending and a receiving node. Merge them into the sending one.
     place = np.arange(len(held))
     place[mesh.receivers] = mesh.senders
     links = np.unique(np.sort(place[network.connectivity(round(at_s * SECOND_NS))], axis=1), axis=0)

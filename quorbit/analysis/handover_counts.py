@@ -1,4 +1,4 @@
-"""Handovers and acquisitions, counted over the times at which links are chosen."""
+"""Count ground-link handovers and ISL acquisitions over a network's reconfigurations."""
 
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
@@ -9,13 +9,13 @@ from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.links import Topology
 
 MOST_UNSEEN: Final = 2000
-"""Greatest number of choices of links that a result looks at again: about 10 s of work for a shell of Starlink."""
+"""Maximum number of reconfigurations computed only for the report: about 10 s of work for a Starlink shell."""
 
 
 def turns_until(network: NetworkModel, until_ns: int) -> dict[int, ReconfigurationCounts] | None:
-    """What each choice of links after the start brought that was not there before, by its time.
+    """Return the handovers and acquisitions of each reconfiguration up to `until_ns`, keyed by time.
 
-    None without satellites, and where a run passed by more than `MOST_UNSEEN` choices without asking for a route.
+    Returns None without satellites, or if more than `MOST_UNSEEN` reconfigurations would still have to be computed.
     """
     plan = network.orbits
     if plan is None or plan.handover.unseen(until_ns) > MOST_UNSEEN:
@@ -24,7 +24,7 @@ def turns_until(network: NetworkModel, until_ns: int) -> dict[int, Reconfigurati
 
 
 def lasers_at_start(network: NetworkModel) -> int | None:
-    """Number of laser links that are chosen at the start; None without satellites."""
+    """Return the number of inter-satellite links at the start, or None without satellites."""
     return None if network.orbits is None else len(network.orbits.handover.lasers(0).pairs)
 
 
@@ -34,11 +34,10 @@ def handover_rows(
     until_ns: int,
     each: Callable[[Sequence[int]], Iterable[int]] = iter,
 ) -> list[dict[str, float | None]]:
-    """The row that `quorbit sky` prints for all stations of a topology; none where links are never chosen anew.
+    """Return the single row of handover statistics for `quorbit sky`, or no row if links are never reconfigured.
 
-    An acquisition takes a laser at both ends and counts for both satellites. The mean hold is the time that all
-    lasers together were chosen, by the number of acquisitions. `each` goes through the times of the choices, and may
-    tell somebody how many are done.
+    An acquisition counts for the satellites at both ends. `mean_hold_s` is the total ISL time divided by the number of
+    acquisitions. `each` wraps the loop over reconfigurations, and may report progress.
     """
     if topology is None or network.orbits is None:
         return []
@@ -47,7 +46,7 @@ def handover_rows(
     if not times_ns:
         return []
     for at_ns in each([0, *times_ns]):
-        handover.links(at_ns)  # each notes what is new against the one before
+        handover.links(at_ns)  # records the changes since the previous reconfiguration
     turns = handover.turns(times_ns[-1])
     spent_s = times_ns[-1] / SECOND_NS
     handovers = sum(turn.handovers for turn in turns)

@@ -1,4 +1,4 @@
-"""The network as a graph, for people and for the tools they like: networkx objects, GraphML files."""
+"""Export the network as a networkx graph or a GraphML file."""
 
 from __future__ import annotations
 
@@ -24,15 +24,14 @@ _EARTH = 399
 
 
 def link_graph(topology: Topology, at_s: float, links: Links | None = None) -> nx.Graph:
-    """Satellites, stations and the links between them `at_s` seconds after the start.
+    """Build the graph of satellites, stations and links `at_s` seconds after the start.
 
-    These are `links`, such as `World.links_at` gives; when left out, those that would be chosen then for the first
-    time.
+    `links` may come from `World.links_at`. By default, links are chosen afresh for that time.
 
-    Nodes carry `kind` ("satellite" or "station") and their place on or above WGS84: `longitude_deg`, `latitude_deg` and
-    `altitude_km`. A satellite has its `plane` as faults call it, such as plane/s1/4, unless it flies in none. Edges
-    carry `kind` ("ISL" or "GSL"), `length_km` and `delay_ms`: light, and for a ground link the access delay of its
-    station. Satellites that cannot be flown at that time are left out.
+    Nodes have `kind` ("satellite" or "station") and WGS84 `longitude_deg`, `latitude_deg` and `altitude_km`. A
+    satellite in a plane also has `plane`, a fault target such as plane/s1/4. Edges have `kind` ("ISL" or "GSL"),
+    `length_km` and `delay_ms`, which is the propagation delay plus any access delay of the station. Satellites for
+    which SGP4 fails are left out.
     """
     links = topology.links_at(at_s) if links is None else links
     satellites = topology.constellation.endpoints
@@ -56,7 +55,7 @@ def link_graph(topology: Topology, at_s: float, links: Links | None = None) -> n
 
 
 def _flying(constellation: Constellation, at_s: float) -> Iterator[tuple[str, dict[str, float | str]]]:
-    """Each satellite with its place and its plane."""
+    """Yield (endpoint, node attributes) for each satellite that has a position at `at_s`."""
     position_km = constellation.positions_itrs_km(at_s).T
     time = constellation.epoch.skyfield_time(at_s)
     still = Velocity(km_per_s=np.zeros_like(position_km))
@@ -73,7 +72,7 @@ def _flying(constellation: Constellation, at_s: float) -> Iterator[tuple[str, di
 
 
 def station_place(station: GroundStation) -> dict[str, float]:
-    """The place of a station, as the nodes of a graph carry it."""
+    """Return a station's longitude, latitude and altitude as graph node attributes."""
     return _place(station.longitude_deg, station.latitude_deg, station.altitude_m / 1000)
 
 

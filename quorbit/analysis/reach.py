@@ -1,4 +1,4 @@
-"""When a block from one place has arrived at every satellite: along the links of a moment, and for light alone."""
+"""Block propagation times from one endpoint to all satellites: over the actual links, and at the speed of light."""
 
 from __future__ import annotations
 
@@ -18,16 +18,17 @@ from quorbit.scenario.places import ORBIT, place_of
 from quorbit.world.build import World
 
 SHARES: Final = {"t50_ms": 0.5, "t90_ms": 0.9, "t99_ms": 0.99, "t100_ms": 1.0}
-"""Shares of all satellites, by the name of the time at which they have a block."""
+"""The fraction of satellites that defines each reported propagation time."""
 LASERS: Final = "lasers"
 LIGHT: Final = "light alone"
 
 
 @dataclass(frozen=True, eq=False)
 class Arrivals:
-    """An empty block on its way from one place to all satellites, int64[n] each; `UNREACHABLE` where it never arrives.
+    """Delays and hop counts of an empty block from one endpoint to each satellite, int64[n]. No route gives
+    `UNREACHABLE`.
 
-    `light_ns` is the time of light on the shortest way round the air: no laser is faster.
+    `light_ns` is the lower bound: the propagation delay on the shortest path that avoids the atmosphere.
     """
 
     delay_ns: IntArray
@@ -35,12 +36,12 @@ class Arrivals:
     light_ns: IntArray
 
     def among(self, satellites: IntArray) -> Arrivals:
-        """The same for some of the satellites."""
+        """Return the arrivals at the given satellites only."""
         return Arrivals(self.delay_ns[satellites], self.hops[satellites], self.light_ns[satellites])
 
 
 def plan_from(world: World, names: Sequence[str]) -> OrbitDelays:
-    """The plan from these places. Raises ValueError for one that is not in the network or does not speak through
+    """Build the delay map for the endpoints `names`. Raises ValueError if one is unknown or is not served by
     satellites."""
     plan = world.over(world.plan_between(names)).network.orbits
     if plan is None:
@@ -49,8 +50,10 @@ def plan_from(world: World, names: Sequence[str]) -> OrbitDelays:
 
 
 def everywhere_ms(world: World, replica: int, at_ns: int) -> float | None:
-    """The least time in ms from a replica to the last satellite; None where all satellites are replicas or none is,
-    where messages wait for contacts, and where there is no way to some."""
+    """Return the zero-load delay in ms from `replica` to the farthest satellite.
+
+    Returns None if all satellites or none are replicas, with store-and-forward, or if a satellite is unreachable.
+    """
     plan, constellation = world.network.orbits, world.constellation
     in_orbit = sum(place_of(endpoint) == ORBIT for endpoint in set(world.plan.endpoints))
     waits = world.network.contacts is not None
@@ -62,7 +65,7 @@ def everywhere_ms(world: World, replica: int, at_ns: int) -> float | None:
 
 
 def arrivals(plan: OrbitDelays, at_s: float) -> Iterator[Arrivals]:
-    """The arrivals from each endpoint of a plan."""
+    """Yield, for each endpoint of `plan`, the delays to all satellites at `at_s`."""
     constellation = plan.topology.constellation
     mesh, satellites_km = plan.mesh(round(at_s * SECOND_NS)), constellation.positions_itrs_km(at_s)
     ground_km = positions_itrs_km(plan.topology.stations)
@@ -71,16 +74,16 @@ def arrivals(plan: OrbitDelays, at_s: float) -> Iterator[Arrivals]:
         delay_ns, hops = mesh.ways.arrivals(node)
         here_km = satellites_km[node] if node < len(constellation) else ground_km[node - len(constellation)]
         light_km = round_the_earth_km(here_km, satellites_km, lowest_km)
-        flying = np.isfinite(light_km)  # element sets end when a satellite does
+        flying = np.isfinite(light_km)  # NaN for satellites that have decayed
         light_ns = np.where(flying, propagation_ns(np.where(flying, light_km, 0.0)), UNREACHABLE)
         yield Arrivals(delay_ns[: len(constellation)], hops[: len(constellation)], light_ns)
 
 
 def round_the_earth_km(here_km: FloatArray, there_km: FloatArray, lowest_km: float) -> FloatArray:
-    """The length of the shortest way from one place to others, float64[n], that stays outside a sphere.
+    """Return the length of the shortest path from `here_km` to each of `there_km` outside the sphere of radius
+    `lowest_km`.
 
-    Where the sphere is between them it is two tangents and an arc. From inside the air, the sphere is as low as the
-    place itself.
+    If the sphere is in between, the path is two tangents and an arc. If `here_km` is inside, the sphere shrinks to it.
     """
     radius_km, radii_km = float(np.linalg.norm(here_km)), np.linalg.norm(there_km, axis=1)
     lowest_km = min(lowest_km, radius_km)
@@ -93,8 +96,10 @@ def round_the_earth_km(here_km: FloatArray, there_km: FloatArray, lowest_km: flo
 
 
 def times_ms(delay_ns: IntArray) -> dict[str, float | None]:
-    """Times by which half of the satellites, 90 %, 99 % and all have a block: nearest ranks over all of them; None if
-    too few ever do."""
+    """Return the times by which 50, 90, 99 and 100 % of all satellites have received a block (nearest rank).
+
+    A time is None if too few satellites are reachable.
+    """
     delay_ns = np.sort(delay_ns)
     missing = int(np.searchsorted(delay_ns, UNREACHABLE, side="right"))
     ranks = {name: missing + int(np.ceil(share * len(delay_ns))) - 1 for name, share in SHARES.items()}
@@ -104,7 +109,7 @@ def times_ms(delay_ns: IntArray) -> dict[str, float | None]:
 def arrival_rows(
     world: World, names: Sequence[str], at_s: Sequence[float], each: Steps = unwatched
 ) -> list[dict[str, object]]:
-    """A row for each time and place, fit for JSON: times along lasers with their hops, and times of light alone.
+    """Return two JSON rows per time and source: propagation times over the links, and at the speed of light.
 
     Raises ValueError as `plan_from` does.
     """

@@ -1,4 +1,4 @@
-"""What each ground station sees of the satellites: how much of the time, its longest gap, and how many passes."""
+"""Satellite coverage of each ground station: the share of time in view, the longest gap and the passes per day."""
 
 from __future__ import annotations
 
@@ -10,19 +10,18 @@ from quorbit.time_units import length_text
 from quorbit.world.build import World
 
 MOST_LOOKS: Final = 600_000
-"""Greatest product of satellites, stations and days for which passes are counted: about 10 s of work. Moving the
-satellites counts as `MOVING` stations."""
+"""Limit on satellites times stations times days for counting passes: about 10 s of work. Propagating the orbits costs
+as much as `MOVING` extra stations."""
 MOVING: Final = 14
 
 
 def watched_s(at_s: Sequence[float]) -> float:
-    """The end of the time over which passes are counted from the start: a day, or the last time asked for if that is
-    later."""
+    """Return the span over which passes are counted: one day, or up to the latest of `at_s` if that is longer."""
     return max(DAY_S, *at_s)
 
 
 def why_uncounted(world: World, until_s: float) -> str | None:
-    """A sentence if there are too many satellites and stations to count passes; None if they are counted."""
+    """Return a warning if there are too many satellites and stations to count passes, otherwise None."""
     if world.topology is None or not world.topology.stations:
         return None
     satellites, stations = len(world.topology.constellation), len(world.topology.stations)
@@ -36,8 +35,10 @@ def why_uncounted(world: World, until_s: float) -> str | None:
 
 
 def station_rows(world: World, until_s: float) -> list[dict[str, object]]:
-    """A row for each ground station, fit for JSON; `network.space.passes.Coverage` defines the numbers. None without
-    satellites, or where there are too many."""
+    """Return a JSON row per ground station, with the values of `network.space.passes.Coverage`.
+
+    Returns no rows without satellites, or if there are too many.
+    """
     if world.topology is None or why_uncounted(world, until_s) is not None:
         return []
     seen = world.topology.coverages(until_s)

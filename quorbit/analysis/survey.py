@@ -1,5 +1,4 @@
-"""What there is to see of a network without a protocol: counts, links, routes, and how the way between two places
-changes."""
+"""Statistics of a network without a protocol: satellites, links, routes, and how a route changes over time."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -18,32 +17,32 @@ from quorbit.scenario import Scenario
 from quorbit.world.build import World, build_world
 
 LOOKED_AHEAD_S: Final = 1800.0
-"""Longest time over which changes are counted if nobody asks for a longer one."""
+"""Longest span over which changes are counted by default."""
 
 MINUTE_NS: Final = 60 * SECOND_NS
 
 MOST_READ: Final = 2000
-"""Greatest number of changes of a network at each of which the way between two places is read."""
+"""Maximum number of network changes for which a route is sampled at every change."""
 
 _Step = TypeVar("_Step")
 
 
 class Steps(Protocol):
-    """Goes through steps one by one, and may tell somebody how many are done."""
+    """A wrapper for loops that may report their progress."""
 
     def __call__(self, steps: Sequence[_Step], doing: str) -> Iterable[_Step]:
-        """The same steps."""
+        """Iterate over `steps`. `doing` labels the activity in the progress display."""
 
 
 def unwatched(steps: Sequence[_Step], doing: str) -> Iterable[_Step]:
-    """The steps, and nobody is told."""
+    """Return `steps` unchanged, without reporting progress."""
     return steps
 
 
 def span_s(scenario: Scenario, at_s: Sequence[float]) -> float:
-    """The end of the time over which changes are counted from the start: the last of the times asked for.
+    """Return the span over which changes are counted: from the start to the latest of `at_s`.
 
-    If that is the start, it is the end of the scenario, but at most `LOOKED_AHEAD_S`.
+    If that is 0, use the scenario's duration, capped at `LOOKED_AHEAD_S`.
     """
     return max(at_s, default=0.0) or min(scenario.duration_s, LOOKED_AHEAD_S)
 
@@ -55,13 +54,16 @@ def survey(
     between: DelayMap | None = None,
     each: Steps = unwatched,
 ) -> dict[str, Any]:
-    """Collect what `quorbit sky` shows: counts, and for each time the links and the routes between members, or those of
-    the plan `between`; fit for JSON.
+    """Collect the JSON data of `quorbit sky` for the times `at_s`. Routes are between replicas, or those of `between`.
 
-    `planes` has a row for each run of planes in element sets that are equally high and inclined, `conditions` one for
-    each condition of the orbit, such as darkness, `stations` one for each ground station. `links` has one for each time
-    and kind with lengths in km, `routes` one for each time with one-way delays in ms; percentiles are nearest ranks.
-    `handovers` has one row, or none where links are never chosen anew. None stands where there is nothing to measure.
+    - `planes`: a row per group of recognised planes with equal altitude and inclination
+    - `conditions`: a row per orbital condition, such as eclipse
+    - `stations`: a row per ground station
+    - `links`: a row per time and kind of link, with lengths in km
+    - `routes`: a row per time, with one-way delays in ms; percentiles are nearest ranks
+    - `handovers`: one row, or none if links are never reconfigured
+
+    A value is None if there is nothing to measure.
     """
     world = build_world(scenario) if world is None else world
     start = scenario.start if world.constellation is None else world.constellation.start
@@ -98,7 +100,8 @@ def _shell_rows(world: World) -> Iterator[dict[str, object]]:
 
 
 def _plane_rows(world: World) -> Iterator[dict[str, object]]:
-    """The planes that were recognised in element sets, by the names that faults call them."""
+    """Yield a row per group of planes recognised in element sets, with the fault targets of its first and
+    last plane."""
     constellation = world.constellation
     for shell, found in zip(constellation.shells, constellation.planes, strict=True) if constellation else ():
         if found is None:
@@ -151,7 +154,7 @@ def _route_row(snapshot: Snapshot, at_s: float) -> dict[str, object]:
 
 
 def _rank_ms(ascending_ns: IntArray, share: float) -> float | None:
-    """The nearest rank: the ceil(share * m)-th smallest of m."""
+    """Return the nearest-rank quantile `share` of sorted delays, in ms, or None if there are none."""
     if not len(ascending_ns):
         return None
     return int(ascending_ns[max(0, int(np.ceil(share * len(ascending_ns))) - 1)]) / 1e6
@@ -159,10 +162,10 @@ def _rank_ms(ascending_ns: IntArray, share: float) -> float | None:
 
 @dataclass(frozen=True)
 class RouteHistory:
-    """The way from one place to another from the start until `until_s`, read at every change of the network; over a
-    long time, at every choice of links and every full minute.
+    """Statistics of the route between two endpoints, from the start until `until_s`.
 
-    Delays are one way; None if there was never a route. The mean is over time.
+    The route is sampled at every network change or, over long spans, at every reconfiguration and every minute. Delays
+    are one-way, and None if there was never a route. The mean is weighted by time.
     """
 
     source: str
@@ -173,15 +176,15 @@ class RouteHistory:
     max_ms: float | None
     without_route_s: float
     route_changes: int
-    """Number of times at which the links of the way became others, or it ended or began."""
+    """Number of times that the route changed, disappeared or appeared."""
     handovers: int
-    """Number of times at which another satellite began to serve the station at either end."""
+    """Number of times that a station at either end switched to another satellite."""
 
 
 def route_histories(
     plan: DelayMap, pairs: Sequence[tuple[int, int]], until_ns: int, each: Steps = unwatched
 ) -> list[RouteHistory]:
-    """The history of the way between each of these pairs of a plan's endpoints, by their numbers."""
+    """Compute the route statistics up to `until_ns` for each pair of indices into `plan.endpoints`."""
     times_ns = [0, *_read_ns(plan, until_ns)]
     sources, targets = np.array(pairs, dtype=np.int64).T
     delays_ns = np.empty((len(times_ns), len(pairs)), dtype=np.int64)
@@ -190,7 +193,7 @@ def route_histories(
     for step, now_ns in enumerate(each(times_ns, "following the route")):
         snapshot = plan.at(now_ns)
         delays_ns[step] = snapshot.delay_ns[sources, targets]
-        if snapshot.routes is not routes:  # they hold until links are chosen anew
+        if snapshot.routes is not routes:  # routes change only when the links do
             routes = snapshot.routes
             for path, pair in zip(paths, pairs, strict=True):
                 path.append(() if routes is None else routes.path(*pair))
@@ -202,7 +205,7 @@ def route_histories(
 
 
 def _read_ns(plan: DelayMap, until_ns: int) -> list[int]:
-    """The times in (0, `until_ns`] at which histories are read, ascending."""
+    """Return the times in (0, `until_ns`] at which routes are sampled, ascending."""
     changes_ns = plan.changes_ns(until_ns)
     if len(changes_ns) <= MOST_READ:
         return changes_ns
@@ -229,11 +232,12 @@ def _history(
 
 
 def _handovers(paths: Sequence[tuple[str, ...]]) -> int:
-    """The number of times at which another satellite began to serve the station where these ways begin."""
+    """Count how often the satellite serving the source station changes in a time series of routes."""
     return sum(now != before for before, now in pairwise(filter(None, map(_serving, paths))))
 
 
 def _serving(path: tuple[str, ...]) -> str | None:
-    """The satellite that serves the station where a way begins; None over fibre, and for a satellite's own way."""
+    """Return the satellite that serves the station at the start of `path`, or None if the first hop is not an
+    uplink."""
     stands = len(path) > 1 and not path[0].startswith("sat/") and path[1].startswith("sat/")
     return path[1] if stands else None

@@ -1,6 +1,6 @@
 """`quorbit doctor`: what works on this machine, what is missing, and what to do about it.
 
-Each part is tried, or looked for where the part itself looks, so that what is said here and what happens later agree.
+Each feature is tried out, or checked with its own lookup code, so that the report matches its real behaviour.
 """
 
 import platform
@@ -18,18 +18,18 @@ from quorbit.commands.terminal import DONE, FAILED, print_line
 from quorbit.commands.unix_only import why_no_nodes
 
 EXAMPLE: Final = "smoke"
-"""The example that is run: four satellites for some seconds."""
+"""The example that is run as a test: four satellites for a few seconds."""
 EXTRAS: Final = {
     "uvloop": ("mqtt", "for more punctual nodes"),
     "pandas": ("notebook", "for data frames of a result's tables"),
     "distributed": ("cluster", "for quorbit sweep --scheduler"),
 }
-"""Packages that Quorbit does without: the extra that brings each, and what it is good for. Brokers are told apart."""
+"""Optional packages, each with the extra that installs it and its purpose. Brokers are checked separately."""
 
 
 @dataclass(frozen=True)
 class Diagnosis:
-    """What was found about one thing that people may want to use."""
+    """The result of checking one feature or optional package."""
 
     about: str
     there: bool
@@ -50,7 +50,7 @@ def doctor() -> int:
 
 
 def _run() -> Diagnosis:
-    """Run an example as the user would, and keep nothing of it."""
+    """Check `quorbit run` by running the smoke example in a temporary folder."""
     from importlib import metadata
 
     from quorbit.example_menu import Example
@@ -70,7 +70,7 @@ def _run() -> Diagnosis:
 
 
 def _others() -> Iterator[Diagnosis]:
-    """Everything that `quorbit run` does without."""
+    """Yield the diagnoses of all optional features and packages."""
     yield _brokers()
     yield _emulation()
     for package, (extra, use) in EXTRAS.items():
@@ -83,7 +83,7 @@ def _others() -> Iterator[Diagnosis]:
 
 
 def _brokers() -> Diagnosis:
-    """The brokers that real nodes can start."""
+    """Check which MQTT brokers are installed for `quorbit run --bus mqtt`."""
     from quorbit.launch.brokers import BROKERS, choose_broker
 
     about = "quorbit run --bus mqtt"
@@ -98,7 +98,7 @@ def _brokers() -> Diagnosis:
 
 
 def _emulation() -> Diagnosis:
-    """Whether programs can have a network of their own."""
+    """Check whether this machine allows the network namespaces that `quorbit emulate` needs."""
     from quorbit.emulate.isolation import IsolationError, check_isolation
 
     about = "quorbit emulate"

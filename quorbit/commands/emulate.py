@@ -67,13 +67,13 @@ def emulate(
 def _emulate_programs(
     path: Path, command: Sequence[str], overrides: Sequence[str], out: Path | None, as_json: bool
 ) -> int:
-    """Run programs, print what travelled between them, and write it down."""
+    """Run an emulation, store its result and print a summary. Returns the exit code."""
     from quorbit.scenario import load_scenario
     from quorbit.scenario.programs import program_of
 
     scenario = load_scenario(tell_hidden_example(path), overrides)
     if command:
-        # What the scenario asks and expects is about others than these programs.
+        # The scenario's question and expectation refer to its own programs, not to this command.
         try:
             given = {"program": (program_of(command),), "question": "", "expectation": ""}
         except ValueError as error:
@@ -97,7 +97,7 @@ def _emulate_programs(
         world = build_world(scenario, line.begin)
         line.begin("finding routes for the whole run")
         emulation = Emulation(world, folder)
-    # What is said of Δ is about protocols of ours.
+    # Warnings about Δ concern only simulated protocols.
     warn(warning for warning in world.warnings if not warning.startswith("consensus."))
     folder.mkdir(parents=True, exist_ok=True)
     if out is None:
@@ -156,7 +156,8 @@ def _enter_member(name: str, command: Sequence[str], out: Path | None) -> int:
 
 
 def _running_emulation() -> Path:
-    """The folder of the emulation that runs now. Raises ValueError with a sentence if there is none, or several."""
+    """Return the folder of the emulation that was started here and is running. Raises ValueError unless there is one
+    only."""
     from quorbit.emulate.running import running_here
 
     running = [str(folder) for folder in running_here()]

@@ -10,7 +10,7 @@ SETTINGS: Final[dict[str, Any]] = {
     "context_settings": {"allow_extra_args": True, "ignore_unknown_options": True},
     "add_help_option": False,
 }
-"""What Typer is told of the command: to hand all words on as they are."""
+"""Typer settings that pass all arguments through unparsed."""
 
 
 def node(context: typer.Context) -> int:

@@ -33,7 +33,8 @@ if TYPE_CHECKING:
 _STEPS_S: Final = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600)
 _MOST_STEPS: Final = 12
 _MOST_CHOICES: Final = 1_000_000
-"""Greatest number of choices of links that are followed: minutes for one satellite, hours for a shell."""
+"""Maximum number of link reconfigurations to compute. That many take minutes for one satellite, and hours for
+a shell."""
 
 
 @sentences_for_mistakes
@@ -71,7 +72,7 @@ def sky(
     loaded = load_scenario(scenario, settings, to_run=domains)
     last_s = max(at_s, default=0.0)
     if last_s >= loaded.duration_s and (domains or any(fault.recurs for fault in loaded.fault)):
-        # Cuts are shown by a run, and faults that follow the orbit strike until its end.
+        # Extend the run: a cut is demonstrated by a run, and orbit-driven faults exist only until its end.
         settings += (f"duration_s={min(last_s + 60, ETERNITY_S):.12g}",)
         loaded = load_scenario(scenario, settings, to_run=domains)
     loaded = with_cities(loaded, [*(between or ()), *(spread_from or ())])
@@ -96,7 +97,7 @@ def sky(
 
 
 def _seconds_of(written: Sequence[str]) -> tuple[float, ...]:
-    """Times in seconds, from numbers and from ranges such as 0..86400:3600."""
+    """Parse the values of `--at` into seconds. They are numbers, or ranges such as 0..86400:3600."""
     from quorbit.scenario.quantities import ETERNITY, ETERNITY_S
     from quorbit.scenario.value_lists import values_of
 
@@ -119,8 +120,11 @@ def _show_network(
     graph: Path | None,
     as_json: bool,
 ) -> None:
-    """Print satellites, links and routes at some times, or the way between some places over time; write delays between
-    them, or all links, if asked."""
+    """Print the satellites, links and routes at the times `at_s`, or the routes over time among the endpoints
+    `between`.
+
+    Also write the delays as CSV to `delays` and the links as GraphML to `graph`, if those are given.
+    """
     from quorbit.analysis.station_coverage import watched_s, why_uncounted
     from quorbit.analysis.survey import span_s, survey
     from quorbit.commands.sky_files import DELAY_COLUMNS, delay_rows, write_delays, write_links
@@ -165,7 +169,8 @@ def _show_network(
 
 
 def _check_span(scenario: "Scenario", until_s: float, *, delays: bool) -> None:
-    """Refuse to follow the links, and the `delays` if asked, through too many changes from the start to `until_s`."""
+    """Reject a span up to `until_s` that has too many link reconfigurations or, with `delays`, too many delay
+    updates."""
     from quorbit.world.resource_estimate import LIFT, LIMITS, change_needs, require
 
     interval_s = scenario.network.reconfiguration_interval_s
@@ -190,13 +195,13 @@ def _contacts(world: "World") -> dict[str, object]:
 
 
 def times_until(until_s: float) -> tuple[float, ...]:
-    """About a dozen times from the start on, at round distances."""
+    """Return about a dozen evenly spaced, round times from 0 to `until_s`."""
     step_s = next((step_s for step_s in _STEPS_S if until_s <= step_s * _MOST_STEPS), until_s / _MOST_STEPS)
     return tuple(float(step * step_s) for step in range(int(until_s / step_s) + 1))
 
 
 def _usual_plan(world: "World") -> "DelayMap":
-    """The plan between the members; without a committee, between the ground stations."""
+    """Return the delay map between the replicas or, without a committee, between the ground stations."""
     return world.plan if world.plan.endpoints else world.plan_between(world.stations)
 
 
@@ -224,7 +229,7 @@ def _histories(plan: "DelayMap", until_s: float, line: ProgressLine) -> list[dic
 
 
 def _show_arrivals(scenario: "Scenario", at_s: Sequence[float], places: Sequence[str], as_json: bool) -> None:
-    """Print when all satellites have a block from each of these places."""
+    """Print how long a block from each endpoint in `places` takes to reach all satellites."""
     from quorbit.analysis.reach import arrival_rows
     from quorbit.world.build import build_world
     from quorbit.world.storing import without_waiting
@@ -246,7 +251,10 @@ def _show_arrivals(scenario: "Scenario", at_s: Sequence[float], places: Sequence
 
 
 def _export_delays(scenario: "Scenario", at_s: Sequence[float], form: str) -> None:
-    """Print the delays between members for another testbed, from the first time to the last or to the end."""
+    """Print the delays between replicas in the format of another testbed.
+
+    They span `at_s` or, if that has at most one time, the rest of the run.
+    """
     from quorbit.report.exports.testbeds import TESTBEDS
     from quorbit.world.build import build_world
 

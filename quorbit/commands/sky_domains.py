@@ -1,4 +1,4 @@
-"""`quorbit sky --domains` and `--data`: what may fail before a committee halts, and before data in orbit is lost."""
+"""`quorbit sky --domains` and `--data`: how many failures stop the chain, and how many lose coded data in orbit."""
 
 import json
 from collections.abc import Mapping, Sequence
@@ -28,7 +28,10 @@ _BY_CONTACTS: Final = (
 def show_domains(
     scenario: Scenario, at_s: float, domains: bool, data: str | None, again: Sequence[object], as_json: bool
 ) -> None:
-    """Print either or both; `again` is the command that runs the scenario, to which a cut is added as a fault."""
+    """Print the failure-domain analysis, the data-availability analysis, or both.
+
+    `again` is the command line that runs the scenario. It is printed with a cut added as a fault.
+    """
     coding = _coding_of(data)
     found: dict[str, Any] = {}
     with ProgressLine("building the network") as line:
@@ -74,7 +77,7 @@ def show_domains(
 
 
 def _coding_of(written: str | None) -> Coding:
-    """The numbers of `--data 64/128`."""
+    """Parse the value of `--data`, such as 64/128. None gives the default coding."""
     if written is None:
         return Coding()
     needed, _, columns = written.partition("/")
@@ -89,7 +92,7 @@ def _coding_of(written: str | None) -> Coding:
 
 
 def _halting(world: World, row: Mapping[str, Any], at_s: float, again: Sequence[object]) -> str:
-    """The command that runs the scenario with one fault more, in which the parts of a row's cut fail."""
+    """Return the command line that runs the scenario with an extra outage of the domains in `row`'s cut."""
     targets = ", ".join(json.dumps(name, ensure_ascii=False) for name in row["cut"])
     window_s = ", ".join(f"{time_s:.12g}" for time_s in (at_s, row["cut_until_s"]) if time_s is not None)
     fault = f'fault.{len(world.scenario.fault)}={{kind="outage", target=[{targets}], window_s=[{window_s}]}}'

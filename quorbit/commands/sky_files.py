@@ -1,4 +1,4 @@
-"""The delays and links that `quorbit sky` finds, as files for other programs and for scenarios."""
+"""The files that `quorbit sky` writes: delays as CSV, links as GraphML, and the globe page."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, permutations
@@ -23,7 +23,8 @@ DELAY_COLUMNS: Final = ("source", "target", "at_s", "one_way_ms", "hops", "path"
 
 
 def delay_rows(plan: DelayMap, at_s: Iterable[float]) -> Iterator[DelayRow]:
-    """A row for each instant and two members' endpoints; no delay where there is no route. ms, exact to the ns."""
+    """Yield a row per time and ordered pair of endpoints. The delay is in ms, exact to the ns, or None
+    without a route."""
     replica_at = {endpoint: replica for replica, endpoint in enumerate(plan.endpoints)}
     for instant_s in at_s:
         snapshot = plan.at(round(instant_s * 1e9))
@@ -35,7 +36,7 @@ def delay_rows(plan: DelayMap, at_s: Iterable[float]) -> Iterator[DelayRow]:
 
 
 def write_delays(file: Path, rows: Iterable[DelayRow]) -> None:
-    """A CSV that `model = "matrix"` can replay."""
+    """Write delay rows as a CSV file that `model = "matrix"` can replay."""
     with (
         sentence_if_unwritable(file, "--delays"),
         whole_file(file) as unfinished,
@@ -45,7 +46,7 @@ def write_delays(file: Path, rows: Iterable[DelayRow]) -> None:
 
 
 def write_links(file: Path, world: "World", at_s: float) -> None:
-    """GraphML of every satellite, station and link at one instant."""
+    """Write all satellites, stations and links at `at_s` as a GraphML file."""
     from quorbit.analysis.link_graph import link_graph, write_graph
 
     if world.topology is None:
@@ -57,14 +58,14 @@ def write_links(file: Path, world: "World", at_s: float) -> None:
 
 
 def write_view(file: Path, scenario: "Scenario", at_s: Sequence[float], show: bool) -> None:
-    """The constellation on a globe, as a page; and the page in the browser, if asked."""
+    """Write an HTML page that shows the constellation on a globe. With `show`, open it in the browser."""
     from quorbit.analysis.survey import span_s
     from quorbit.report.globe.page import page_of
     from quorbit.report.globe.sky_scene import sky_scene
     from quorbit.world.build import build_world
 
     with ProgressLine("building the network") as line:
-        # Who votes is not drawn, and may not even be said.
+        # Replicas are not drawn, and the scenario need not define any.
         world = build_world(scenario.model_copy(update={"committee": (), "client": ()}), line.begin, to_run=False)
         line.begin("drawing")
         try:

@@ -1,4 +1,4 @@
-"""What `quorbit sky` finds, as tables and sentences for people."""
+"""Format the results of `quorbit sky` as terminal tables and sentences."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
@@ -19,7 +19,7 @@ _WORDS: Final = {
     "mean_hold_s": "mean link lifetime, s",
     "isl": "ISLs",
 }
-"""What people call some of the keys."""
+"""Display labels for result keys whose names do not read well."""
 _UNITS: Final = ("s", "ms", "km", "deg")
 MOST_STATIONS: Final = 20
 """Greatest number of stations that a table lists."""
@@ -30,7 +30,7 @@ begins. A gap is a time without any."""
 
 
 def sky_tables(found: Mapping[str, Any]) -> Group:
-    """The findings of a survey as tables: one of single values, one for each list."""
+    """Format the result of `survey` as tables: one for its single values, and one for each list of rows."""
     single = {key: found[key] for key in found if not _is_list(found[key]) and key != "contacts"}
     parts: list[RenderableType] = [_values_table("", single)]
     for key in ("shells", "planes", "conditions", "stations", "handovers", "links"):
@@ -48,7 +48,7 @@ def sky_tables(found: Mapping[str, Any]) -> Group:
 
 
 def _waits(contacts: Mapping[str, Any]) -> str:
-    """What follows from the contacts for which messages wait."""
+    """Describe a store-and-forward network in sentences: its contacts, the longest wait and the derived timeouts."""
     times = {
         "Δ is {}": contacts["delta_s"],
         "the first view lasts {}": contacts["first_view_s"],
@@ -71,7 +71,7 @@ def _waits(contacts: Mapping[str, Any]) -> str:
 
 
 def _stations_table(rows: Sequence[Mapping[str, Any]]) -> Table:
-    """What stations see; of many, those with the longest gaps."""
+    """Build the table of ground-station coverage. With many stations, list only those with the longest gaps."""
     over = length_text(rows[0]["until_s"])
     title = f"what stations see over {over}"
     if len(rows) > MOST_STATIONS:
@@ -90,7 +90,7 @@ def _stations_table(rows: Sequence[Mapping[str, Any]]) -> Table:
 
 
 def route_tables(found: Mapping[str, Any]) -> Group:
-    """For each two places the way between them over time, and a sentence on how it changed."""
+    """Build a table of the route over time for each pair of endpoints, followed by a summary sentence."""
     ways: dict[str, list[dict[str, object]]] = {}
     for delay in found["delays"]:
         ways.setdefault(f"{delay['source']} to {delay['target']}", []).append(_way(delay))
@@ -110,7 +110,7 @@ def _way(delay: Mapping[str, Any]) -> dict[str, object]:
 
 
 def _through(delay: Mapping[str, Any]) -> str:
-    """The first and the last place on the way between two others."""
+    """Format the first and last intermediate node of a route, or "no route"."""
     if delay["one_way_ms"] is None:
         return "no route"
     between = [place.removeprefix("sat/") for place in delay["path"].split()[1:-1]]
@@ -130,7 +130,7 @@ def _sentence(history: Mapping[str, Any]) -> str:
 
 
 def arrival_tables(rows: Sequence[Mapping[str, Any]]) -> Group:
-    """For each place when satellites have its block and, over several times, between which values that moves."""
+    """Build a table of block propagation times for each source, with a summary sentence if there are several times."""
     parts: list[RenderableType] = []
     for source in dict.fromkeys(row["source"] for row in rows):
         own = [row for row in rows if row["source"] == source]
@@ -159,7 +159,7 @@ def _span_sentence(rows: Sequence[Mapping[str, Any]]) -> str:
 
 
 def domain_table(rows: Sequence[Mapping[str, Any]]) -> Table:
-    """What must fail before no quorum hangs together, for each way to divide a network."""
+    """Build the table that shows, for each kind of failure domain, how many must fail to stop the chain."""
     shown = [
         {
             "domains": row["domains"],
@@ -179,13 +179,13 @@ def _between(least: int | None, most: int | None) -> str:
 
 
 def in_short(names: Sequence[str]) -> str:
-    """The first names of many."""
+    """Join the first few `names` with commas, followed by "and N more" if there are others."""
     more = f" and {len(names) - NAMED:,} more" if len(names) > NAMED else ""
     return ", ".join(names[:NAMED]) + more
 
 
 def data_tables(found: Mapping[str, Any]) -> Group:
-    """What may vanish before coded data is lost, what clients learn of it by samples, and how long they wait."""
+    """Format the data-availability results: tolerated failures, the confidence of sampling, and its latency."""
     samples = [
         {"samples": row["samples"], "fooled": rate(row["fooled"]), "kB to a client": row["bytes"] / 1e3}
         for row in found["samples"]
@@ -201,7 +201,7 @@ def data_tables(found: Mapping[str, Any]) -> Group:
 
 
 def _survival(found: Mapping[str, Any]) -> str:
-    """What may vanish before coded data is lost."""
+    """Return a sentence on how many planes can fail before coded data is lost."""
     needed, columns, left = found["needed"], found["columns"], found["columns_left"]
     rebuild = f"Any {needed:,} of {counted(columns, 'column')} rebuild the data"
     if left < needed:
@@ -222,7 +222,7 @@ def _who(found: Mapping[str, Any]) -> str:
 
 
 def _values_table(title: str, values: Mapping[str, object]) -> Table:
-    """A line for each value, which is never too wide, however many there are."""
+    """Build a two-column table with one row per key and value."""
     table = Table(title=title or None, title_justify="left", show_header=False, box=None, pad_edge=False)
     table.add_column()
     table.add_column(justify="right" if title else "left")
@@ -232,7 +232,8 @@ def _values_table(title: str, values: Mapping[str, object]) -> Table:
 
 
 def _rows_table(title: str, rows: Sequence[Mapping[str, object]], told: str = "") -> Table:
-    """A line for each row. Where there are many columns, the title has `told` their unit."""
+    """Build a table with a column per key of `rows`. `told` is a unit that the title states, so that headings
+    omit it."""
     table = Table(title=title or None, title_justify="left", box=None, pad_edge=False)
     for column, value in rows[0].items():
         words = _words(column).removesuffix(f", {told}")
@@ -248,7 +249,7 @@ def _rows_table(title: str, rows: Sequence[Mapping[str, object]], told: str = ""
 
 
 def _words(key: str) -> str:
-    """`max_km` as `max, km`."""
+    """Convert a result key to a heading, such as `max_km` to `max, km`."""
     words, _, unit = key.rpartition("_")
     return _WORDS.get(key) or (f"{words}, {unit}" if unit in _UNITS else key).replace("_", " ")
 

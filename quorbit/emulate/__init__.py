@@ -1,1 +1,4 @@
-"""Other people's programs, unmodified, in real time: each on its own machine, joined by a scenario's network."""
+"""Emulation: run unmodified programs in real time, each in its own network namespace, over a scenario's network.
+
+A *member* is one emulated host: a position in the committee, with its own IP address and programs.
+"""

@@ -1,8 +1,8 @@
-"""The carrier: it takes IP packets from the members' devices and hands each over when it is due.
+"""The packet forwarder: reads IP packets from the members' TUN devices, and delivers each at its due time.
 
-Whether and when that is, the transport says that carries messages in virtual time too; here its clock follows the
-wall's. Packets travel whole, so TCP, UDP and QUIC work. Large segments pass as one, with the header in which the kernel
-says how to cut them, and count as the packets that they stand for.
+Delay and loss come from the same transport as in virtual time, with its clock following the wall clock. Whole IP
+packets are forwarded, so TCP, UDP and QUIC work. A large offloaded segment passes as one unit, with the kernel's
+segmentation header, and counts as the packets that it represents.
 """
 
 from __future__ import annotations
@@ -25,32 +25,34 @@ _HEADER: Final = 10
 """Bytes that the kernel puts before each packet: see `virtio_net_hdr`."""
 _DESTINATION: Final = slice(_HEADER + 16, _HEADER + 20)
 _TCP_CHECKSUM: Final = 16
-"""Place of the checksum in a TCP header; in a UDP header it is another."""
+"""Offset of the checksum in a TCP header. It differs in UDP, so it identifies the protocol."""
 _LARGEST: Final = 65_600
 _BURST: Final = 32
-"""Packets that are taken from one device before others get their turn."""
+"""Maximum number of packets read from one device before the next device is served."""
 _SLICE: Final = 64
-"""Packets that are handed over before devices are looked at again."""
+"""Maximum number of packets delivered before the devices are polled again."""
 _LONGEST_SLEEP_NS: Final = 200_000_000
 _MOST_OVERSLEPT_NS: Final = 80_000
-"""Whoever is woken later than this had to wait for the processor, which no earlier alarm helps."""
+"""Cap on the measured wake-up latency. A longer one comes from CPU contention, which an earlier timer cannot fix."""
 
 
 class InOrder(Channel):
-    """Lets no packet overtake another of its pair: a delay that falls in steps stands for one that falls little by
-    little, and programs take packets out of order for lost ones."""
+    """A channel wrapper that prevents reordering between any two members.
+
+    Delays are updated in steps, so a falling delay would reorder packets, and programs would mistake that for loss.
+    """
 
     def __init__(self, inner: Channel) -> None:
         self._inner = inner
         self._last_ns: dict[tuple[int, int], int] = {}
 
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
-        """See `Channel.carry`."""
+        """Return the due time of a packet at each of `targets`, or a negative drop code, without reordering."""
         each_ns = [self.carry_one(source, target, size_bytes, now_ns) for target in targets.tolist()]
         return np.array(each_ns, dtype=np.int64)
 
     def carry_one(self, source: int, target: int, size_bytes: int, now_ns: int) -> int:
-        """See `Channel.carry_one`."""
+        """Return a packet's due time, no earlier than that of the pair's previous packet, or a negative drop code."""
         due_ns, pair = self._inner.carry_one(source, target, size_bytes, now_ns), (source, target)
         if due_ns >= 0:
             self._last_ns[pair] = due_ns = max(due_ns, self._last_ns.get(pair, 0))
@@ -58,7 +60,7 @@ class InOrder(Channel):
 
 
 class Packet(NamedTuple):
-    """A packet on its way, or several in one."""
+    """An IP packet in flight, or an offloaded segment that represents several."""
 
     content: bytes
     source: int
@@ -66,11 +68,11 @@ class Packet(NamedTuple):
     size_bytes: int
     sent_ns: int
     unseen_ns: int
-    """The longest time for which it may have waited at its device before it was taken."""
+    """Upper bound on the time that the packet waited at its device before it was read."""
 
 
 class Carrier:
-    """Joins the devices of members. Its loop also tells others when their sockets have something to read."""
+    """The event loop that forwards packets between the members' devices. It can also watch other file descriptors."""
 
     def __init__(self, clock: VirtualClock, transport: Forwarding, addresses: Sequence[bytes]) -> None:
         self.account = PacketAccount(len(addresses))
@@ -92,37 +94,38 @@ class Carrier:
         return time.monotonic_ns() - self._began_ns
 
     def begin(self) -> None:
-        """Let time begin."""
+        """Set time 0 of the emulation to now."""
         self._began_ns = time.monotonic_ns()
 
     def at(self, due_ns: int, action: Action[Cargo], parcel: Cargo | None = None) -> None:
-        """See `Clock.at`."""
+        """Schedule `action(parcel, due_ns)` on the emulation's clock."""
         self._clock.at(due_ns, action, parcel)
 
     def begin_anew(self, clock: VirtualClock, transport: Forwarding) -> None:
-        """Let time begin on another network. What is on its way arrives at once, and what was counted is forgotten."""
+        """Restart at time 0 with another clock and transport. Packets in flight are delivered at once, and counters are
+        reset."""
         while self._clock.next_ns is not None:
             self._clock.run(self._clock.next_ns, _SLICE)
         self._clock, self._transport, self.account = clock, transport, PacketAccount(self.account.members)
         self.begin()
 
     def watch(self, file: int, read: Callable[[], object]) -> None:
-        """Call `read` whenever there is something to read in a file."""
+        """Call `read` whenever the file descriptor `file` is readable."""
         self._readers[file] = read
         self._poll.register(file, select.EPOLLIN)
 
     def forget(self, file: int) -> None:
-        """Watch a file no longer; it must still be open."""
+        """Stop watching the file descriptor `file`, which must still be open."""
         del self._readers[file]
         self._poll.unregister(file)
 
     def attach(self, member: int, device: int) -> None:
-        """Carry the packets of a member from now on."""
+        """Start forwarding the packets of `member`, whose TUN device is the file descriptor `device`."""
         self._devices[member] = device
         self.watch(device, lambda: self._take(member, device))
 
     def detach(self, member: int) -> None:
-        """Carry nothing to or from a member until it is attached again, and close its device."""
+        """Close a member's device, and drop packets to it until it is attached again."""
         device = self._devices[member]
         if device is not None:
             self._devices[member] = None
@@ -136,7 +139,7 @@ class Carrier:
         self._poll.close()
 
     def run(self, over: Callable[[], bool]) -> None:
-        """Carry packets until it is `over`, which is asked several times a second at least."""
+        """Forward packets until `over()` returns True. It is polled at least five times per second."""
         clock, poll, began_ns = self._clock, self._poll, self._began_ns
         looked_ns = self.now_ns
         while not over():
@@ -145,20 +148,21 @@ class Carrier:
             self._woken_ns = 0
             if not ready and not late:
                 self._sleep()
-                # Whoever is woken by a packet is woken as late as by an alarm.
+                # A wake-up by a packet has the same latency as one by a timer.
                 self._woken_ns = round(self._overslept_ns)
                 looked_ns = time.monotonic_ns() - began_ns
                 ready = poll.poll(0)
             self._unseen_ns = time.monotonic_ns() - began_ns - looked_ns
             looked_ns += self._unseen_ns
             for file, _ in ready:
-                if file in self._readers:  # one of those before may have ended another
+                if file in self._readers:  # an earlier callback may have removed it
                     self._readers[file]()
 
     def _sleep(self) -> None:
-        """Sleep until a packet is nearly due or a file can be read. `epoll` itself knows milliseconds only.
+        """Sleep until the next packet is nearly due or a file is readable.
 
-        Systems wake sleepers late, by about the same time each time: so much earlier the alarm is set.
+        It uses `select`, because `epoll` has only millisecond resolution. The timeout is shortened by the system's mean
+        wake-up latency.
         """
         next_ns, begin_ns, wait_ns = self._clock.next_ns, self.now_ns, _LONGEST_SLEEP_NS
         if next_ns is not None:
@@ -168,7 +172,7 @@ class Carrier:
             self._overslept_ns += (overslept_ns - self._overslept_ns) / 16
 
     def _take(self, source: int, device: int) -> None:
-        """Send on what a member's programs have sent."""
+        """Read up to `_BURST` packets from a member's device, and pass them to the transport."""
         for _ in range(_BURST):
             try:
                 content = os.read(device, _LARGEST)
@@ -204,7 +208,8 @@ class Carrier:
 
 
 def packets_in(content: bytes) -> tuple[int, int]:
-    """The number of packets that a large segment or datagram stands for, and their size together in bytes."""
+    """Return the number of IP packets that an offloaded segment or datagram represents, and their total size
+    in bytes."""
     piece, transport, checksum = (int.from_bytes(content[at : at + 2], "little") for at in (4, 6, 8))
     header = transport + ((content[_HEADER + transport + 12] >> 4) * 4 if checksum == _TCP_CHECKSUM else 8)
     payload = len(content) - _HEADER - header

@@ -1,4 +1,4 @@
-"""One emulation: members are isolated, joined by the scenario's network, given their programs, crashed and ended."""
+"""Run one emulation: isolate the members, connect them, start their programs, apply crashes and collect the result."""
 
 from __future__ import annotations
 
@@ -45,24 +45,24 @@ if TYPE_CHECKING:
 
 MTU_BYTES: Final = 1500
 QUEUE_PACKETS: Final = 10_000
-"""Packets that wait at a member's device while the carrier is busy: they are late then, not lost."""
+"""Queue length of each member's device. It is large, so that a busy forwarder delays packets instead of losing them."""
 GRACE_S: Final = 5.0
-"""Time that programs have to end when the run is over."""
+"""Time that programs get to exit after the run, before they are killed."""
 READY_INTERVAL_NS: Final = SECOND_NS // 10
 READY_WITHIN_S: Final = 600.0
-"""Time that programs have to get ready, where the run begins only then."""
+"""Timeout for programs to become ready, with `times_from = "ready"`."""
 LOGS_UNREAD: Final = "events are missing: this result was stored before the logs were searched for them"
 
 
 @dataclass
 class _Member:
-    """A member while it runs."""
+    """The runtime state of one emulated host."""
 
     network: MemberNetwork
     isolated: IsolatedMember | None = None
-    """None while it is down."""
+    """The member's namespace process, or None while the member is down."""
     programs: list[StartedProgram] = field(default_factory=list)
-    """The programs that it has been given; they start again after a crash."""
+    """The programs started at this member so far. They are restarted after a crash."""
     crashes_ns: list[int] = field(default_factory=list)
 
 
@@ -70,7 +70,8 @@ class Emulation:
     """A run of a scenario's programs. Use it once."""
 
     def __init__(self, world: World, folder: Path) -> None:
-        """Logs and the programs' files go into `folder`. Raises `ScenarioError` for programs that nobody would run."""
+        """Prepare a run whose logs and files go into `folder`. Raises `ScenarioError` if a program matches no
+        member."""
         check_members_run(world)
         self._world, self._folder = world, folder
         self._end_ns = seconds(world.scenario.duration_s)
@@ -101,11 +102,10 @@ class Emulation:
         interrupted: Callable[[], bool] = lambda: False,
         store: Callable[[EmulationResult], None] = lambda result: None,
     ) -> EmulationResult:
-        """Run everything, and leave nothing running; `interrupted` says whether the user wants it to end early.
+        """Run the emulation, and stop all of its processes afterwards. It ends early once `interrupted()` returns True.
 
-        `store` is given the result without events before logs are searched for them, which may take long.
-        Raises `IsolationError` where programs cannot have a network of their own, and `TakenError` where they cannot
-        have the folder.
+        `store` receives a preliminary result before the logs are searched for events, which may take long. Raises
+        `IsolationError` if network namespaces are unavailable, and `TakenError` if the folder cannot be used.
         """
         with claimed(self._folder):
             self._make_folders()
@@ -127,7 +127,7 @@ class Emulation:
             with no_collection():
                 cpu_s, stopped_early = self._carry(interrupted)
                 lasted_ns = min(self._carrier.now_ns, self._end_ns)
-                account = deepcopy(self._carrier.account)  # what programs say as they end is no part of the run
+                account = deepcopy(self._carrier.account)  # exclude the traffic during shutdown
                 for key, report in self._reports.items():
                     self._reports[key] = replace(report, printed=self._logs.last_line(*key))
                 self._stop()
@@ -149,7 +149,8 @@ class Emulation:
         (self._folder / "logs").mkdir()
 
     def _carry(self, interrupted: Callable[[], bool]) -> tuple[float, bool]:
-        """Let time pass to the end; returns the CPU time that it took, and whether it was stopped before."""
+        """Start the programs and forward packets until the end. Returns the CPU time used, and whether it was
+        interrupted."""
         clock = self._clock
         for number, windows in enumerate(crashes_of(self._world)):
             for begin_ns, end_ns in windows_down(windows):
@@ -171,7 +172,7 @@ class Emulation:
         return time.process_time() - cpu_s, not self._over
 
     def _wait_until_ready(self, interrupted: Callable[[], bool]) -> None:
-        """Begin the run anew once all programs are ready; it is over if they are not in time."""
+        """Wait until all programs are ready, then reset the time to 0. On timeout the run ends."""
         self._carrier.at(seconds(READY_WITHIN_S), self._give_up)
         self._carrier.run(lambda: self._ready_s is not None or self._over or interrupted())
         if self._over and not self._silent():  # the last program has ended since it was ready
@@ -184,10 +185,10 @@ class Emulation:
             if report.ended_s is not None:
                 self._reports[key] = replace(report, ended_s=round(report.ended_s - self._ready_s, 3))
 
-    # What happens at its time
+    # Scheduled events
 
     def _start_programs(self, table: int) -> None:
-        """Start the programs of a table, and of those after it as long as nobody has to wait for one."""
+        """Start the `[[program]]` with the index `table` at its members. Later ones follow as soon as it is ready."""
         program = self._world.scenario.program[table]
         self._tables_started = table + 1
         began = self._began.start_s
@@ -203,7 +204,8 @@ class Emulation:
         self._go_on(table, self._carrier.now_ns)
 
     def _go_on(self, table: int, now_ns: int) -> None:
-        """Start the next table's programs once those of this one are ready; the run is over if they never can be."""
+        """Start the next `[[program]]` once the one with the index `table` is ready. End the run if all programs have
+        exited."""
         programs = self._world.scenario.program
         if self._stopping:
             return
@@ -219,11 +221,11 @@ class Emulation:
         self._over |= self._ready_s is None
 
     def _silent(self) -> list[int]:
-        """The members at which the program that was started last is not ready yet."""
+        """Return the members at which the most recently started program is not ready yet."""
         return self._not_ready(self._world.scenario.program[self._tables_started - 1])
 
     def _not_ready(self, program: Program) -> list[int]:
-        """The members at which a program has not printed yet what others wait for."""
+        """Return the members at which `program` has not printed its `ready` text yet."""
         members = sorted(number for number, name in self._reports if name == program.title)
         return [number for number in members if not self._logs.is_ready(number, program)]
 
@@ -239,7 +241,7 @@ class Emulation:
         )
 
     def _crash(self, number: int, now_ns: int) -> None:
-        """End a member as a power cut would."""
+        """Kill a member abruptly, as a power cut would, and record the time."""
         if self._members[number].isolated is not None and not self._stopping:
             self._take_down(number)
             self._members[number].crashes_ns.append(now_ns)
@@ -267,7 +269,7 @@ class Emulation:
     def _finish(self, _: object, now_ns: int) -> None:
         self._over = True
 
-    # What members tell
+    # Messages from members
 
     def _watch(self, number: int, member: _Member) -> None:
         assert member.isolated is not None, "it has just been started"
@@ -293,7 +295,7 @@ class Emulation:
             self._take_down(number)
 
     def _note_end(self, number: int, name: str, code: int, cpu_s: float) -> None:
-        """Note that a program has ended by itself; when all have, the run is over."""
+        """Record that a program has exited by itself. The run ends when all programs have."""
         if self._stopping:
             return
         ended_s = round(self._carrier.now_ns / 1e9, 3)
@@ -303,7 +305,7 @@ class Emulation:
         self._over |= self._tables_started == len(self._world.scenario.program) and self._all_ended()
 
     def _tell_running(self) -> None:
-        """Write down how to enter the members that are up."""
+        """Write `running.json`, which lists the members that are up, for `quorbit emulate --enter`."""
         up = [(own, member.isolated) for own, member in zip(self._places, self._members, strict=True)]
         entries = [
             {"number": own.number, "place": own.place, "folder": str(own.folder), "pid": isolated.pid}
@@ -315,7 +317,7 @@ class Emulation:
     # The end
 
     def _stop(self) -> None:
-        """Let all programs end, with the network still there; what takes too long is killed afterwards."""
+        """Ask all programs to exit, and keep forwarding packets for up to `GRACE_S` while they do."""
         self._over = self._stopping = True
         for member in self._members:
             if member.isolated is not None:
@@ -340,7 +342,7 @@ class Emulation:
             packets=account.total,
             lateness_ms=lateness_ms,
             invalid=invalid_because(account.judged_ns() / 1e6, scenario.mqtt.lateness_budget_ms),
-            lost={**account.lost, **carried.drops},  # links count again what never got onto them
+            lost={**account.lost, **carried.drops},  # queued links report the same drops, so theirs replace ours
             never_started=self._never_started(),
             programs=[report for _, report in sorted(self._reports.items())],
             start_unix_s=self._began.start_s,
@@ -369,7 +371,7 @@ class Emulation:
         )
 
     def _never_started(self) -> str | None:
-        """A clause about the programs, or the run, that never began; None if all did."""
+        """Return a message about the programs, or the run, that never started, or None if all did."""
         programs = self._world.scenario.program
         waited_for, left = programs[self._tables_started - 1], programs[self._tables_started :]
         names = f"{' and '.join(program.title for program in left)} {'was' if len(left) == 1 else 'were'} never started"
@@ -382,7 +384,7 @@ class Emulation:
         return f"{names}: the run was over when {waited_for.title} was ready"
 
     def _carried(self, account: PacketAccount, lasted_ns: int) -> NetworkUsage:
-        """The load of the links."""
+        """Return the traffic statistics of the links."""
         if self._network.fabric is not None:
             return fabric_usage(self._network.fabric, lasted_ns)
         traffic = RouteCounter(self._world.plan, lasted_ns)
@@ -404,7 +406,8 @@ class Emulation:
 
 
 def invalid_because(p99_ms: float, budget_ms: float) -> str | None:
-    """A sentence for a run whose packets were too late, with what to change; None for all others."""
+    """Return why an emulation is invalid, with remedies, if its p99 lateness exceeds the budget. Otherwise
+    return None."""
     if p99_ms <= budget_ms:
         return None
     found = "some never came in time" if isinf(p99_ms) else f"1 % were more than {p99_ms:.3g} ms late"
@@ -415,7 +418,7 @@ def invalid_because(p99_ms: float, budget_ms: float) -> str | None:
 
 
 def _members(numbers: Sequence[int]) -> str:
-    """Members in words: "member 3", "members 0 and 1", "members 0, 1, 2 and 61 others"."""
+    """Format member numbers for a message: "member 3", "members 0 and 1", "members 0, 1, 2 and 61 others"."""
     words = [str(number) for number in numbers]
     if len(words) > 4:
         words[3:] = [f"{len(words) - 3} others"]
@@ -423,6 +426,6 @@ def _members(numbers: Sequence[int]) -> str:
 
 
 def _hurry() -> None:
-    """Go before other processes, where we may; those that we start do not."""
+    """Give this process real-time scheduling priority, if permitted. Child processes do not inherit it."""
     with suppress(OSError):
         os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(1))

@@ -1,4 +1,4 @@
-"""The result of an emulation: what programs did, what travelled between them, and whether it was on time."""
+"""The result of an emulation: the programs' outcomes, the traffic between them, and how late packets were."""
 
 from __future__ import annotations
 
@@ -21,19 +21,20 @@ else:
     Table = object
 
 EMULATION_FILE: Final = "emulation.json"
-"""The file in a run's folder that has its numbers."""
+"""The file in an emulation's folder that holds its result."""
 RUNNING_FILE: Final = "running.json"
-"""The file that stands there until then, and says how to enter the members."""
+"""The file that lists the members of a running emulation. It also serves as the folder's lock."""
 _TABLES: Final = ("links", "loads", "log_events")
 _FORMAT: Final = StoredFormat(
     "emulation", 3, {1: lambda found: found, 2: lambda found: {**found, "log_events": log_events_table(())}}
 )
-"""What 2 has that 1 lacked is the digest, by which tables of another run are noticed; 3 has events from logs."""
+"""The stored format and its migrations. Version 2 added a digest that detects another run's tables; 3 added
+log events."""
 _FILES: Final = RunFiles(EMULATION_FILE, _FORMAT, _TABLES, "quorbit emulate")
 
 
 class ProgramReport(ReportPart, frozen=True, kw_only=True):
-    """A program at one member."""
+    """The outcome of one program at one member."""
 
     name: str
     """Name of the program."""
@@ -46,8 +47,8 @@ class ProgramReport(ReportPart, frozen=True, kw_only=True):
     ended_s: Annotated[float | None, Unit("s")]
     """Time at which it ended by itself."""
     cpu_s: Annotated[float | None, Unit("s")] = None
-    """CPU time that it took since it was last started, with all that it started itself; left out where its member was
-    down at the end."""
+    """CPU time of the program and its child processes since its last start; left out if its member was down
+    at the end."""
     printed: str = ""
     """Last line that it printed, shortened."""
 
@@ -56,9 +57,9 @@ class PairTraffic(ReportPart, frozen=True, kw_only=True):
     """The packets from one member to another."""
 
     source: str = msgspec.field(name="from")
-    """Place of the member that sent them."""
+    """Endpoint of the sending member."""
     target: str = msgspec.field(name="to")
-    """Place of the member that they reached."""
+    """Endpoint of the receiving member."""
     packets: int
     """Number of packets that arrived."""
     bytes: Annotated[int, Unit("B")]
@@ -81,11 +82,11 @@ class EmulationResult(TabledReport, frozen=True, kw_only=True, eq=False):
     lasted_s: Annotated[float, Unit("s")]
     """Time from the start of the first programs to the end."""
     cpu_s: Annotated[float, Unit("s")]
-    """CPU time that carrying the packets took."""
+    """CPU time that Quorbit spent forwarding packets."""
     packets: int
-    """Number of packets that arrived. A large segment that the kernel would cut counts as its pieces."""
+    """Number of packets that arrived. An offloaded segment counts as the packets that it represents."""
     lateness_ms: Annotated[LatenessPercentiles, Unit("ms")]
-    """Time by which packets arrived late, with the longest time for which they may have waited unseen before."""
+    """Time by which packets arrived after they were due, including the longest that they may have waited to be read."""
     invalid: str | None
     """Reason why the run says nothing about its network, and what to change; null for a valid run."""
     never_started: str | None = None
@@ -99,22 +100,22 @@ class EmulationResult(TabledReport, frozen=True, kw_only=True, eq=False):
     start_unix_s: int | None = None
     """Unix time in whole seconds at which the first program started: what `{start}` stood for."""
     ready_s: Annotated[float | None, Unit("s")] = None
-    """Time from then until all programs were ready. Where the scenario says `times_from = "ready"`, all other times
-    count from that moment."""
+    """Time from the first program's start until all were ready. With `times_from = "ready"`, all other times count from
+    that moment."""
     events: Sequence[EventTimes] = ()
-    """Each event that programs told in their logs, the soonest first."""
+    """Timing of each kind of event in the programs' logs, the earliest first."""
     event_ways: Sequence[EventWay] = ()
-    """The same by member: how long things took from where they began to each other member."""
+    """Timing of each kind of event by pair of members: from the member that first logged a key to each other member."""
     faults: Sequence[FaultReport]
     """Each fault of the scenario, and what it did."""
     warnings: Sequence[str]
-    """Sentences about the network that a reader must not overlook."""
+    """Warnings that affect how the result should be read."""
     links: Table
     """One row for each directed link that carried anything; columns as in other runs."""
     loads: Table
     """One row for each link and window in which it carried anything."""
     log_events: Table
-    """One row for each event, thing and member: see `event_times`."""
+    """One row for each event, key and member."""
 
     @property
     def failed(self) -> list[ProgramReport]:
@@ -122,7 +123,7 @@ class EmulationResult(TabledReport, frozen=True, kw_only=True, eq=False):
         return [program for program in self.programs if program.exit_code]
 
     def to_dict(self) -> dict[str, Any]:
-        """The content of `emulation.json`."""
+        """Return the content of `emulation.json`."""
         parts = {key: plain(part) for key, part in self.reported() if key not in _TABLES}
         return parts | {"scenario": self.scenario.resolved()}
 

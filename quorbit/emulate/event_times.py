@@ -1,4 +1,5 @@
-"""How long after the first event about a thing the others came: how blocks spread, when they are final."""
+"""Propagation and finality times from log events, measured from the first event with the same key, such as a block
+hash."""
 
 from __future__ import annotations
 
@@ -24,36 +25,36 @@ if TYPE_CHECKING:
     from quorbit.network.delay_map import DelayMap
 
 Happened = dict[tuple[str, str | float, int], int]
-"""When an event first happened to a thing at a member, by event, key and member."""
+"""The time of the first occurrence of each (event, key, member)."""
 
 
 class EventTimes(ReportPart, frozen=True, kw_only=True):
-    """An event that programs told, over all things and members."""
+    """Timing of one kind of log event, over all keys (such as blocks) and members."""
 
     event: str
     """Name of the event."""
     things: int
-    """Number of things to which it happened, such as blocks."""
+    """Number of distinct keys, such as blocks, for which the event was logged."""
     after_ms: Annotated[Summary | None, Unit("ms")]
-    """Time from the first event about a thing until this one, over things and members. Members that were first do not
-    count, unless nobody else tells it. Null if it was always the first."""
+    """Time from a key's first event to this event, over keys and members. The member that was first is excluded, unless
+    no other member logs the event. Null if this event was always the first."""
 
 
 class EventWay(ReportPart, frozen=True, kw_only=True):
-    """An event at one member, of things whose first event was at a certain one."""
+    """Timing of one kind of log event at one member, for the keys that another given member logged first."""
 
     event: str
     """Name of the event."""
     source: str = msgspec.field(name="from")
-    """Place of the member that was first."""
+    """Endpoint of the member that logged the key first."""
     target: str = msgspec.field(name="to")
-    """Place of the member to which it happened."""
+    """Endpoint of the member that logged this event."""
     things: int
-    """Number of these things."""
+    """Number of keys, such as blocks, in this row."""
     after_ms: Annotated[float, Unit("ms")]
-    """Median time from the first event about them until this one."""
+    """Median time from a key's first event to this event."""
     network_ms: Annotated[float | None, Unit("ms")]
-    """Median of what the network alone took from the one to the other, once; null if there was no route."""
+    """Median one-way network delay between the two members; null if there was no route."""
 
 
 class EventRow(NamedTuple):
@@ -79,8 +80,8 @@ COLUMNS: Final = {
 
 
 def log_events_table(rows: Sequence[EventRow]) -> Table:
-    """The table `log_events`: what happened to which thing, at which member and when since the begin of the run; which
-    member was the first with anything about it, and how long before."""
+    """Build the Arrow table `log_events`. A row gives an event, its key, member and time, the member that logged the
+    key first, and the time since then."""
     import pyarrow as pa
 
     return pa.table(
@@ -92,13 +93,15 @@ def log_events_table(rows: Sequence[EventRow]) -> Table:
 
 
 def rows_in(table: Table) -> list[EventRow]:
-    """The rows of the table `log_events`."""
+    """Convert the Arrow table `log_events` back to rows."""
     return [EventRow(**row) for row in table.to_pylist()]
 
 
 def event_rows(told: Iterable[ToldEvent], until_ns: int) -> list[EventRow]:
-    """What happened before a time, each once for each thing and member, in order of time. Things that began before the
-    run, while programs got ready, are left out."""
+    """Return the first occurrence of each (event, key, member) up to `until_ns`, in time order.
+
+    Keys that first appeared before the run, while programs were getting ready, are left out.
+    """
     there = [each for each in told if each.at_ns <= until_ns]
     # Of events with the same timestamp, the one that fewer members log is taken for the cause: one proposes a block.
     members = Counter((event, key) for event, key, _ in {(each.event, each.key, each.member) for each in there})
@@ -113,16 +116,16 @@ def event_rows(told: Iterable[ToldEvent], until_ns: int) -> list[EventRow]:
     rows = [
         EventRow(event, _text(key), member, at_ns, first[key][0], at_ns - first[key][1])
         for (event, key, member), at_ns in happened.items()
-        if first[key][1] > -SECOND_NS  # logs in whole seconds tell some of the run's own so early
+        if first[key][1] > -SECOND_NS  # timestamps truncated to seconds can be up to 1 s early
     ]
     return sorted(rows, key=lambda row: row.at_ns)
 
 
 def _spread_back(told: Sequence[ToldEvent], first: dict[str | float, tuple[int, int]], happened: Happened) -> None:
-    """Let events that are `up_to` a key happen to every thing with such a key that began before them."""
+    """Expand each `up_to` event in `happened` to all keys that are not greater and had already appeared."""
     keys = sorted(key for key in first if not isinstance(key, str))
     left: dict[tuple[str, int], list[float]] = defaultdict(keys.copy)
-    """By event and member, the things to which it has not happened yet."""
+    """For each (event, member), the keys that have not had the event yet."""
     for each in told:
         if isinstance(each.key, str):
             continue
@@ -139,8 +142,11 @@ def _text(key: str | float) -> str:
 
 
 def later_rows(rows: Sequence[EventRow]) -> dict[str, list[EventRow]]:
-    """Group rows by event, leaving out the first row about each thing, and the member that was first where others tell
-    the event as well. Other differences of zero count: logs with coarse timestamps have many."""
+    """Group the rows that measure a delay by event.
+
+    This omits each key's first row, and rows of the first member if other members log the event too. Other zero delays
+    are kept, because coarse timestamps produce many.
+    """
     firsts = {row.key: row for row in reversed(rows)}
     elsewhere = {(row.event, row.key) for row in rows if row.member != row.first_member}
     found: dict[str, list[EventRow]] = {}
@@ -152,7 +158,7 @@ def later_rows(rows: Sequence[EventRow]) -> dict[str, list[EventRow]]:
 
 
 def event_times(rows: Sequence[EventRow]) -> list[EventTimes]:
-    """The times of each event, the soonest first."""
+    """Summarise the delay of each kind of event, sorted by median."""
     things: dict[str, set[str]] = defaultdict(set)
     for row in rows:
         things[row.event].add(row.key)
@@ -166,7 +172,7 @@ def event_times(rows: Sequence[EventRow]) -> list[EventTimes]:
 
 
 def unmatched_events(told: Sequence[ToldEvent], rows: Sequence[EventRow]) -> Iterator[str]:
-    """Yield a sentence for each event that logs have, but from or to which no time could be measured."""
+    """Yield a warning for each logged event whose keys match no other event or member, so that it has no timing."""
     later = later_rows(rows)
     timed_keys = {row.key for own in later.values() for row in own}
     timed = {row.event for row in rows if row.key in timed_keys}
@@ -180,7 +186,7 @@ def unmatched_events(told: Sequence[ToldEvent], rows: Sequence[EventRow]) -> Ite
 
 
 def event_ways(rows: Sequence[EventRow], plan: DelayMap) -> Iterator[EventWay]:
-    """The times of each event by the member that was first and that to which it happened, the first member first."""
+    """Yield the median delay of each kind of event for each pair of (first member, logging member)."""
 
     def way(row: EventRow) -> tuple[str, int, int]:
         return row.event, row.first_member, row.member
@@ -202,8 +208,10 @@ def event_ways(rows: Sequence[EventRow], plan: DelayMap) -> Iterator[EventWay]:
 
 
 def _delays_ns(rows: Sequence[EventRow], plan: DelayMap) -> dict[EventRow, int]:
-    """What the network took from the first member to that of each row, when the first event was. Plans are asked in the
-    order of time, as each new moment costs them much."""
+    """Return, for each row, the network delay from the first member to the row's member at the time of the first event.
+
+    The delay map is queried in time order, because each new instant is expensive.
+    """
     found = {}
     for row in sorted(rows, key=lambda row: row.at_ns - row.after_ns):
         snapshot = plan.at(max(0, row.at_ns - row.after_ns))

@@ -1,4 +1,4 @@
-"""Members that are isolated from each other and from the host: how they are started, told what to do, and ended."""
+"""Start, control and kill the members of an emulation, each isolated in its own Linux namespaces."""
 
 from __future__ import annotations
 
@@ -21,11 +21,12 @@ _FIRST_PROCESS: Final = Path(__file__).with_name("namespace_process.py")
 """Started by its path and never imported, as it needs modules that only Unix has."""
 _CONTAINER_MARKS: Final = (Path("/.dockerenv"), Path("/run/.containerenv"))
 _UBUNTU: Final = "kernel.apparmor_restrict_unprivileged_userns=0"
-"""The setting of Ubuntu 24.04 and later, and of GitHub's runners, which lets a user namespace do nothing."""
+"""The sysctl that lifts AppArmor's restriction of user namespaces on Ubuntu 24.04 and later, and on GitHub's
+runners."""
 
 
 class IsolationError(Exception):
-    """This machine does not let a program have a network of its own: one sentence that says what to do."""
+    """This machine does not allow network namespaces or TUN devices. The message gives the remedy."""
 
 
 @dataclass(frozen=True)
@@ -37,9 +38,9 @@ class MemberNetwork:
     """Length of the prefix that all members share."""
     mtu: int
     queue: int
-    """Packets that wait at the device until they are read."""
+    """Length of the device's transmit queue, in packets."""
     offload: bool
-    """True if large TCP segments and UDP datagrams travel whole."""
+    """True if segmentation offload is on, so that large TCP segments and UDP datagrams are forwarded unsplit."""
     device: str = TUN_DEVICE
 
 
@@ -55,10 +56,10 @@ class StartedProgram:
 
 
 class IsolatedMember:
-    """A member with a network and processes of its own."""
+    """Handle on an emulated host that has its own network and process namespaces."""
 
     def __init__(self, network: MemberNetwork) -> None:
-        """Start its first process; it says so itself once its network is there, see `hear`."""
+        """Start the member's init process. It reports when its network is ready; see `hear`."""
         if sys.platform != "linux" or not hasattr(signal, "SIGKILL"):
             raise IsolationError(
                 "quorbit emulate needs Linux, whose kernel can give each program a network of its own: "
@@ -66,8 +67,8 @@ class IsolatedMember:
             )
         self.socket, end = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self.pid = 0
-        """The id of its first process, once there is one."""
-        # In a session of its own Ctrl-C does not reach it: the network has to outlast the programs.
+        """The process id of the member's init process, or 0 until it is ready."""
+        # A separate session shields it from Ctrl-C, because the network must outlast the programs.
         self._process = subprocess.Popen(
             [sys.executable, "-I", "-S", str(_FIRST_PROCESS)],
             stdin=end.fileno(),
@@ -78,17 +79,17 @@ class IsolatedMember:
         self._tell(asdict(network))
 
     def start(self, program: StartedProgram) -> None:
-        """Start a program."""
+        """Ask the member's init process to start `program`."""
         self._tell({"start": asdict(program)})
 
     def stop(self, grace_s: float) -> None:
-        """Ask all of its programs to end; what is left after some seconds is killed."""
+        """Ask the member's programs to exit. Those still running after `grace_s` are killed."""
         self._tell({"stop": grace_s})
 
     def hear(self) -> tuple[dict[str, Any], int | None]:
-        """Read what its first process tells, and the TUN device if it comes with one; ({}, None) if it has ended.
+        """Receive one message from the member's init process, and any TUN descriptor sent with it.
 
-        Raises `IsolationError` if it could not get a network of its own.
+        Returns ({}, None) if the process has exited. Raises `IsolationError` if it could not set up its network.
         """
         try:
             message, devices, _, _ = socket.recv_fds(self.socket, LONGEST_MESSAGE, 1)
@@ -103,14 +104,14 @@ class IsolatedMember:
         return news, devices[0] if devices else None
 
     def kill(self) -> None:
-        """End it at once, as a power cut would: its processes, its connections and its network. See `wait`."""
+        """Kill the member with all of its processes and connections, as a power cut would. Call `wait` afterwards."""
         if self.pid:
             with suppress(ProcessLookupError):
                 os.kill(self.pid, signal.SIGKILL)
         self.socket.close()
 
     def wait(self) -> None:
-        """Return when nothing of it is left."""
+        """Wait until all of the member's processes have exited."""
         self._process.wait()
 
     def _tell(self, order: dict[str, Any]) -> None:
@@ -119,7 +120,7 @@ class IsolatedMember:
 
 
 def check_isolation() -> None:
-    """Start a member, and end it at once. Raises `IsolationError` where programs cannot have a network of their own."""
+    """Start and kill a trial member. Raises `IsolationError` if this machine does not allow isolated networks."""
     member = IsolatedMember(MemberNetwork("10.0.0.1", bits=16, mtu=1500, queue=1, offload=True))
     try:
         _, device = member.hear()
@@ -131,18 +132,20 @@ def check_isolation() -> None:
 
 
 def environment_inside() -> dict[str, str]:
-    """The environment of this process as members get it: without proxies, which they could not reach."""
+    """Return this process's environment without proxy variables, since members cannot reach a proxy."""
     return {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
 
 
 def contained() -> bool:
-    """True inside a container of Docker's or Podman's."""
+    """Return whether this process runs inside a Docker or Podman container."""
     return any(mark.exists() for mark in _CONTAINER_MARKS)
 
 
 def refusal(step: str, number: int, *, contained: bool) -> str:
-    """The sentence for a step that the system refuses: why, and what to do, which is another thing when `contained` in
-    a container."""
+    """Format the error message, with a remedy, for an isolation `step` that failed with the errno `number`.
+
+    The remedy differs inside a container (`contained`).
+    """
     why = f"programs cannot get a network of their own here ({step}: {os.strerror(number).lower()})"
     if step == "TUN device" and number == errno.EACCES:
         return f"{why}: let everybody open it with sudo chmod 0666 {TUN_DEVICE}, or run this as root"

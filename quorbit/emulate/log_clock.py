@@ -1,4 +1,4 @@
-"""The time at which each line of a log was printed: the kernel tells whenever a file has grown."""
+"""Timestamp log lines by watching the log files grow with inotify."""
 
 from __future__ import annotations
 
@@ -13,43 +13,43 @@ from typing import Final
 
 _IN_MODIFY: Final = 0x2
 _HEADER_BYTES: Final = 16
-"""Size of what the kernel tells of a change, where it names no file (`inotify_event`)."""
+"""Size of an `inotify_event` without a file name."""
 _MOST_BYTES: Final = 65_536
 
 
 @dataclass(frozen=True)
 class LogGrowth:
-    """The sizes that a log has had, and when it was seen to have them, on the clock of `time.monotonic_ns`."""
+    """The size history of one log file: each observed size, and its time from `time.monotonic_ns`."""
 
     log: Path
     sizes: array[int] = field(default_factory=lambda: array("q"))
     at_ns: array[int] = field(default_factory=lambda: array("q"))
 
     def note(self) -> None:
-        """Note the size that it has now."""
+        """Record the log's current size and the time, if the log has grown."""
         size = self.log.stat().st_size
         if not self.sizes or size > self.sizes[-1]:
             self.sizes.append(size)
             self.at_ns.append(time.monotonic_ns())
 
     def reached_ns(self, size: int) -> int | None:
-        """When it had grown so large; None if nobody saw it."""
+        """Return when the log was first seen with at least `size` bytes, or None if it never was."""
         place = bisect_left(self.sizes, size)
         return self.at_ns[place] if place < len(self.sizes) else None
 
 
 class LogClock:
-    """Follows logs while they grow."""
+    """Watches log files with inotify, and records when they grow."""
 
     def __init__(self) -> None:
-        """Raises OSError where the system follows no more files."""
+        """Create an inotify instance. Raises OSError if the system's limit is reached."""
         self._libc = ctypes.CDLL(None, use_errno=True)
         self.file = self._checked(self._libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
-        """Can be read when a log has grown: see `look`."""
+        """The inotify file descriptor. Call `look` when it is readable."""
         self._growth: dict[int, LogGrowth] = {}
 
     def follow(self, log: Path) -> LogGrowth:
-        """Follow a log from now on, which is made if it is not there yet."""
+        """Start watching `log`, creating it if necessary, and return its size history."""
         log.touch()
         watch = self._checked(self._libc.inotify_add_watch(self.file, os.fsencode(log), _IN_MODIFY))
         return self._growth.setdefault(watch, LogGrowth(log))
@@ -65,7 +65,7 @@ class LogClock:
             self._growth[watch].note()
 
     def close(self) -> None:
-        """Follow nothing any longer."""
+        """Stop watching all logs."""
         os.close(self.file)
 
     def _checked(self, returned: int) -> int:

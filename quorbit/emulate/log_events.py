@@ -1,4 +1,4 @@
-"""What programs tell in their logs: events, each with what it is about and when it was."""
+"""Extract events, each with a key and a timestamp, from the logs of emulated programs."""
 
 from __future__ import annotations
 
@@ -26,35 +26,35 @@ PATTERN_LIMIT_S: Final = 2.0
 
 
 class ToldEvent(NamedTuple):
-    """An event that a member's program has told."""
+    """An event found in the log of a member's program."""
 
     event: str
     key: str | float
-    """What it is about."""
+    """The subject of the event, such as a block's height or hash."""
     member: int
     at_ns: int
-    """When it was, since the begin of the run."""
+    """The time of the event since the start of the run."""
     up_to: bool
-    """True if it is also about everything with a smaller key."""
+    """True if the event also applies to all smaller keys."""
 
 
 @dataclass(frozen=True)
 class Began:
-    """The begin of a run on three clocks."""
+    """The start of a run: the value of `{start}`, the exact Unix time, and the monotonic time."""
 
     start_s: int
-    """What `{start}` stands for."""
+    """The value of the placeholder `{start}`: the Unix time in seconds at which the first program started."""
     unix_s: float
     monotonic_ns: int
 
     @classmethod
     def now(cls, start_s: int) -> Began:
-        """A run that begins now."""
+        """Record the current time as the start of a run."""
         return cls(start_s, time.time(), time.monotonic_ns())
 
 
 class LogPattern:
-    """A `[[program.event]]` as it reads lines when the run is over."""
+    """Matches one `[[program.event]]` against log lines after the run, and counts successes and failures."""
 
     def __init__(self, event: LogEvent, began: Began) -> None:
         self.event = event
@@ -63,7 +63,7 @@ class LogPattern:
         self.unread = 0
         """Number of lines that matched, but gave no key or time."""
         self.trouble = ""
-        """Why the last of those gave none; "" if there was none."""
+        """The reason why the last unreadable line gave no event, or "" if all were readable."""
         self.stopped_at = ""
         """The log and line at which the pattern ran out of time; "" if it did not."""
         self._began = began
@@ -94,12 +94,15 @@ class LogPattern:
         return found
 
     def told(self, match: re.Match[str], member: int, printed_ns: int | None) -> ToldEvent | None:
-        """Read the event in a matching line, printed at a time on the monotonic clock; None if it has none."""
+        """Build the event from a matching line that was printed at the monotonic time `printed_ns`.
+
+        Returns None if its key or time cannot be determined.
+        """
         known: dict[str, str | float] = {"start": self._began.start_s}
         if printed_ns is not None:
             known["printed"] = self._began.unix_s + (printed_ns - self._began.monotonic_ns) / 1e9
         elif self._needs_clock:
-            return None  # it came when the run was over
+            return None  # printed after the run ended
         known |= {name: read_value(match[name] or "", self._began.start_s) for name in self._groups}
         try:
             key, unix_s = self._key_and_time(known)
@@ -148,7 +151,7 @@ class LogPattern:
 
 @contextmanager
 def _cpu_limit(limit_s: float) -> Iterator[None]:
-    """Raise TimeoutError in the block after so much CPU time, also inside a regular expression.
+    """Raise TimeoutError in the block after `limit_s` of CPU time, even inside a regular expression.
 
     Only the main thread can be interrupted; in others there is no limit.
     """

@@ -1,4 +1,4 @@
-"""What programs have printed, as people and patterns read it."""
+"""Clean up program output: strip terminal escape sequences, and find a log's last line."""
 
 from __future__ import annotations
 
@@ -7,20 +7,20 @@ from pathlib import Path
 from typing import Final
 
 MOST_PRINTED: Final = 200
-"""Greatest number of characters that a result has of a line that a program printed."""
+"""Maximum number of characters of a log line that is stored in a result."""
 _LONGEST_TAIL_BYTES: Final = 10_000
-"""The part of a log in which its last line is looked for."""
+"""Number of bytes at the end of a log that are searched for its last line."""
 _COLOURS: Final = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(?:\x07|\x1b\\)|[ -/]*[0-~])")
-"""What tells a terminal to use a colour, to move or to have a title (ECMA-48)."""
+"""Matches terminal escape sequences for colours, cursor movement and titles (ECMA-48)."""
 
 
 def without_colours(line: str) -> str:
-    """A line without what would control a terminal."""
+    """Remove terminal escape sequences from a line."""
     return _COLOURS.sub("", line) if "\x1b" in line else line
 
 
 def last_line(log: Path) -> str:
-    """The last line of a log that is not empty, shortened, with single blanks between its words."""
+    """Return the last non-empty line of a log, truncated and with whitespace collapsed."""
     if not log.exists():
         return ""
     with log.open("rb") as file:

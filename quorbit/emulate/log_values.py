@@ -9,12 +9,12 @@ from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from typing import Final
 
 _DECIMAL: Final = re.compile(r"[+-]?\d{1,20}(\.\d*)?")
-"""Up to 64 bits, as a Unix time in ns needs."""
+"""Matches a decimal number of up to 20 digits, enough for a Unix time in ns."""
 _SCIENTIFIC: Final = re.compile(r"[+-]?\d(\.\d+[eE][+-]?|[eE][+-])\d{1,2}")
-"""With a point or a signed exponent, because 1e10 may be a short hash."""
+"""Matches scientific notation. It requires a point or a signed exponent, because 1e10 may be a short hash."""
 _GROUPED: Final = re.compile(r"[+-]?[1-9]\d{0,2}(?P<separator>[,_'’\s])\d{3}(?:(?P=separator)\d{3}){0,4}(\.\d*)?")
 _HEX: Final = re.compile(r"0[xX]0*[0-9a-fA-F]{1,16}")
-"""Up to 64 bits; longer ones are hashes, and stay text."""
+"""Matches a hexadecimal number of up to 64 bits. Longer ones are hashes, and stay text."""
 _MONTHS: Final = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
 _TIMESTAMP: Final = re.compile(
     rf"""

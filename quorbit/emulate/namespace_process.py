@@ -1,15 +1,17 @@
-"""The first process of a member: it has a network and processes of its own, and starts the member's programs there.
+"""The init process of an emulated member: it creates the member's namespaces, and starts its programs in them.
 
-When it ends, the kernel ends every process of the member and takes its network away, so nothing is left behind. It ends
-when the other end of its standard input, a socket, is closed, which the operating system does however the run ends.
+When it exits, the kernel kills all of the member's processes and removes its network. It exits when the other end of
+its standard input, a socket, is closed, which happens however the run ends.
 
-It is told, one JSON object a message: first what its network is like, the keys of `isolation.MemberNetwork`; then
-{"start": PROGRAM} for each program, the keys of `isolation.StartedProgram`, and {"stop": SECONDS} in the end. It tells
-{"ready": PID}, with the TUN device beside it, or {"failed": STEP, "errno"}; {"ended": NAME, "code", "cpu_s"} for each
-program; and in the end {"worked": {NAME: CPU SECONDS}} for those that still ran, and {"overflowed": PACKETS} that its
-device had no room for.
+It receives one JSON object per message: first the fields of `isolation.MemberNetwork`; then {"start": PROGRAM} per
+program, with the fields of `isolation.StartedProgram`; finally {"stop": SECONDS}. It sends:
 
-It is started by its path and imports only the standard library, to be ready at once.
+- {"ready": PID} with the TUN descriptor, or {"failed": STEP, "errno"}
+- {"ended": NAME, "code", "cpu_s"} for each program that exits
+- at the end, {"worked": {NAME: CPU SECONDS}} for programs still running, and {"overflowed": PACKETS} for the drops at
+  its device
+
+It is started by its path and imports only the standard library, so that it starts quickly.
 """
 
 from __future__ import annotations
@@ -35,7 +37,7 @@ PR_SET_PDEATHSIG = 1
 TUNSETIFF, TUNSETOFFLOAD = 0x4004_54CA, 0x4004_54D0
 IFF_TUN, IFF_NO_PI, IFF_VNET_HDR, IFF_UP = 0x1, 0x1000, 0x4000, 0x1
 CHECKSUMS, SEGMENTS, DATAGRAMS = 0x1, 0x2 | 0x4, 0x20 | 0x40
-"""What the device may leave to whoever reads it: checksums, and cutting large TCP segments and UDP datagrams."""
+"""TUN offload flags: checksums, TCP segmentation and UDP segmentation."""
 SIOCSIFFLAGS, SIOCSIFADDR, SIOCSIFNETMASK, SIOCSIFMTU = 0x8914, 0x8916, 0x891C, 0x8922
 RTM_NEWLINK, NLM_F_REQUEST, IFLA_TXQLEN = 16, 0x1, 13
 INTERFACE = b"orbit0"
@@ -45,7 +47,7 @@ _LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 class StepError(Exception):
-    """The system refuses a step on the way to a network of one's own."""
+    """A step in setting up the member's namespaces or network failed with the errno `number`."""
 
     def __init__(self, step: str, number: int) -> None:
         super().__init__(step)
@@ -53,14 +55,14 @@ class StepError(Exception):
 
 
 def unshare(flags: int, step: str) -> None:
-    """Leave the namespaces that `flags` name for new ones."""
+    """Move this process into new namespaces of the kinds in `flags`. Raises `StepError` for `step` on failure."""
     if _LIBC.unshare(flags):
         raise StepError(step, ctypes.get_errno())
 
 
 def isolate() -> None:
-    """Get a network, processes and mounts of one's own: as root at once, else inside a new user namespace in which the
-    user stays who he is."""
+    """Create new network, PID and mount namespaces. Without root, first create a user namespace that keeps the user's
+    ids."""
     own = CLONE_NEWNET | CLONE_NEWPID | CLONE_NEWNS
     with suppress(StepError):
         unshare(own, "network namespace")
@@ -100,7 +102,7 @@ def open_device(network: dict[str, Any]) -> int:
 
 
 def lengthen_queue(packets: int) -> None:
-    """Let so many packets wait at the device. Over netlink, as the older call asks for the host's own root."""
+    """Set the device's transmit queue length. This uses netlink, because the ioctl requires root on the host."""
     link = struct.pack("BxHiII", socket.AF_UNSPEC, 0, socket.if_nametoindex(INTERFACE.decode()), 0, 0)
     attribute = struct.pack("HHI", 8, IFLA_TXQLEN, packets)
     header = struct.pack("IHHII", 16 + len(link) + len(attribute), RTM_NEWLINK, NLM_F_REQUEST, 1, 0)
@@ -109,8 +111,10 @@ def lengthen_queue(packets: int) -> None:
 
 
 def make_at_home() -> None:
-    """Let programs see their own processes in /proc, ping without privileges and use every port. Some containers allow
-    none of it, and most programs do without."""
+    """Mount a private /proc, and allow unprivileged ping and low ports.
+
+    Failures are ignored: some containers forbid these steps, and most programs do not need them.
+    """
     _LIBC.mount(b"none", b"/", None, MS_REC | MS_PRIVATE, None)
     _LIBC.mount(b"proc", b"/proc", b"proc", MS_NOSUID | MS_NODEV | MS_NOEXEC, None)
     group = os.getegid()
@@ -120,7 +124,8 @@ def make_at_home() -> None:
 
 
 def start(program: dict[str, Any]) -> int:
-    """Start a program; returns its process. One that cannot be started ends with code 127, and its log says why."""
+    """Fork and execute a program, and return its process id. If it cannot start, it logs the reason and exits
+    with 127."""
     process = os.fork()
     if process:
         return process
@@ -141,7 +146,7 @@ def start(program: dict[str, Any]) -> int:
 
 
 class Member:
-    """The programs of a member, and the socket over which it is told what to do."""
+    """Supervises a member's programs, following the commands that arrive on the socket `orders`."""
 
     def __init__(self, orders: socket.socket) -> None:
         self._orders = orders
@@ -149,7 +154,7 @@ class Member:
         self._until_s = float("inf")
 
     def run(self) -> None:
-        """Do as one is told until the other end is closed, or everything has stopped."""
+        """Execute commands until the socket is closed, or until all programs have exited after a stop command."""
         wake, wake_end = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
         signal.set_wakeup_fd(wake_end, warn_on_full_buffer=False)
         signal.signal(signal.SIGCHLD, lambda number, frame: None)
@@ -177,7 +182,7 @@ class Member:
                 os.kill(-1, signal.SIGTERM)
 
     def _reap(self) -> bool:
-        """Take note of every process that has ended; returns whether any is left."""
+        """Reap exited child processes and report those that are programs. Returns whether any child is left."""
         try:
             while True:
                 process, status, usage = os.wait4(-1, os.WNOHANG)
@@ -195,8 +200,10 @@ class Member:
 
 
 def cpu_s_of(programs: Iterable[int]) -> dict[int, float]:
-    """The CPU time that programs have taken so far, with all processes of their sessions and those that these have
-    waited for. Where /proc is not the member's own, it is 0."""
+    """Return each program's CPU time so far, including all processes of its session and their reaped children.
+
+    The times are 0 if /proc does not belong to the member's PID namespace.
+    """
     used_s = dict.fromkeys(programs, 0.0)
     own = os.path.exists("/proc/self") and os.readlink("/proc/self") == str(os.getpid())
     for file in Path("/proc").glob("[0-9]*/stat") if own else ():
@@ -210,7 +217,7 @@ def cpu_s_of(programs: Iterable[int]) -> dict[int, float]:
 
 
 def overflowed() -> int:
-    """The packets that the device had no room for, because nobody read them in time."""
+    """Return the number of packets that the TUN device dropped because its queue was full."""
     with suppress(OSError, ValueError, IndexError):
         for line in Path("/proc/self/net/dev").read_text(encoding="ascii").splitlines():
             name, _, counts = line.partition(":")
@@ -220,7 +227,7 @@ def overflowed() -> int:
 
 
 def be_first(orders: socket.socket, network: dict[str, Any], own_id: int) -> None:
-    """Be the first process of the member."""
+    """Act as the member's init process: set up its network, send the TUN descriptor, and supervise its programs."""
     _LIBC.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
     make_at_home()
     device = open_device(network)
@@ -230,7 +237,7 @@ def be_first(orders: socket.socket, network: dict[str, Any], own_id: int) -> Non
 
 
 def main() -> None:
-    """Leave all namespaces, and wait for the first process in the new ones."""
+    """Create the namespaces, fork the member's init process into them, and wait for it to exit."""
     orders = socket.socket(fileno=os.dup(0))
     network = json.loads(orders.recv(LONGEST_MESSAGE))
     told, tell = os.pipe()
@@ -239,7 +246,7 @@ def main() -> None:
         process = os.fork()
         if process:
             os.close(told)
-            # Only this side knows the process by the number that it has outside.
+            # Only the parent knows the child's process id outside the namespace.
             os.write(tell, struct.pack("i", process))
             os.close(tell)
             orders.close()

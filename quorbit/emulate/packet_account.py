@@ -1,4 +1,4 @@
-"""The account of packets: who sent how much to whom, how long it took, and how late it was."""
+"""Packet statistics of an emulation: counts, bytes and delays per pair of members, and a histogram of lateness."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ import numpy as np
 from quorbit.network.arrays import FloatArray, IntArray
 
 STEP_NS: Final = 2_000
-"""Width of the classes in which lateness is counted."""
+"""Bin width of the lateness histogram."""
 _CLASSES: Final = 100_000
 BY_CHANCE: Final = 3
-"""Number of late packets that say nothing about a machine, however few packets there are."""
+"""Number of late packets that are always tolerated as random outliers, even in a run with few packets."""
 
 
 @dataclass(frozen=True, eq=False)
 class PacketWindow:
-    """What had arrived of each pair's packets at the end of a window, counted from the start: int64[source, target]."""
+    """Cumulative packets and bytes that had arrived by the end of a time window, int64[source, target] each."""
 
     end_ns: int
     packets: IntArray
@@ -46,7 +46,7 @@ class PacketAccount:
         self._lateness = array("q", bytes(8 * _CLASSES))
 
     def arrive(self, source: int, target: int, packets: int, size_bytes: int, delay_ns: int, late_ns: int) -> None:
-        """Count packets that have arrived together, so long after they were sent and after they were due."""
+        """Count `packets` that arrived together, `delay_ns` after they were sent and `late_ns` after they were due."""
         pair = source * self.members + target
         self._packets[pair] += packets
         self._bytes[pair] += size_bytes
@@ -58,43 +58,45 @@ class PacketAccount:
 
     @property
     def total(self) -> int:
-        """All packets that have arrived."""
+        """Total number of packets that have arrived."""
         return sum(self._packets)
 
     def end_window(self, now_ns: int) -> None:
-        """Note what has arrived so far."""
+        """Close the current time window by recording the cumulative counts."""
         self.windows.append(PacketWindow(now_ns, self._square(self._packets), self._square(self._bytes)))
 
     def miss(self, packets: int) -> None:
-        """Count packets that were lost because nobody took them in time: they are later than all others."""
+        """Count packets that were lost because a device's queue overflowed. Their lateness is taken as infinite."""
         self._missed += packets
         if packets:
             self.lost["too_late"] += packets
 
     def of_pair(self, source: int, target: int) -> tuple[int, int, int] | None:
-        """The packets that have arrived, their bytes, and the sum of their delays in ns; None if there are none."""
+        """Return (packets, bytes, sum of delays in ns) delivered from `source` to `target`, or None if there
+        were none."""
         pair = source * self.members + target
         return (self._packets[pair], self._bytes[pair], self._delay_ns[pair]) if self._packets[pair] else None
 
     def by_window(self) -> Iterator[tuple[int, FloatArray, FloatArray]]:
-        """For each window its begin in ns, and the packets and bytes that arrived in it, float64[source, target]."""
+        """Yield (start in ns, packets, bytes) for each time window. The arrays are float64[source, target]."""
         before = PacketWindow(0, *(np.zeros((self.members, self.members), dtype=np.int64) for _ in range(2)))
         for window in self.windows:
             yield before.end_ns, (window.packets - before.packets) * 1.0, (window.bytes - before.bytes) * 1.0
             before = window
 
     def lateness_ns(self, share: float) -> float:
-        """The lateness that this share of the packets did not exceed, rounded up to a whole `STEP_NS`; infinite if it
-        takes some that were missed."""
+        """Return the quantile `share` of lateness, rounded up to `STEP_NS`. It is infinite if it falls among lost
+        packets."""
         return self._lateness_of(ceil(share * (self.total + self._missed)))
 
     def judged_ns(self) -> float:
-        """The lateness by which a run is judged: that which 1 % of the packets exceeded, and more than `BY_CHANCE`."""
+        """Return the lateness that decides a run's validity: the 99th percentile, ignoring at least `BY_CHANCE`
+        packets."""
         packets = self.total + self._missed
         return self._lateness_of(min(ceil(0.99 * packets), packets - BY_CHANCE))
 
     def _lateness_of(self, wanted: int) -> float:
-        """The lateness that so many packets did not exceed."""
+        """Return the lateness of the packet with the rank `wanted`, counting from the most punctual."""
         reached = np.cumsum(np.array(self._lateness, dtype=np.int64))
         if wanted <= 0:
             return 0.0

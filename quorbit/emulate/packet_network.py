@@ -1,4 +1,4 @@
-"""The network between members: what carries messages in virtual time, for packets."""
+"""Build the emulated packet network from the same channels that carry messages in virtual time."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 def still_transport_of(world: World, clock: VirtualClock) -> Forwarding:
-    """The network as it is at the start, without faults, for as long as programs get ready."""
+    """Build a static, fault-free transport with the delays of time 0, for use while programs get ready."""
     conditions = conditions_of(world).undisturbed()
     plan = plan_of(world.scenario, world.plan.endpoints, world.topology, ())
     stack = channels(conditions, Timetable.of(plan, EVERYBODY, 0), partial(numpy_random, world.scenario.seed))
@@ -36,11 +36,11 @@ class PacketNetwork:
 
     transport: Forwarding
     faults: dict[int, NetworkFault]
-    """The faults that strike packets, by their number."""
+    """The faults that affect packets, keyed by their index in the scenario."""
     fabric: Fabric | None
     """The links, where packets cross them one by one."""
     whole: bool
-    """True if large segments can travel whole: nothing strikes single packets."""
+    """True if large segments can be forwarded unsplit, because no loss or fault acts on individual packets."""
 
 
 def packet_network_of(world: World, clock: VirtualClock) -> PacketNetwork:

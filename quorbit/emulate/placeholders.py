@@ -1,4 +1,4 @@
-"""What programs are told about themselves, each other and the run: the placeholders in commands and environments."""
+"""Expand placeholders such as `{address}` and `{peers}` in the commands and environments of emulated programs."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _START: Final = re.compile(r"(?<!\$)\{start([+-]\d+)?\}")
 
 @dataclass(frozen=True)
 class Place:
-    """A member as programs know it."""
+    """The values of one member's placeholders: its number, endpoint, folder and IP address."""
 
     number: int
     place: str
@@ -32,21 +32,21 @@ class Place:
 
     @property
     def address(self) -> IPv4Address:
-        """Its address in the network of all members."""
+        """The member's IP address in the emulated network."""
         return NETWORK + self.number + 1
 
 
 def places_in(world: World, folder: Path) -> list[Place]:
-    """The members of a world; each has a folder of its own in the run's folder."""
+    """Return the placeholder values of each member. Each gets its own subfolder of the run's `folder`."""
     files = folder.absolute() / "files"
     return [Place(number, place, files / str(number)) for number, place in enumerate(world.plan.endpoints)]
 
 
 def filled(text: str, own: Place, places: Sequence[Place], start_s: int) -> str:
-    """The text as one member gets it, in a run whose first program starts at the Unix time `start_s`.
+    """Expand the placeholders in `text` for the member `own`. `start_s` is the Unix time that replaces `{start}`.
 
-    `{all:TEXT}` and `{peers:TEXT}` repeat a text for each of several. Other braces stay, and so does what a shell
-    would fill in itself, such as `${start}`.
+    `{all:TEXT}` and `{peers:TEXT}` repeat TEXT for every member, or every other member. Unknown braces and shell
+    variables such as `${start}` are left alone.
     """
 
     def listed(found: re.Match[str]) -> str:
@@ -58,14 +58,14 @@ def filled(text: str, own: Place, places: Sequence[Place], start_s: int) -> str:
 
 
 def _of_one(text: str, own: Place, places: Sequence[Place]) -> str:
-    """The text with the number, address, place or folder of a member: its own, or that of the one with a number."""
+    """Expand the number, address, place and folder placeholders, for `own` or for the member whose number they give."""
     return OF_ONE.sub(lambda found: str(getattr(places[int(found[2])] if found[2] else own, found[1])), text)
 
 
 def started_at(
     program: Program, world: World, places: Sequence[Place], logs: Path, start_s: int
 ) -> Iterator[tuple[int, StartedProgram]]:
-    """The members at which a program runs, and what is started there; see `filled` for `start_s`."""
+    """Yield (member, program with its placeholders expanded) for each member at which `program` runs."""
     for member in sorted(world.target(program.targets).replicas):
         own = places[member]
         yield (

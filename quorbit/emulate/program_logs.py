@@ -1,4 +1,4 @@
-"""The logs of an emulation's programs: whether a program is ready, what it told, and its last line."""
+"""Read the logs of emulated programs: their readiness, their events and their last line."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from quorbit.scenario import Program
 
 _READ_AGAIN_BYTES: Final = 4_096
-"""Part before the end of what was read that is read again: a text may have been half there."""
+"""Overlap between consecutive reads of a log, in case the `ready` text was only partly written."""
 
 
 class ProgramLogs:
@@ -24,7 +24,8 @@ class ProgramLogs:
     def __init__(
         self, folder: Path, programs: Sequence[Program], watch: Callable[[int, Callable[[], object]], object]
     ) -> None:
-        """`watch(file, read)` calls `read` whenever there is something to read in a file."""
+        """Manage the logs in `folder`. `watch(file, read)` must call `read` whenever the file descriptor is
+        readable."""
         self.folder = folder
         self._programs = {program.title: program for program in programs}
         self._read: dict[Path, int] = {}
@@ -34,12 +35,12 @@ class ProgramLogs:
         self._clock: LogClock | None = None
 
     def file(self, member: int, name: str) -> Path:
-        """The log of a program."""
+        """Return the path of the log of the program `name` at `member`."""
         return self.folder / f"{member}-{name}.log"
 
     def follow(self, member: int, name: str) -> None:
-        """Note from now on when a program prints, where its events need that. Raises `IsolationError` where the system
-        does not tell."""
+        """Start timestamping a program's log, if its events need that. Raises `IsolationError` if inotify is
+        unavailable."""
         if not any(map(needs_clock, self._programs[name].event)):
             return
         try:
@@ -54,12 +55,13 @@ class ProgramLogs:
             ) from None
 
     def close(self) -> None:
-        """Follow nothing any longer."""
+        """Stop watching all logs."""
         if self._clock is not None:
             self._clock.close()
 
     def is_ready(self, member: int, program: Program) -> bool:
-        """True if a program has printed what says that it is ready, if anything does."""
+        """Return whether `program` has printed its `ready` text at `member`. A program without such a text is always
+        ready."""
         file = self.file(member, program.title)
         if program.ready is None or file in self._ready:
             return True
@@ -75,7 +77,7 @@ class ProgramLogs:
         return True
 
     def last_line(self, member: int, name: str) -> str:
-        """The last line that a program printed; see `last_line`."""
+        """Return the last non-empty line that the program `name` printed at `member`."""
         return last_line(self.file(member, name))
 
     def events(self, ran: Sequence[tuple[int, str]], began: Began) -> tuple[list[ToldEvent], list[str]]:

@@ -1,4 +1,4 @@
-"""What a scenario needs before its programs can run, said before anything starts."""
+"""Check that a scenario can be emulated, before any program starts."""
 
 from __future__ import annotations
 
@@ -50,8 +50,7 @@ def unused_keys(scenario: Scenario) -> Iterator[str]:
 
 
 def check_for_emulation(scenario: Scenario) -> None:
-    """Raise `ScenarioError` for what real programs cannot have, for commands that are not installed, and for more
-    programs than there is memory for."""
+    """Raise `ScenarioError` for unsupported features, commands that are not installed, or too little memory."""
     mistakes = []
     if not scenario.program:
         mistakes.append(
@@ -72,7 +71,7 @@ def check_for_emulation(scenario: Scenario) -> None:
 
 
 def check_members_run(world: World) -> None:
-    """Raise `ScenarioError` for programs at places where no member is: they would never run."""
+    """Raise `ScenarioError` for a program whose `at` matches no member, since it would never run."""
     mistakes = [
         Mistake(("program", number, "at"), "no member is there, and programs run at members", program.at)
         for number, program in enumerate(world.scenario.program)

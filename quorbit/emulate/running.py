@@ -1,4 +1,4 @@
-"""Emulations that run: which folders are theirs, and how one enters a member with a shell or a command."""
+"""Running emulations: lock and find their folders, and run a shell or command inside one of their members."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ from quorbit.escaping import command_line
 from quorbit.scenario.quantities import nothing_called
 
 _NAMESPACES: Final = ("user", "net", "mnt", "pid")
-"""The user's first: it gives the right to join the others."""
+"""The namespaces to join. The user namespace comes first, because it grants the right to join the others."""
 REPLACED: Final = ("files", "logs")
-"""The folders of an emulation that the next one in the same place deletes."""
+"""The subfolders of an emulation that are deleted when another one uses the same folder."""
 
 
 class TakenError(Exception):
-    """An emulation cannot have a folder: one sentence that says why, and what to do."""
+    """An emulation's output folder is in use or cannot be cleared. The message gives the remedy."""
 
 
 def runs_in(folder: Path) -> bool:
-    """True while an emulation runs in a folder."""
+    """Return whether an emulation is currently running in `folder`."""
     try:
         with (folder / RUNNING_FILE).open("r+", encoding="utf-8") as file:
             return not _lock(file)
@@ -37,10 +37,10 @@ def runs_in(folder: Path) -> bool:
 
 
 def running_here() -> list[Path]:
-    """The folders of the emulations that run now and were started in the folder that one is in, wherever theirs are."""
+    """Return the output folders of the running emulations that were started from the current directory."""
     here, found = Path.cwd(), set[Path]()
     for process in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError):  # it has just ended, or is somebody else's
+        with suppress(OSError):  # the process has exited, or belongs to another user
             if (process / "cwd").readlink() == here:
                 files = [file.resolve() for file in (process / "fd").iterdir()]
                 found |= {file.parent for file in files if file.name == RUNNING_FILE}
@@ -48,7 +48,7 @@ def running_here() -> list[Path]:
 
 
 def check_folder(folder: Path) -> None:
-    """Raise `TakenError` if an emulation runs in a folder, or if one would delete there what is not an emulation's."""
+    """Raise `TakenError` if an emulation is running in `folder`, or if starting one would delete unrelated files."""
     if runs_in(folder):
         raise _taken(folder)
     if any((folder / name).is_file() for name in (EMULATION_FILE, RUNNING_FILE)):
@@ -61,8 +61,7 @@ def check_folder(folder: Path) -> None:
 
 
 def delete_earlier(folder: Path) -> None:
-    """Delete what the last emulation in a folder has left there, which would be taken for the next one's. Raises
-    `TakenError` if that is not allowed."""
+    """Delete the files and logs that an earlier emulation left in `folder`. Raises `TakenError` on failure."""
     for place in (folder / name for name in REPLACED):
         try:
             if place.exists():
@@ -74,12 +73,12 @@ def delete_earlier(folder: Path) -> None:
 
 @contextmanager
 def claimed(folder: Path) -> Iterator[None]:
-    """Have a folder for an emulation while it runs, see `runs_in`. Raises `TakenError`."""
+    """Lock `folder` for an emulation for the duration of the context. Raises `TakenError` if it is unavailable."""
     check_folder(folder)
     with (folder / RUNNING_FILE).open("a", encoding="utf-8") as file:
         if not _lock(file):  # another one has just begun
             raise _taken(folder)
-        # Members of an earlier run may stand there, whose process ids are others' by now.
+        # Clear the members of an earlier run, whose process ids may have been reused.
         (folder / RUNNING_FILE).write_text("[]", encoding="utf-8")
         yield
 
@@ -107,9 +106,9 @@ def _lock(file: IO[str]) -> bool:
 
 
 def running_member(folder: Path, name: str) -> Mapping[str, Any]:
-    """The member with this number or place, `london` for gs/london, in the run that goes on in a folder.
+    """Look up a member of the emulation running in `folder` by number or endpoint; `london` matches gs/london.
 
-    Raises ValueError with a sentence.
+    Raises ValueError with a message for the user.
     """
     if not runs_in(folder):
         raise ValueError(f"nothing runs in {folder}; quorbit emulate SCENARIO starts something")
@@ -125,7 +124,10 @@ def running_member(folder: Path, name: str) -> Mapping[str, Any]:
 
 
 def enter(member: Mapping[str, Any], command: Sequence[str]) -> int:
-    """Run a command, or a shell, at a member; returns its exit code. Raises OSError if it has gone, or is not ours."""
+    """Run `command`, or a shell, in a member's namespaces, and return its exit code.
+
+    Raises OSError if the member has exited or belongs to another user.
+    """
     theirs, ours = Path("/proc", str(member["pid"]), "ns"), Path("/proc/self/ns")
     # All are opened before any is joined, as /proc looks different from inside. Root's runs share the user namespace.
     others = [name for name in _NAMESPACES if (theirs / name).readlink() != (ours / name).readlink()]

@@ -5,4 +5,4 @@ This package knows brokers, processes and folders. It must not know protocols, v
 
 
 class LaunchError(Exception):
-    """A run over processes has failed, for a reason that one sentence gives."""
+    """A run on real node processes has failed. The message gives the reason for the user."""

@@ -26,7 +26,7 @@ class Access:
     """A broker, and the addresses, with credentials, at which the launcher and each node use it."""
 
     name: str
-    """The kind of a broker that we start, or the URL of any other."""
+    """The name of an embedded broker, or the URL of an external one."""
     launcher: BrokerAddress
     nodes: tuple[BrokerAddress, ...]
 
@@ -36,7 +36,7 @@ def broker_named(
 ) -> Broker | BrokerAddress:
     """Choose the broker that a scenario or a command line asks for: a URL, a kind to start, or the best installed.
 
-    Credentials for a broker that runs already come from the environment and the file. Raises ValueError with one
+    Credentials for an external broker come from `environment` and `password_file`. Raises ValueError with one
     sentence, or OSError for a file that cannot be read.
     """
     if value is None:
@@ -48,7 +48,7 @@ def broker_named(
 
 
 def open_broker(chosen: Broker | BrokerAddress, run: str, n: int, cleanup: CleanupProcess) -> Access:
-    """Give the launcher and n nodes access to a broker; start it first unless it runs already."""
+    """Return broker addresses with credentials for the launcher and `n` nodes. An embedded broker is started first."""
     if isinstance(chosen, BrokerAddress):
         return Access(chosen.url, chosen, (chosen,) * n)
     reads = (f"{topics.root(run)}/#",)
@@ -78,7 +78,7 @@ def node_arguments(folder: Path, run: str, replica: int, key: SigningKey, addres
 
 
 def by_hand_sentences(arguments: Mapping[int, Sequence[str]]) -> list[str]:
-    """Tell the user how to start nodes by hand; `arguments` holds those of each node by its replica."""
+    """Return the instructions for starting nodes manually. `arguments` maps each replica to its node's arguments."""
     if not arguments:
         return []
     lines = [f"quorbit node {shlex.join(words)}" for _, words in sorted(arguments.items())]

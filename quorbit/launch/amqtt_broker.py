@@ -57,7 +57,7 @@ class AccountPlugin(BaseAuthPlugin, BaseTopicPlugin):  # type: ignore[misc]
     class Config:
         """The plugin's part of amqtt's configuration."""
 
-        # Of accounts: amqtt checks the types of its configuration, and does not know typed dictionaries.
+        # The values are `Account`s, but amqtt's configuration check does not support TypedDict.
         users: dict[str, Any]
 
     async def authenticate(self, *, session: Session) -> bool:

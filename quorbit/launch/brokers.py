@@ -1,8 +1,8 @@
 """Embedded brokers: three MQTT servers that a run can start for itself when no broker's URL is given.
 
 Each listens on the loopback address alone, refuses clients without an account, and lets an account write and read only
-the topics it was given. Passwords stand in files of mode 0600 in the run's private folder, and never in a command line
-or an environment, which everybody on the machine can read.
+the topics it was given. Passwords are stored in files of mode 0600 in the run's private folder, and never in a command
+line or an environment, which other users could read.
 
 A broker must never lose a message silently, so all limits of its queues to slow readers are lifted.
 """
@@ -42,7 +42,8 @@ class BrokerAccount:
     may_read: tuple[str, ...]
 
     def __post_init__(self) -> None:
-        """Check the texts: in configuration files a space, a colon or a line break would have a meaning."""
+        """Reject characters that have a meaning in broker configuration files, such as spaces, colons and
+        line breaks."""
         for text in (self.user, self.password, *self.may_write, *self.may_read):
             if not text.isprintable() or not text or set(text) & set(' :"\\'):
                 raise ValueError("users and topics must be printable, without spaces, colons, quotes or backslashes")
@@ -61,7 +62,7 @@ class Broker(Protocol):
 
     @property
     def hint(self) -> str:
-        """The places where it was looked for, or the way to install it."""
+        """Installation hint, shown when the broker is not found."""
 
     @property
     def warning(self) -> str:
@@ -76,7 +77,7 @@ class Broker(Protocol):
 
 
 def free_port() -> int:
-    """Choose a port of the loopback address on which nobody listens."""
+    """Choose a random unused port on the loopback address."""
     while True:
         port = secrets.choice(PORTS)
         with socket.socket() as probe:
@@ -88,7 +89,7 @@ def free_port() -> int:
 
 
 def write_privately(path: Path, text: str) -> None:
-    """Write a file that only its owner can read, from the first byte on."""
+    """Write a file that only its owner can read, with that mode set at creation."""
     path.unlink(missing_ok=True)
     with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w", encoding="utf-8") as file:
         file.write(text)
@@ -105,7 +106,7 @@ class Mosquitto:
         return self._binary() is not None
 
     def _binary(self) -> str | None:
-        # Debian keeps it where the PATH of an ordinary user does not lead.
+        # Debian installs it outside an ordinary user's PATH.
         return shutil.which("mosquitto") or shutil.which("mosquitto", path="/usr/sbin:/usr/local/sbin")
 
     def prepare(
@@ -183,7 +184,7 @@ class Nats:
         configuration = folder / "nats.conf"
         settings = {
             "server_name": "quorbit",
-            # Its own protocol's listener cannot be turned off: any free port, the same accounts.
+            # The native NATS listener cannot be disabled, so give it any free port. It uses the same accounts.
             "listen": f"{LOOPBACK}:-1",
             "max_payload": max_packet_bytes,
             # A reader that falls behind, or that is stopped for a while, is waited for and not cut off.
@@ -192,7 +193,7 @@ class Nats:
             "authorization": {"users": [self._user(one) for one in accounts]},
             # Sessions and retained messages live in JetStream.
             "jetstream": {"store_dir": str(folder / "nats"), "max_mem": 1 << 30, "max_file": 1 << 34},
-            # A session has 65,535 in all, each QoS 1 subscription takes this many and one with "#" twice as many.
+            # A session may have 65,535 pending acks. Each QoS 1 subscription reserves this many; one with "#", twice.
             "mqtt": {"listen": f"{LOOPBACK}:{port}", "max_ack_pending": 4_096},
         }
         write_privately(configuration, json.dumps(settings, indent=1))
@@ -247,7 +248,7 @@ class Amqtt:
 
 
 BROKERS: tuple[Broker, ...] = (Mosquitto(), Nats(), Amqtt())
-"""All kinds, in order of preference."""
+"""All embedded brokers, in order of preference."""
 
 
 def choose_broker(name: str | None = None) -> Broker:

@@ -20,9 +20,9 @@ FULL_BYTES = 1 << 20
 
 
 class CleanupProcess:
-    """A process that ends all processes of its group and removes a folder when this process stops it, or is gone.
+    """Handle on a process that kills its process group and removes a folder when the launcher stops it or dies.
 
-    To be ended with the others, a node's process is started with `process_group=cleanup.process_group`.
+    Start node processes with `process_group=cleanup.process_group`, so that they are killed too.
     """
 
     def __init__(self, process: subprocess.Popen[bytes], folder: Path) -> None:
@@ -31,7 +31,7 @@ class CleanupProcess:
 
     @classmethod
     def start(cls, folder: Path) -> CleanupProcess:
-        """Start the process, and make the folder if it is not there."""
+        """Start the cleanup process, and create `folder` if it does not exist."""
         # It needs neither the search path nor installed packages, and starts in half the time without them.
         program = [sys.executable, "-I", "-S", str(Path(__file__).with_name("cleanup_process.py"))]
         process = subprocess.Popen(program, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, process_group=0)
@@ -52,11 +52,11 @@ class CleanupProcess:
 
     @property
     def log(self) -> Path:
-        """The file with the output of the command that is kept running."""
+        """The log file of the supervised command, which is the broker."""
         return self.folder.absolute() / BROKER_LOG
 
     def keep_running(self, command: Sequence[str]) -> None:
-        """Have a command, the broker's, started now and again whenever it ends."""
+        """Ask the cleanup process to start `command` (the broker) and to restart it whenever it exits."""
         self._instruct({"command": list(command), "log": str(self.log)})
 
     def _instruct(self, instruction: dict[str, object]) -> None:
@@ -65,7 +65,7 @@ class CleanupProcess:
         self._process.stdin.flush()
 
     def stop(self, timeout_s: float = 15.0) -> None:
-        """Return when the processes and the folder are gone; clean up here if the cleanup process did not."""
+        """Stop all processes of the group and remove the folder. Does so directly if the cleanup process fails to."""
         assert self._process.stdin is not None
         with contextlib.suppress(BrokenPipeError):
             self._process.stdin.close()
@@ -92,7 +92,7 @@ class CleanupProcess:
 
 
 def tail(log: Path) -> str:
-    """The last lines of a log, or a remark that there are none, and that the disk is full if that may be why."""
+    """Return the last lines of a log for an error message. For an empty log, say so, and mention a full disk."""
     try:
         lines = log.read_text(encoding="utf-8", errors="replace").splitlines()
     except OSError:

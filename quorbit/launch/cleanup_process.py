@@ -4,7 +4,7 @@ A launcher can be killed so that it cannot clean up after itself. So it starts t
 end of its standard input, which the operating system closes however the launcher ends. Then, or on SIGTERM, this
 process ends every other process of its group, into which the launcher puts its nodes, and removes the run's folder.
 
-It reads one JSON object a line: {"folder": PATH} names the folder to remove, {"command": [...], "log": PATH} names a
+It reads one JSON object per line: {"folder": PATH} names the folder to remove, {"command": [...], "log": PATH} names a
 command to keep running. It is started by its path and imports only the standard library, to be ready at once.
 """
 
@@ -23,12 +23,11 @@ from pathlib import Path
 FIRST_PAUSE_S = 0.3
 LONGEST_PAUSE_S = 5.0
 STABLE_S = 5.0
-"""Time after which a running command counts as stable: when it ends, the pause before its restart is the first one
-again."""
+"""Uptime after which a command counts as stable, which resets its restart backoff."""
 TERMINATION_S = 2.0
 """Time that a process has between SIGTERM and SIGKILL."""
 GIVE_UP_S = 10.0
-"""Time after which a killed process that is still there is given up: the kernel cannot end it."""
+"""Time after which to stop waiting for processes that survive SIGKILL."""
 
 
 class RestartedCommand:
@@ -42,7 +41,8 @@ class RestartedCommand:
         self._started_s = self._due_s = time.monotonic()
 
     def start_if_due(self) -> float | None:
-        """Start the command if it is due; returns the seconds until it is, or None while it runs."""
+        """Start the command if its restart is due. Returns the seconds until the next restart, or None while
+        it runs."""
         now_s = time.monotonic()
         if self._process is not None and self._process.poll() is None:
             return None
@@ -80,7 +80,7 @@ class Instructions:
         self._unread = b""
 
     def read(self) -> bool:
-        """Read what has arrived; returns False once the launcher's end is closed."""
+        """Read pending instructions from standard input. Returns False once the launcher has closed the pipe."""
         arrived = os.read(0, 65_536)
         *lines, self._unread = (self._unread + arrived).split(b"\n")
         for line in lines:
@@ -99,7 +99,7 @@ def watch(instructions: Instructions) -> None:
     os.set_blocking(wake_end, False)
     signal.set_wakeup_fd(wake_end, warn_on_full_buffer=False)
     signal.signal(signal.SIGTERM, lambda number, frame: terminated.append(number))
-    # Handlers that do nothing, because children would inherit that a signal is ignored.
+    # Use no-op handlers, because child processes would inherit SIG_IGN.
     for harmless in (signal.SIGINT, signal.SIGHUP, signal.SIGCHLD):
         signal.signal(harmless, lambda number, frame: None)
     while not terminated:
@@ -112,7 +112,7 @@ def watch(instructions: Instructions) -> None:
 
 
 def other_processes() -> list[int]:
-    """The running processes of this process group besides this one; zombies do not count."""
+    """Return the ids of the other running processes in this process group, excluding zombies."""
     group, myself = os.getpgrp(), os.getpid()
     return [
         pid for pid, its_group, state in list_processes() if its_group == group and pid != myself and state not in "ZX"
@@ -120,7 +120,7 @@ def other_processes() -> list[int]:
 
 
 def list_processes(proc: Path = Path("/proc")) -> Iterator[tuple[int, int, str]]:
-    """Every process: its id, its group's id, and the letter of its state."""
+    """Yield (process id, group id, state letter) for every process, from /proc or else from `ps`."""
     return _processes_of_proc(proc) if (proc / "self" / "stat").exists() else _processes_of_ps()
 
 
@@ -164,7 +164,7 @@ def end_others() -> None:
 
 
 def main() -> None:
-    """Watch, and then clean up, whatever happened while watching."""
+    """Supervise the broker until the launcher is gone, then clean up, even after an error."""
     if os.getpgrp() != os.getpid():
         # Started by hand, it would otherwise end the shell that started it.
         os.setpgid(0, 0)

@@ -1,4 +1,4 @@
-"""The traces that nodes hand in, put together: one trace in one order, for the same observers as in virtual time."""
+"""Merge the traces that nodes report into one ordered trace, for the same observers as in virtual time."""
 
 from __future__ import annotations
 
@@ -30,22 +30,22 @@ from quorbit.node.process.trace_log import (
 from quorbit.node.trace import Trace
 
 MOST_BYTES = 1 << 30
-"""Greatest number of bytes that a node may hand in; real reports are far smaller."""
+"""Limit on the decompressed size of a node's report. Real reports are far smaller."""
 _decode = msgspec.msgpack.Decoder(NodeReport).decode
 
 
 class Collection:
-    """Pieces from one node until they are complete."""
+    """Reassembles one node's report from the pieces in which it is sent."""
 
     def __init__(self) -> None:
         self._pieces: dict[int, bytes] = {}
         self.hand_in: NodeReport | None = None
 
     def add(self, piece: Piece) -> bool:
-        """Take a piece, which may come more than once; whether this one completes them."""
+        """Add a piece of the report, and return whether it completes the report. Duplicates are harmless."""
         if self.hand_in is not None or not 0 <= piece.index < piece.count:
             return False
-        # Others make fewer pieces once they have been started again.
+        # A restarted node may send its report in fewer pieces.
         self._pieces = {index: data for index, data in self._pieces.items() if index < piece.count}
         self._pieces[piece.index] = piece.data
         if len(self._pieces) < piece.count:
@@ -55,32 +55,32 @@ class Collection:
         try:
             self.hand_in = _decode(zlib.decompressobj().decompress(data, MOST_BYTES))
         except (zlib.error, *UNDECODABLE):
-            # Whoever made it may try again.
+            # The node may send it again.
             return False
         return True
 
     def accounts(self) -> list[NodeCounters]:
-        """The accounts of the node's incarnations."""
+        """Return the node's counters, one entry for each time that it was started."""
         return [decode_counters(counters) for counters in self.hand_in.counters] if self.hand_in is not None else []
 
     def records(self, decode: Callable[[bytes], TraceRecord]) -> list[TraceRecord]:
-        """The node's trace; times never run backwards in it. See `record_decoder`, also for what it raises."""
+        """Decode the node's trace, clamping timestamps so that they never decrease. Raises what `decode` raises."""
         if self.hand_in is None:
             return []
         records, latest_ns = [], 0
         for record in map(decode, self.hand_in.records):
             if not isinstance(record, DeliveredRecord):
-                # Those are dated by the wall, which may be ahead of what a late node is doing.
+                # Delivery records have wall-clock times, which may be ahead of a late node's other events.
                 latest_ns = max(latest_ns, record.now_ns)
             records.append(record if record.now_ns == latest_ns else replace(record, now_ns=latest_ns))
         return records
 
 
 def with_stops(records: Sequence[TraceRecord], stops_ns: Iterable[int]) -> list[TraceRecord]:
-    """A node's trace with the times at which it was found dead, which it could not write down itself.
+    """Insert a `StoppedRecord` into a node's trace for each time in `stops_ns` at which the node was found dead.
 
-    Each stands after the last thing the node did before it was started again. A node that nobody watched was dead
-    from the last thing it did, or was not there from the start.
+    Each goes after the node's last event before its restart. If a restart has no known stop, the node is taken to have
+    stopped at its last event, or at time 0.
     """
     unplaced = sorted(stops_ns, reverse=True)
     whole: list[TraceRecord] = []
@@ -112,10 +112,10 @@ class Undelivered(NamedTuple):
 
 
 def undelivered(traces: Mapping[ReplicaId, Sequence[TraceRecord]], end_ns: int) -> Undelivered:
-    """Count the messages that were sent and whose receivers say nothing of them.
+    """Count the messages that were due by `end_ns` but that their receivers did not report as delivered.
 
-    A node that dies takes with it what came late, for the sender may have been dead itself, and what it had no time to
-    write down: only its last life can be held to all that was due in it.
+    A crash loses late messages and unwritten records. Missing messages are therefore counted only since each node's
+    last restart.
     """
     directions = Directions(len(traces))
     due_ns: dict[int, list[int]] = {replica: [] for replica in traces}
@@ -139,7 +139,7 @@ def undelivered(traces: Mapping[ReplicaId, Sequence[TraceRecord]], end_ns: int) 
 
 
 def _windows_down(records: Sequence[TraceRecord], end_ns: int) -> Iterator[tuple[int, int]]:
-    """(stopped, restarted) of each time that a node was down; at the end it is as good as restarted."""
+    """Yield (stop time, restart time) for each downtime of a node. One that lasts to the end closes at `end_ns` + 1."""
     stopped_ns: int | None = None
     for record in records:
         if isinstance(record, StoppedRecord):
@@ -152,7 +152,7 @@ def _windows_down(records: Sequence[TraceRecord], end_ns: int) -> Iterator[tuple
 
 
 def _last_life(records: Sequence[TraceRecord]) -> Iterator[TraceRecord]:
-    """The records since a node was started for the last time, latest first."""
+    """Yield a node's records since its last stop or restart, latest first."""
     return takewhile(lambda record: not isinstance(record, StoppedRecord | RestartedRecord), reversed(records))
 
 
@@ -168,9 +168,9 @@ def replay(traces: Mapping[ReplicaId, Sequence[TraceRecord]], trace: Trace) -> N
 
 
 def ledger_so_far(blocks: Sequence[Sequence[bytes]], decode: Callable[[bytes], TraceRecord]) -> Ledger:
-    """The ledger of a run that still goes on, from the records of what became of blocks at each node.
+    """Build the ledger of a run in progress from the block records that each node has reported so far.
 
-    Nodes tell theirs at different times: what they say of a block whose proposer has not yet spoken is left out.
+    Nodes report at different times, so records about a block are skipped until its proposal has been reported.
     """
     traces = {ReplicaId(replica): list(map(decode, tuple(records))) for replica, records in enumerate(blocks)}
     proposed = {each.block.id for records in traces.values() for each in records if isinstance(each, ProposedRecord)}
@@ -188,7 +188,7 @@ def ledger_so_far(blocks: Sequence[Sequence[bytes]], decode: Callable[[bytes], T
 
 
 def _precedence(record: TraceRecord) -> tuple[int, int]:
-    """At one instant: who is there, then proposals, because others are about them, and parents before children."""
+    """Return the sort key for simultaneous records: restarts first, then proposals by height, then all others."""
     if isinstance(record, RestartedRecord):
         return 0, 0
     return (1, record.block.height) if isinstance(record, ProposedRecord) else (2, 0)

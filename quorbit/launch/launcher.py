@@ -1,4 +1,5 @@
-"""A run over real processes: a broker, a node for each replica, a common start, and one result at the end."""
+"""The launcher: runs a scenario on real processes. It starts a broker and a node per replica, and collects their
+traces."""
 
 from __future__ import annotations
 
@@ -44,9 +45,9 @@ if TYPE_CHECKING:
 CONNECT_TIMEOUT_S = 15.0
 READY_TIMEOUT_S = 30.0
 READY_TIMEOUT_S_PER_NODE = 2.0
-"""Further time for each node to get ready: on one core, a node loads its programs for about half a second."""
+"""Additional startup timeout per node. Loading a node's modules takes about 0.5 s of CPU time."""
 LEAD_S = 1.0
-"""Time between the announcement of the start and the start, in which all nodes hear of it."""
+"""Delay between announcing the start time and starting, so that all nodes receive the announcement."""
 REPORT_TIMEOUT_S = 120.0
 """Time that nodes may take to send their reports once the run is over."""
 INTERRUPTED_REPORT_TIMEOUT_S = 30.0
@@ -65,21 +66,21 @@ class NodesProgress:
     duration_s: float
     nodes: Sequence[NodeStatus]
     blocks: Sequence[Sequence[bytes]] = ()
-    """Records of what became of blocks at each node, with the option `watched`; they grow on."""
+    """Each node's block records so far, if `Options.watched` is set. The lists keep growing."""
 
 
 @dataclass(frozen=True)
 class Options:
-    """Options of a run over processes that are no part of its scenario."""
+    """Options for a run on real processes that are not part of its scenario."""
 
     by_hand: frozenset[int] = frozenset()
     """Replicas whose nodes the user starts."""
     tell: Callable[[str], None] = lambda sentence: print(sentence, file=sys.stderr)
-    """A function that shows the user a sentence: a warning, or something to do."""
+    """Callback that shows the user a warning or an instruction."""
     progress: Callable[[NodesProgress], None] | None = None
-    """A function that is told the progress about twice a second."""
+    """Callback that receives the progress about twice per second."""
     watched: bool = False
-    """True if the progress has records of blocks: nodes tell them every second, and not only in the end."""
+    """True if nodes should report their block records every second, for a live view, and not only at the end."""
     broker: Broker | BrokerAddress | None = None
     """The broker to use in place of the one that the scenario names."""
 
@@ -109,8 +110,8 @@ def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None 
     """Run a scenario over real processes and a broker, in real time, and return what happened.
 
     Ctrl-C ends the run early: the result holds what was measured so far and is marked partial. Raises `LaunchError`
-    when there is nothing to report: no broker, nodes that never got ready, a node that failed; `ProtocolError` if the
-    protocol is why; ValueError for a broker that cannot be used.
+    if the broker is unreachable, or a node fails or never gets ready. Raises `ProtocolError` if the protocol caused the
+    failure, and ValueError for an invalid choice of broker.
     """
     check_for_nodes(scenario)
     options = options or Options()
@@ -144,7 +145,7 @@ class _Run:
         cleanup: CleanupProcess,
         interruption: Interruption,
     ) -> None:
-        """Start the broker if it is one of ours; nodes start in `gather`."""
+        """Start the broker if it is an embedded one, and prepare the nodes. They are started by `gather`."""
         self._began_s = time.perf_counter()
         self._network, self._config = setup.world.network, setup.config
         self._options = options
@@ -163,7 +164,7 @@ class _Run:
         self._arguments = [
             node_arguments(cleanup.folder, run, i, keys[i], self._access.nodes[i]) for i in range(self._n)
         ]
-        # Nodes have their broker's credentials in files; those of another one must not get in the way.
+        # With an embedded broker, nodes read credentials from files. Hide any meant for an external broker.
         foreign = () if isinstance(broker, BrokerAddress) else (USER, PASSWORD, CA_FILE)
         environment = {name: value for name, value in os.environ.items() if name not in foreign}
         self._supervisors = {i: self._supervisor(i, environment) for i in range(self._n) if i not in options.by_hand}
@@ -194,7 +195,8 @@ class _Run:
         return self._cleanup.folder / f"{replica}.sqlite"
 
     async def gather(self) -> Gathered | None:
-        """Run everything and gather what is left of it; None if it was interrupted before the start."""
+        """Start the nodes, wait for the run to end and collect their reports. Returns None if interrupted before the
+        start."""
         channel = self._channel
         async with asyncio.TaskGroup() as group:
             background = [group.create_task(channel.link.run()), group.create_task(self._show_progress())]
@@ -217,7 +219,7 @@ class _Run:
 
     def _gathered(self, *, partial: bool) -> Gathered:
         channel, supervisors = self._channel, [self._supervisors.get(i) for i in range(self._n)]
-        # Who is down from the start needs no kill.
+        # A node that is down from time 0 is never killed, but counts as crashed.
         from_the_start = [[0 for begin_ns, _ in windows if begin_ns == 0] for windows in self._down]
         return Gathered(
             broker=self._access.name,
@@ -279,8 +281,8 @@ class _Run:
     ) -> bool:
         """Wait until `done(replica)` for every node; returns False if it was interrupted.
 
-        Raises `LaunchError` when nodes do not do `what` in time. Nodes that the user starts may take longer, as long as
-        the user can interrupt it.
+        Raises `LaunchError` after `timeout_s`; `what` names the awaited step in its message. Manually started nodes
+        have no timeout while the wait is `interruptible`.
         """
         deadline_s, told = time.monotonic() + timeout_s, False
         while late := [i for i in range(self._n) if not done(i)]:
@@ -301,7 +303,7 @@ class _Run:
         return True
 
     async def _read_missing_reports(self) -> None:
-        """Read the stores of our nodes that did not report. Raises `LaunchError` if another's report is missing."""
+        """Read missing reports from the nodes' stores. Raises `LaunchError` if a node has no store that can be read."""
         for i in range(self._n):
             if self._channel.has_report(i):
                 continue
@@ -329,7 +331,7 @@ class _Run:
 
 
 async def _crash_at(unix_ns: int, supervisor: NodeSupervisor, planned_ns: int) -> None:
-    """Carry out one of the scenario's crashes at a time of the wall clock."""
+    """Wait until the Unix time `unix_ns`, then kill a node for the crash that the scenario plans at `planned_ns`."""
     await asyncio.sleep(max(0.0, (unix_ns - time.time_ns()) / 1e9))
     supervisor.crash(planned_ns)
 

@@ -1,4 +1,4 @@
-"""The launcher's side of the conversation with the nodes: what it publishes, and what it knows of them."""
+"""The launcher's MQTT channel to the nodes: it publishes configurations and run status, and receives their reports."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ RECONNECT_TIMEOUT_S = 60.0
 CLEAR_TIMEOUT_S = 2.0
 WILL_REPLY_INTERVAL_S = 2.0
 REPUBLISH_INTERVAL_S = 0.5
-"""Least time between two answers to a node that lacks what we retain."""
+"""Minimum interval between answers to a node that requests the retained messages again."""
 SILENT_S = 5.0
 """A node that has sent no heartbeat for this long is not shown as alive."""
 
@@ -73,14 +73,14 @@ class LauncherChannel:
     """Publishes the nodes' configurations and the state of the run, and collects heartbeats and reports."""
 
     def __init__(self, address: BrokerAddress, run: str, key: SigningKey, configs: Sequence[NodeConfig]) -> None:
-        """`configs` holds one configuration for each node, in replica order."""
+        """Prepare the channel of the run named `run`. `configs` holds each node's configuration, in replica order."""
         self.run = run
         self.nodes = [NodeStatus(replica, config.endpoint) for replica, config in enumerate(configs)]
         self.collections = [Collection() for _ in configs]
         self.blocks: list[list[bytes]] = [[] for _ in configs]
-        """Records of what became of blocks at each node, if somebody watches."""
+        """The block records that each node has sent with its heartbeats. Empty unless the run is watched live."""
         self.refused: Counter[str] = Counter()
-        """Frames that we have dropped, by reason."""
+        """Number of frames that the launcher has dropped, by reason."""
         self.refused_by: dict[int, Mapping[str, int]] = {}
         """Frames that each node has dropped, by reason."""
         self._members = dict(enumerate(configs[0].members))
@@ -96,21 +96,22 @@ class LauncherChannel:
         ]
 
     async def subscribe(self) -> None:
-        """Subscribe to all nodes, once there is a connection."""
+        """Subscribe to the topics on which nodes write to the launcher, and to its last-will topic."""
         await self.link.subscribe(topics.last_will(self.run), *topics.incoming(self.run, LAUNCHER, len(self.nodes)))
 
     @property
     def start_unix_ns(self) -> int:
-        """Start of the run; 0 while it is not decided."""
+        """The run's start as a Unix time in ns, or 0 until it has been set."""
         return self._status.start_unix_ns
 
     @property
     def refusals(self) -> str:
-        """A clause about all frames that nodes and we have dropped; empty if there were none."""
+        """A clause for error messages that counts the frames dropped by nodes and launcher; empty if there
+        were none."""
         return refusal_text(sum(map(Counter, self.refused_by.values()), self.refused))
 
     def has_report(self, replica: int) -> bool:
-        """Check that a node's report is complete."""
+        """Return whether the complete report of `replica` has arrived."""
         return self.collections[replica].hand_in is not None
 
     def add_report(self, replica: int, report: NodeReport) -> None:
@@ -127,7 +128,7 @@ class LauncherChannel:
         self._update(msgspec.structs.replace(self._status, stopped=True))
 
     async def clear(self) -> None:
-        """Remove from the broker what it retains of this run."""
+        """Delete this run's retained messages from the broker."""
         configs = (topics.node_config(self.run, replica) for replica in range(len(self.nodes)))
         for topic in (*configs, topics.run_status(self.run)):
             self.link.publish(topic, b"", retain=True)
@@ -177,7 +178,8 @@ class LauncherChannel:
             self._confirm_report(frame.sender)
 
     def _answer_last_will(self) -> None:
-        """Show the nodes that we are here again. Anybody may publish on this topic, so not as often as asked."""
+        """Republish the run status to show that the launcher is back. Rate-limited, because any client can
+        trigger it."""
         if time.monotonic() - self._will_answered_s > WILL_REPLY_INTERVAL_S:
             self._will_answered_s = time.monotonic()
             self._publish_status()

@@ -41,7 +41,7 @@ _encode = msgspec.msgpack.Encoder().encode
 
 @dataclass(frozen=True)
 class Gathered:
-    """All that a launcher has of a run over processes when they have ended."""
+    """The reports and process history that the launcher has collected by the end of a run on real nodes."""
 
     broker: str
     run: str
@@ -53,13 +53,13 @@ class Gathered:
     deaths_ns: Sequence[Sequence[int]]
     """Unix times at which each node was found dead."""
     executed_ns: Sequence[Sequence[int]]
-    """The times, in ns after the start, of those of the scenario's crashes that each node has suffered."""
+    """For each node, the planned times of the crashes that were actually carried out, in ns after the start."""
     windows_down: Sequence[Sequence[tuple[int, int | None]]]
-    """The times, in ns after the start, between which each node was to be down."""
+    """For each node, the (begin, end) of each downtime that the scenario plans, in ns after the start."""
     refused: Mapping[str, int]
     """Frames that the launcher dropped, by reason."""
     outages: Sequence[tuple[int, int]]
-    """Unix times between which the launcher had no broker."""
+    """The (begin, end) Unix times of each period in which the launcher was disconnected from the broker."""
 
 
 class _CountTraffic(Observer):
@@ -75,7 +75,7 @@ class _CountTraffic(Observer):
 
 
 def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
-    """Observe the nodes' traces as one, and report."""
+    """Merge the nodes' traces, run the observers and checks on them, and build the run's result."""
     config, n = setup.config, setup.committee.n
     scheme: SignatureScheme = Modelled(n, seed_bytes(config.seed, "keys"))
     if config.signatures == "ed25519":
@@ -132,7 +132,8 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
 
 
 def _kept_records(traces: Mapping[ReplicaId, Sequence[TraceRecord]]) -> Iterator[tuple[int, bytes]]:
-    """Each node's events, encoded, for the table `records`: such a run cannot be repeated."""
+    """Yield (replica, encoded event) for the table `records`, which is stored because a real-time run is not
+    repeatable."""
     for replica, records in traces.items():
         for record in records:
             if not isinstance(record, DeliveredRecord):
@@ -140,7 +141,7 @@ def _kept_records(traces: Mapping[ReplicaId, Sequence[TraceRecord]]) -> Iterator
 
 
 def replay_result(result: Result, observers: Sequence[Observer]) -> None:
-    """Report the events of a run over processes again, from its table `records`."""
+    """Replay the events of a stored run on real nodes to `observers`, from its table `records`."""
     decode = record_decoder(load_protocol(result.scenario.consensus.protocol).messages, StoppedRecord)
     traces: dict[ReplicaId, list[TraceRecord]] = {ReplicaId(i): [] for i in range(len(result.replicas))}
     for replica, record in zip(*(result.records[name].to_pylist() for name in ("replica", "record")), strict=True):
@@ -149,7 +150,7 @@ def replay_result(result: Result, observers: Sequence[Observer]) -> None:
 
 
 def _lateness(traces: Mapping[ReplicaId, Sequence[TraceRecord]]) -> Lateness:
-    """The lateness of all deliveries at all nodes."""
+    """Collect the lateness of all deliveries at all nodes."""
     lateness = Lateness()
     for records in traces.values():
         for record in records:
@@ -162,7 +163,7 @@ def _lateness(traces: Mapping[ReplicaId, Sequence[TraceRecord]]) -> Lateness:
 def _late_starts(
     traces: Mapping[ReplicaId, Sequence[TraceRecord]], windows_down: Sequence[Sequence[tuple[int, int | None]]]
 ) -> Iterator[str]:
-    """A sentence for each node that came back later than the scenario says."""
+    """Yield a warning for each restart of a node that came later than the scenario planned."""
     for replica, records in traces.items():
         restarts_ns = [record.now_ns for record in records if isinstance(record, RestartedRecord)]
         for begin_ns, end_ns in windows_down[replica]:
@@ -182,7 +183,7 @@ def _engine(
     lateness: Lateness,
     missing: int,
 ) -> dict[str, object]:
-    """The part of the report that only real nodes have; messages that are `missing` were due and never came."""
+    """Build the part of the report that is specific to real nodes. `missing` counts messages that never arrived."""
     shares = (("p50", 0.5), ("p99", 0.99), ("max", 1.0))
     lateness_ms = {name: lateness.at(share, missing) / 1e3 for name, share in shares}
     refused = Counter(account.refused) + Counter(gathered.refused)
@@ -200,7 +201,7 @@ def _engine(
 
 
 def too_late(p99_ms: float, budget_ms: float, broker: str) -> str | None:
-    """Say why a run is no evidence about its network, and what to change; None if it is."""
+    """Return why a run is invalid, with remedies, if its p99 lateness exceeds the budget. Otherwise return None."""
     if p99_ms <= budget_ms:
         return None
     other = " a native broker (mosquitto or nats)," if broker == "amqtt" else ""

@@ -17,7 +17,7 @@ MISTAKE = 2
 """A node's exit code for a mistake in its arguments or in its protocol. The launcher made the arguments, so here it
 means the protocol."""
 MAX_DEATHS = 100
-"""Number of deaths after which a node is taken to have an error, not accidents."""
+"""Number of restarts after which a node is considered broken, and the run fails."""
 
 
 class NodeFailedError(Exception):
@@ -39,7 +39,8 @@ class NodeSupervisor:
         environment: Mapping[str, str],
         finished: Callable[[], bool],
     ) -> None:
-        """`finished()` says whether the node has nothing more to do, so that its exit is no death."""
+        """Prepare to run `command`. Once `finished()` returns True, an exit of the process is not treated as a
+        crash."""
         self.replica = replica
         self.log = log
         self.crashes_ns: list[int] = []
@@ -80,7 +81,7 @@ class NodeSupervisor:
                 os.kill(self._process.pid, number)
 
     async def run(self) -> None:
-        """Start the process, again and again, until the node may exit.
+        """Run the process, restarting it whenever it dies, until the node has finished or is released.
 
         Raises `ProtocolError` if the protocol ended the process, `NodeFailedError` for any other error.
         """
@@ -104,7 +105,7 @@ class NodeSupervisor:
         return self.released or self._finished()
 
     def _error_message(self) -> str:
-        """The last line of the log, or all of it where the user asked for tracebacks."""
+        """Return the last line of the node's log, or the whole log if the user asked for tracebacks."""
         text = self.log.read_text(encoding="utf-8", errors="replace").strip()
         return text if os.environ.get(TRACEBACK) else text.rpartition("\n")[2]
 

@@ -18,7 +18,8 @@ SUPPORTS: Final = frozenset(
         *(Feature.CRASHES, Feature.NETWORK_FAULTS, Feature.BYZANTINE, Feature.TWINS_SCHEDULE),
     }
 )
-"""A node must compute when its message is due as it sends it, and knows only of its own messages."""
+"""The features that real nodes support. A node must compute a message's due time when sending, from its own traffic
+alone."""
 
 _REMEDIES: Final = {
     "client": "let workload.transactions_per_s stand for clients",

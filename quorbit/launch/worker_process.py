@@ -1,4 +1,4 @@
-"""What every process of a pool does when it begins."""
+"""Set up the worker processes of a pool: their number, ignoring Ctrl-C, and exiting with the parent."""
 
 from __future__ import annotations
 
@@ -39,13 +39,16 @@ def leave_ctrl_c_to_parent() -> None:
 
 @contextmanager
 def deaf_from_birth() -> Iterator[None]:
-    """Let processes that are started in here never hear Ctrl-C, not even before `begin_worker`: a terminal sends it to
-    them as well. This process hears it at the end. Without signal masks, they hear it until `begin_worker`."""
+    """Block Ctrl-C in processes started within this context, so that it cannot reach them before `begin_worker`.
+
+    This process receives any Ctrl-C on leaving the context. Without signal masks, workers are exposed until
+    `begin_worker`.
+    """
     if not can_block_signals():
         with _heard_later():
             yield
         return
-    resource_tracker.ensure_running()  # whoever starts it lets Ctrl-C through again
+    resource_tracker.ensure_running()  # starting the tracker later would unblock SIGINT
     before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
     try:
         with _heard_later():
@@ -56,7 +59,8 @@ def deaf_from_birth() -> Iterator[None]:
 
 @contextmanager
 def _heard_later() -> Iterator[None]:
-    """Other threads take the signal when this one blocks it, and Python handles it in the main thread all the same."""
+    """Defer SIGINT until the context exits. A signal mask is not enough, because another thread can receive
+    the signal."""
     if current_thread() is not main_thread():
         yield
         return
@@ -71,9 +75,9 @@ def _heard_later() -> Iterator[None]:
 
 
 def begin_worker() -> None:
-    """Leave Ctrl-C to the process that started this one, and end when that one ends, even if it is killed.
+    """Initialise a worker process: ignore Ctrl-C, and exit when the parent exits or is killed.
 
-    Not even a run's own handler may have Ctrl-C: a run that is cut short looks like a protocol that has come to a stop.
+    A run's own handler must not see Ctrl-C either, because a truncated run would look like a stalled protocol.
     """
     leave_ctrl_c_to_parent()
     Thread(target=_end_with_parent, name="quorbit-orphan", daemon=True).start()
