@@ -188,7 +188,7 @@ def test_an_orbit_that_cannot_be_foreseen_is_left_out(tmp_path):
 
 def test_nothing_left(tmp_path):
     file = element_file(tmp_path, (3, 0.9, 15, 0))
-    with pytest.raises(ValueError, match="none of its 1 satellites can be flown"):
+    with pytest.raises(ValueError, match="none of its 1 satellites is usable"):
         Constellation([ElementShell("s", file)], START)
 
 
