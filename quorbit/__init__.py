@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from quorbit.node.trace import Observer
     from quorbit.result.model import Result
     from quorbit.scenario import Scenario, ScenarioError, load_scenario, make_scenario
+    from quorbit.study.study_result import StudyResult, load_study, run_study
     from quorbit.virtual.simulation import simulate
 
     __version__: str
@@ -39,10 +40,13 @@ __all__ = [
     "Result",
     "Scenario",
     "ScenarioError",
+    "StudyResult",
     "TimeStandsStillError",
     "__version__",
     "load_scenario",
+    "load_study",
     "make_scenario",
+    "run_study",
     "simulate",
 ]
 
@@ -55,6 +59,9 @@ _HOMES = {
     "TimeStandsStillError": "quorbit.network.clock",
     "load_scenario": "quorbit.scenario",
     "make_scenario": "quorbit.scenario",
+    "StudyResult": "quorbit.study.study_result",
+    "load_study": "quorbit.study.study_result",
+    "run_study": "quorbit.study.study_result",
     "simulate": "quorbit.virtual.simulation",
 }
 

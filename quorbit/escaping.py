@@ -38,35 +38,53 @@ _LATEX: Final = {
     "|": "$|$",
     "±": r"$\pm$",
     "–": "--",
+    "Δ": r"$\Delta$",
     **{sign: f"\\{sign}" for sign in "%_&$#{}"},
 }
-_LATEX_SIGNS: Final = re.compile(r"([-–](?=[-–])|'(?=')|,(?=,))|[\\~^`<>|±–%_&$#{}]")
+_LATEX_SIGNS: Final = re.compile(r"([-–](?=[-–])|'(?=')|,(?=,))|[\\~^`<>|±–Δ%_&$#{}]")
 """Signs that mean something, and in a group those of which LaTeX would make one dash or quotation mark."""
 
 _FORMULA: Final = re.compile(r"(?![+-]\d+(\.\d+)?([eE][+-]?\d+)?\Z)[=+\-@\t\r\n＝＋－＠]")
 """How a cell begins that a spreadsheet would compute; a number is one anyway."""
 
 
-def markdown_table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    """A table in GitHub's Markdown: the first column is text, the others are numbers."""
-    lines = [_markdown_line(header), ["---", *("--:" for _ in header[1:])], *map(_markdown_line, rows)]
-    return "".join(f"| {' | '.join(line)} |\n" for line in lines)
+def markdown_table(
+    header: Sequence[str], rows: Iterable[Sequence[str]], *, names: int = 1, title: str = "", notes: Sequence[str] = ()
+) -> str:
+    """Write a table in GitHub's Markdown. The first `names` columns are text, and the others are numbers."""
+    rule = ["---" if index < names else "--:" for index in range(len(header))]
+    lines = [_markdown_line(header), rule, *map(_markdown_line, rows)]
+    table = "".join(f"| {' | '.join(line)} |\n" for line in lines)
+    above = [f"{_markdown_paragraph(title)}:\n"] if title else []
+    return "\n".join([*above, table, *(f"{_markdown_paragraph(note)}\n" for note in notes)])
 
 
 def _markdown_line(cells: Sequence[str]) -> list[str]:
     return [_MARKDOWN.sub(r"\\\g<0>", _LINE_BREAKS.sub(" ", cell)) for cell in cells]
 
 
-def latex_table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    """A table in LaTeX, for the package booktabs: the first column is text, the others are numbers."""
-    lines = [_latex_line(header), r"\midrule", *map(_latex_line, rows)]
-    columns = "l" + "r" * (len(header) - 1)
-    return "\n".join([rf"\begin{{tabular}}{{{columns}}}", r"\toprule", *lines, r"\bottomrule", r"\end{tabular}", ""])
+def _markdown_paragraph(text: str) -> str:
+    """Escape text that begins a line, where it could also open a heading, a list or a quotation."""
+    return re.sub(r"^(?=[#>+*`~-])|^\d+(?=[.)] )", r"\g<0>\\", _markdown_line([text.strip()])[0])
+
+
+def latex_table(
+    header: Sequence[str], rows: Iterable[Sequence[str]], *, names: int = 1, title: str = "", notes: Sequence[str] = ()
+) -> str:
+    """Write a table in LaTeX, for the package booktabs. The first `names` columns are text, and the others numbers."""
+    above = [rf"\multicolumn{{{len(header)}}}{{l}}{{{_latex_text(title)}}} \\"] if title else []
+    lines = [*above, r"\toprule", _latex_line(header), r"\midrule", *map(_latex_line, rows), r"\bottomrule"]
+    columns = "l" * names + "r" * (len(header) - names)
+    below = [rf"\par{{\footnotesize {_latex_text(note)}\par}}" for note in notes]
+    return "\n".join([rf"\begin{{tabular}}{{{columns}}}", *lines, r"\end{tabular}", *below, ""])
+
+
+def _latex_text(text: str) -> str:
+    return _LATEX_SIGNS.sub(_latex_sign, _LINE_BREAKS.sub(" ", text))
 
 
 def _latex_line(cells: Sequence[str]) -> str:
-    written = [_LATEX_SIGNS.sub(_latex_sign, _LINE_BREAKS.sub(" ", cell)) for cell in cells]
-    line = " & ".join(written)
+    line = " & ".join(map(_latex_text, cells))
     # After the end of a line, or a rule, a bracket or a star would belong to that.
     return rf"{{}}{line} \\" if line.lstrip()[:1] in ("[", "*") else rf"{line} \\"
 

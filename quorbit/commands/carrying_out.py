@@ -3,11 +3,11 @@
 import os
 import sys
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import typer
 
@@ -30,11 +30,14 @@ if TYPE_CHECKING:
     from rich.console import RenderableType
 
     from quorbit.study.comparison import Comparison
+    from quorbit.study.findings import Findings
+    from quorbit.study.plan import Plan
     from quorbit.study.row import Job, Row
     from quorbit.study.study_file import Study
     from quorbit.study.sweep import Execute, Rows, Sweep
-    from quorbit.study.variants import Axis
 
+FORMS: Final = ("table", "markdown", "latex", "csv", "json")
+_ONLY_STORED: Final = ("scenario_toml", "command", "asked", "runs")
 STUDIES: Final = Path("studies")
 MOST_REPETITIONS: Final = 1000
 """Number of repetitions at which `--until` gives up."""
@@ -54,27 +57,18 @@ class Carrying:
     form: str
 
 
-def make_study(
-    name: str,
-    sweep: "Sweep",
-    study: "Study",
-    carrying: Carrying,
-    axis: "Axis | None" = None,
-    grid: Mapping[str, tuple[str, str]] | None = None,
-) -> int:
-    """Make the runs, and print what they say: also if Ctrl-C stops them, of all repetitions that are whole.
+def make_study(plan: "Plan", carrying: Carrying) -> int:
+    """Make the runs, then print and store the findings. After Ctrl-C, use the repetitions that are complete."""
+    from quorbit.study.comparison import Comparison
 
-    `axis` is for the study's chart, `grid` for its table: see `Comparison`.
-    """
-    from quorbit.study.comparison import Comparison, metric_for
-
+    study, sweep = plan.study, plan.sweep
     if (runs := study.repeat * len(sweep.variants)) > MOST_RUNS:
         text = f"{study.repeat}: makes {runs:,} runs, and a study may have {MOST_RUNS:,}"
         raise typer.BadParameter(text, param_hint="--repeat, or study.repeat")
-    folder = carrying.out or STUDIES / name
+    folder = carrying.out or STUDIES / plan.name
     execute = _execute(carrying)
     check_writable(folder, "--out")
-    rows, metric = _rows_in(folder), study.metric or metric_for(sweep.variants.values())
+    rows = _rows_in(folder)
     folder.mkdir(parents=True, exist_ok=True)
     groups: list[list[Job]] = []
 
@@ -83,8 +77,8 @@ def make_study(
         made = [rows.of(group) for group in groups]
         return [row for group, some in zip(groups, made, strict=True) if len(some) == len(group) for row in some]
 
-    def compare() -> "Comparison":
-        return Comparison.of(whole(), metric, sweep.over, grid, study.columns).of_scenarios(sweep.variants.values())
+    def is_precise(share: float) -> bool:
+        return Comparison.of(whole(), plan.metric, sweep.over, plan.design).within(share)
 
     stopped = False
     try:
@@ -93,7 +87,7 @@ def make_study(
             for count in _counts(study):
                 groups += [sweep.jobs(number) for number in range(len(groups) + 1, count + 1)]
                 _make(groups, rows, execute, line, forecast)
-                if study.until is not None and compare().within(study.until / 100):
+                if study.until is not None and is_precise(study.until / 100):
                     break
     except KeyboardInterrupt:
         stopped = True
@@ -103,15 +97,14 @@ def make_study(
         print(f"stopped before there was anything to compare: {found}; the same command goes on", file=sys.stderr)
         return INTERRUPTED
     with uninterrupted():  # another Ctrl-C must not lose what the first one kept
-        comparison = compare()
+        findings = plan.analyse(whole(), command_line("quorbit", *sys.argv[1:]))
         try:
-            print_comparison(comparison, carrying.form)
-            _warn_once(whole())
+            print_comparison(findings, carrying.form)
         finally:  # nor a closed pipe
-            _keep(folder, _described(name, comparison, study, sweep, axis), jobs, rows)
+            _keep(folder, findings, jobs, rows)
     if stopped:
         return INTERRUPTED
-    return DONE if any(each.estimate.count for each in comparison.standings) else FAILED
+    return DONE if findings.has_values else FAILED
 
 
 def compare_runs(name: str, sweep: "Sweep", study: "Study", carrying: Carrying) -> "Comparison":
@@ -128,15 +121,6 @@ def compare_runs(name: str, sweep: "Sweep", study: "Study", carrying: Carrying) 
     return Comparison.of(rows.of([job for group in groups for job in group]), study.metric, sweep.over)
 
 
-def _warn_once(rows: "Sequence[Row]") -> None:
-    """Print the warnings of each variant's first run, with the variants that they are about."""
-    about: dict[str, list[str]] = {}
-    for row in {row.variant: row for row in reversed(rows)}.values():
-        for warning in row.warnings:
-            about.setdefault(warning, []).insert(0, row.variant)
-    warn(f"{', '.join(variants)}: {warning}" for warning, variants in about.items())
-
-
 def _rows_in(folder: Path) -> "Rows":
     """The runs that a folder has already. Raises BadParameter where a later release, or something else, has written."""
     from quorbit.study.stored_study import check_replaceable
@@ -149,9 +133,10 @@ def _rows_in(folder: Path) -> "Rows":
         raise typer.BadParameter(f"{error}, or choose another folder", param_hint="--out") from None
 
 
-def _keep(folder: Path, study: Mapping[str, Any], jobs: "Sequence[Job]", rows: "Rows") -> None:
+def _keep(folder: Path, study: "Findings", jobs: "Sequence[Job]", rows: "Rows") -> None:
     """Write a study, its runs, and the scenario of each variant's first run that failed; say where they are, and which
     commands go on from there."""
+    from quorbit.study.run_table import tabulate_runs
     from quorbit.study.stored_study import write_study
 
     made = {row.key: row for row in rows.of(jobs)}
@@ -159,10 +144,10 @@ def _keep(folder: Path, study: Mapping[str, Any], jobs: "Sequence[Job]", rows: "
     files = {variant: f"failed-{job.key[:8]}.toml" for variant, job in reversed(failed.items())}
     with sentence_if_unwritable(folder, "--out"):
         scenarios = {file: failed[variant].scenario.toml() for variant, file in files.items()}
-        moved = write_study(folder, study, rows.table(jobs), scenarios)
+        moved = write_study(folder, study, tabulate_runs(rows.of(jobs), jobs, study.design), scenarios)
     for variant, file in files.items():
         repeat = command_line("quorbit", "run", folder / file)
-        print(f"repeat a failed run of {variant} with: {repeat}", file=sys.stderr)
+        print(f"repeat a failed run of {study.design.label(variant)} with: {repeat}", file=sys.stderr)
     if again := sum(row.outside for row in made.values()):
         runs, their, them = ("run", "its", "it") if again == 1 else ("runs", "their", "them")
         why = f"ended for a reason outside {their} scenario"
@@ -170,29 +155,6 @@ def _keep(folder: Path, study: Mapping[str, Any], jobs: "Sequence[Job]", rows: "
     if moved is not None:
         print(f"the study that was there before is in {moved}", file=sys.stderr)
     print(f"runs in {folder}; as a page: {command_line('quorbit', 'report', folder)}", file=sys.stderr)
-
-
-def _described(
-    name: str, comparison: "Comparison", study: "Study", sweep: "Sweep", axis: "Axis | None"
-) -> dict[str, Any]:
-    """What the report of a study needs, fit for JSON."""
-    from quorbit.study.stored_study import digest_of
-
-    scenarios = {variant: scenario.toml() for variant, scenario in sweep.variants.items()}
-    found = comparison.to_dict()
-    places = {} if axis is None else axis.places
-    for variant in found["variants"]:
-        variant["at"], variant["line"] = places.get(variant["name"], (None, ""))
-    return {
-        **found,
-        "name": name,
-        "question": study.question,
-        "varied": "" if axis is None else axis.key,
-        "header": comparison.header,
-        "cells": comparison.cells(),
-        "command": command_line("quorbit", *sys.argv[1:]),
-        "asked": digest_of([scenarios, sweep.over, comparison.metric.key, dict(study.columns)]),
-    }
 
 
 def _counts(study: "Study") -> Iterator[int]:
@@ -243,26 +205,38 @@ def _make(
         forecast.look(passed_s, made, total - done)
 
 
-def print_comparison(comparison: "Comparison", form: str) -> None:
-    from quorbit.study.comparison import FORMATS
+def check_form(form: str) -> None:
+    """Raise BadParameter for a format in which studies cannot be printed."""
+    if form not in FORMS:
+        raise typer.BadParameter(f"{form}: must be one of {', '.join(FORMS)}", param_hint="--format")
 
+
+def print_comparison(findings: "Findings", form: str) -> None:
+    """Print the warnings on stderr, then the findings in one of `FORMS`."""
+    from quorbit.study.tables import FORMATS
+
+    warn(findings.describe_warnings())
     if form == "json":
-        print_json(comparison.to_dict())
+        print_json({key: value for key, value in findings.to_dict().items() if key not in _ONLY_STORED})
     elif form in FORMATS:
-        print_line(FORMATS[form](comparison))
+        print_line(FORMATS[form](findings))
     else:
-        print_table(_table(comparison))
+        print_table(_render(findings))
 
 
-def _table(comparison: "Comparison") -> "RenderableType":
+def _render(findings: "Findings") -> "RenderableType":
     from rich.console import Group
     from rich.table import Table
 
-    first, *others = comparison.header
-    table = Table(box=None)
-    table.add_column(first, overflow="fold")
-    for name in others:
-        table.add_column(name, justify="right")
-    for cells in comparison.cells():
-        table.add_row(*cells)
-    return Group(comparison.verdict(), "", table)
+    from quorbit.study.tables import make_tables
+
+    parts: list[RenderableType] = [findings.verdict]
+    for each in make_tables(findings):
+        table = Table(box=None)
+        for index, name in enumerate(each.header):
+            table.add_column(name, overflow="fold", justify="left" if index < each.names else "right")
+        for cells in each.texts:
+            table.add_row(*cells)
+        parts += ["", *filter(None, [each.title]), table]
+    notes = findings.footnotes(unmarked=False)
+    return Group(*parts, *(["", *notes] if notes else []))

@@ -65,6 +65,9 @@ Sets = Annotated[
     list[str] | None,
     typer.Option("--set", metavar="KEY=VALUE …", help="Give a key another value, e.g. shell.0.altitude_km=600."),
 ]
+StudyMetrics = Annotated[
+    str | None, typer.Option("--metric", metavar="KEY,…", help="For a study: metrics to show. [default: its own]")
+]
 RunFolder = Annotated[
     Path, typer.Argument(metavar="RUN", help="A run's folder.", autocompletion=runs_beginning, show_default=True)
 ]

@@ -1,21 +1,29 @@
 """`quorbit plot`: one figure of a run as a file, to stand in a paper."""
 
 import sys
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final, get_args
 
 import typer
 
-from quorbit.commands.options import runs_beginning
+from quorbit.commands.options import StudyMetrics, runs_beginning
 from quorbit.commands.progress import ProgressLine
-from quorbit.commands.run_folder import LATEST_RUN, import_matplotlib, read_run, read_study_in, run_place
+from quorbit.commands.run_folder import (
+    LATEST_RUN,
+    import_matplotlib,
+    read_run,
+    read_study_in,
+    run_place,
+    select_in_study,
+)
 from quorbit.commands.terminal import DONE, print_line, sentence_if_unwritable, sentences_for_mistakes, warn
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from quorbit.result.model import Result
+    from quorbit.study.findings import Findings
 
 INCH_MM: Final = 25.4
 WIDTHS_MM: Final = {"column": 88.9, "page": 181.9}
@@ -48,6 +56,13 @@ def plot(
             metavar="BLOCK", help="With the figure `messages`: height of a block, or the first digits of its hash."
         ),
     ] = None,
+    metric: StudyMetrics = None,
+    x: Annotated[
+        str | None,
+        typer.Option("--x", metavar="KEY", help="For a study: the varied key, or the metric, on the x axis."),
+    ] = None,
+    x_scale: Annotated[str | None, typer.Option(metavar="auto|linear|log", help="For a study: scale of x.")] = None,
+    y_scale: Annotated[str | None, typer.Option(metavar="auto|linear|log", help="For a study: scale of y.")] = None,
 ) -> int:
     """Draw one figure of a run for a paper."""
     import_matplotlib()
@@ -59,7 +74,9 @@ def plot(
         raise typer.BadParameter(f"{out}: must end in {', '.join(FORMATS)}", param_hint="--out")
     study = read_study_in(run_place(run)) if name is None else None  # a study has one figure
     if study is not None:
-        return _draw_study(study, out, width_mm)
+        return _draw_study(select_in_study(run_place(run), study, metric, x), out, width_mm, x_scale, y_scale)
+    if any((metric, x, x_scale, y_scale)):
+        raise typer.BadParameter("--metric, --x, --x-scale and --y-scale go with the folder of a study")
     result = read_run(run)
     if name is None:
         return _list_figures(result)
@@ -86,13 +103,20 @@ def _draw(result: "Result", name: str, file: Path, width_mm: float | None, block
     _save(figure, file)
 
 
-def _draw_study(study: Mapping[str, Any], out: Path | None, width_mm: float | None) -> int:
+def _draw_study(
+    study: "Findings", out: Path | None, width_mm: float | None, x_scale: str | None, y_scale: str | None
+) -> int:
     from quorbit.study.chart import chart, is_drawable
+    from quorbit.study.findings import AxisScale
 
+    scales: dict[str, Any] = {"x_scale": x_scale, "y_scale": y_scale}
+    for name, scale in scales.items():
+        if scale not in (None, *get_args(AxisScale)):
+            raise typer.BadParameter(f"{scale}: must be auto, linear or log", param_hint=f"--{name[0]}-scale")
     if not is_drawable(study):
         raise typer.BadParameter("this study has no values to draw", param_hint="STUDY")
-    file = out or Path(f"{study['name']}.pdf")
-    _save(chart(study, (width_mm or WIDTHS_MM["page"]) / INCH_MM), file)
+    width_mm = width_mm or WIDTHS_MM["page" if len(study.shown) > 1 else "column"]
+    _save(chart(study, width_mm / INCH_MM, **scales), out or Path(f"{study.name}.pdf"))
     return DONE
 
 

@@ -1,13 +1,13 @@
 """`quorbit report`: a run as a page to look at."""
 
-from collections.abc import Mapping
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from quorbit.atomic_files import write_whole
-from quorbit.commands.options import RunFolder, Show
+from quorbit.commands.carrying_out import check_form, print_comparison
+from quorbit.commands.options import RunFolder, Show, StudyMetrics
 from quorbit.commands.progress import ProgressLine
 from quorbit.commands.run_folder import (
     LATEST_RUN,
@@ -18,8 +18,12 @@ from quorbit.commands.run_folder import (
     read_run,
     read_study_in,
     run_place,
+    select_in_study,
 )
 from quorbit.commands.terminal import DONE, print_page, sentence_if_unwritable, sentences_for_mistakes, warn
+
+if TYPE_CHECKING:
+    from quorbit.study.findings import Findings
 
 
 def _run_page(run: Path, run_protocol: bool) -> str:
@@ -32,7 +36,7 @@ def _run_page(run: Path, run_protocol: bool) -> str:
         return report_page(result, run_place(run), line)
 
 
-def _study_page(study: Mapping[str, Any], folder: Path) -> str:
+def _study_page(study: "Findings", folder: Path) -> str:
     from quorbit.study.stored_study import TABLE_FILE, is_of_other_runs
     from quorbit.study.study_page import study_page
 
@@ -61,18 +65,32 @@ def report(
     ] = None,
     show: Show = False,
     run_protocol: RunProtocol = False,
+    form: Annotated[
+        str | None,
+        typer.Option("--format", metavar="table|markdown|latex|csv|json", help="For a study: print its table instead."),
+    ] = None,
+    metric: StudyMetrics = None,
 ) -> int:
     """Write the report of a run, or of a study: one HTML file, the answer first."""
-    import_matplotlib()
     folder = run_place(run)
     file = out or folder / "report.html"
     study = read_study_in(folder)
-    page = _emulation_page(folder) if study is None else _study_page(study, folder)
+    if study is None and (form or metric):
+        raise typer.BadParameter(f"{folder}: has no study", param_hint="--format" if form else "--metric")
+    shown = None if study is None else select_in_study(folder, study, metric)
+    if shown is not None and form is not None:
+        check_form(form)
+        if out is not None or show:
+            raise typer.BadParameter("prints to stdout, and takes neither --out nor --open", param_hint="--format")
+        print_comparison(shown, form)
+        return DONE
+    import_matplotlib()
+    page = _emulation_page(folder) if shown is None else _study_page(shown, folder)
     if page is None:
         page = _run_page(run, run_protocol)
     with sentence_if_unwritable(file, "--out"):
         write_whole(file, page)
     if study is not None and read_study_in(folder) != study:  # a sweep has replaced it meanwhile
-        return report(run, out, show)
+        return report(run, out, show, metric=metric)
     print_page(file, show)
     return DONE

@@ -6,7 +6,7 @@ from contextlib import chdir, suppress
 from hashlib import blake2b
 from importlib import import_module
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from quorbit.emulate.emulation_result import EmulationResult
     from quorbit.result.model import Result
     from quorbit.scenario import Scenario
+    from quorbit.study.findings import Findings
 
 RunProtocol = Annotated[
     bool,
@@ -131,7 +132,7 @@ def read_emulation_in(folder: Path) -> "EmulationResult | None":
         raise typer.BadParameter(f"{folder}: cannot be read: {error.strerror}", param_hint="RUN") from None
 
 
-def read_study_in(folder: Path) -> dict[str, Any] | None:
+def read_study_in(folder: Path) -> "Findings | None":
     """The comparison of the study in a folder; None if it has none, as the folder of a run.
 
     Raises BadParameter with a sentence for one that is broken, that a later release wrote, or that has only begun.
@@ -147,6 +148,16 @@ def read_study_in(folder: Path) -> dict[str, Any] | None:
         why = f"{folder}: has runs of a study that were not compared yet; the same quorbit sweep goes on"
         raise typer.BadParameter(why, param_hint="STUDY")
     return study
+
+
+def select_in_study(folder: Path, study: "Findings", metrics: str | None, x: str | None = None) -> "Findings":
+    """Apply `--metric` and `--x` to a stored study. Raises BadParameter with a sentence."""
+    from quorbit.study.study_result import select
+
+    try:
+        return select(folder, study, metrics.split(",") if metrics else (), x or "")
+    except ValueError as error:
+        raise typer.BadParameter(str(error)) from None
 
 
 def _nearby_runs() -> str:

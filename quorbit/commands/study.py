@@ -1,23 +1,19 @@
 """`quorbit sweep` and `quorbit compare`: many runs, and the verdict that they support."""
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from quorbit.commands.carrying_out import Carrying, make_study, print_comparison
+from quorbit.commands.carrying_out import Carrying, check_form, make_study, print_comparison
 from quorbit.commands.options import ScenarioFile, Seed, Sets, settings_of, tell_hidden_example
 from quorbit.commands.run_folder import read_run, run_place
 from quorbit.commands.terminal import DONE, print_table, sentences_for_mistakes, warn
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
-    from quorbit.scenario import Scenario
-    from quorbit.study.sweep import Sweep
-
-FORMS: Final = ("table", "markdown", "latex", "csv", "json")
 
 
 def _percent(text: str) -> float:
@@ -39,7 +35,8 @@ Until = Annotated[
 MetricKey = Annotated[
     str | None,
     typer.Option(
-        metavar="KEY", help="Number of the results to compare. [default: finality, or the stale rate of longest chains]"
+        metavar="KEY,…",
+        help="Metrics to show; the first decides. [default: finality, or the stale rate of longest chains]",
     ),
 ]
 Over = Annotated[str | None, typer.Option(metavar="WHAT,…", help="Vary only some of start, places, leader, chance.")]
@@ -106,7 +103,7 @@ def compare(
         tell_hidden_example(path)
     given = _given_keys(None, settings_of(seed, sets), repeat, until, metric, over)
     carrying = Carrying(workers, scheduler, out, form)
-    _check_form(form)
+    check_form(form)
     stored = [(run_place(path) / "result.json").is_file() for path in what]
     if worlds:
         if len(what) > 1 or any(stored):
@@ -140,8 +137,8 @@ def _given_keys(
 
     varied = tuple(over.split(",")) if over is not None else ()
     checks: dict[str, Callable[[], object]] = {"--over": partial(check_over, varied)}
-    if metric:
-        checks["--metric"] = partial(Metric, metric)
+    metrics = tuple(metric.split(",")) if metric else ()
+    checks["--metric"] = lambda: list(map(Metric, metrics))
     for option, check in checks.items():
         try:
             check()
@@ -152,7 +149,8 @@ def _given_keys(
         "settings": tuple(settings),
         "repeat": repeat,
         "until": until,
-        "metric": metric,
+        "metric": metrics[0] if metrics else None,
+        "metrics": metrics,
         "columns": {} if metric else None,  # whoever names a number wants to see that one
         "over": varied,
     }
@@ -162,65 +160,25 @@ def _given_keys(
 def _sweep(path: Path, given: Mapping[str, Any], carrying: Carrying) -> int:
     """Run every variant of a scenario, or of the study in a file, and compare them. Options that are `given` are
     merged with the file's."""
-    from quorbit.study.study_file import read_study, unread_warnings
-    from quorbit.study.study_options import MergedStudy
-    from quorbit.study.sweep import Sweep
-    from quorbit.study.variants import axis_of, grid_of, variants_of
+    from quorbit.scenario import ScenarioError
+    from quorbit.study.plan import plan_study
 
-    _check_form(carrying.form)
+    check_form(carrying.form)
     try:
-        merged = MergedStudy.of(read_study(path), given, str(path))
-        chosen = variants_of(merged.study.vary)
+        plan = plan_study(path, given)
+    except ScenarioError:
+        raise
     except ValueError as error:
         raise typer.BadParameter(str(error)) from None
-    study = merged.study
-    variants = {one.name: merged.scenario_of(one) for one in chosen}
-    _refuse_programs(variants.values())
-    if study.worlds:
-        # A study in a file has its own name; a scenario's own study is another one.
-        name = f"{path.stem}-worlds" if "worlds" in given else path.stem
-        (sweep, grid), axis = _in_worlds(variants, study.over), None
-    else:
-        name, sweep, grid, axis = path.stem, Sweep.of(variants, study.over), grid_of(chosen), axis_of(chosen)
-    warn([*unread_warnings(path), *merged.unused(given, sweep.over)])
-    return make_study(name, sweep, study, carrying, axis, grid)
-
-
-def _refuse_programs(scenarios: "Iterable[Scenario]") -> None:
-    """Raise ScenarioError for a scenario with programs that names no protocol: the default would stand in for them."""
-    from quorbit.scenario.mistakes import ABSENT, Mistake
-
-    for scenario in scenarios:
-        if scenario.program and "protocol" not in scenario.consensus.model_fields_set:
-            text = (
-                f"studies simulate protocols and cannot run {' and '.join(each.title for each in scenario.program)}: "
-                "use quorbit emulate, or simulate a protocol there with --set consensus.protocol=NAME"
-            )
-            raise scenario.error([Mistake(("program",), text, ABSENT)])
-
-
-def _in_worlds(
-    variants: "Mapping[str, Scenario]", over: Sequence[str]
-) -> "tuple[Sweep, dict[str, tuple[str, str]] | None]":
-    """Build the sweep of variants over fibre, relayed by satellites and in orbit, with the grid of its table."""
-    from quorbit.study.sweep import Sweep
-    from quorbit.study.worlds import worlds_of
-
-    try:
-        worlds = worlds_of(next(iter(variants.values())))
-    except ValueError as error:
-        raise typer.BadParameter(str(error)) from None
-    alone = len(variants) == 1
-    # One world after the other: neighbours over the same network share it.
-    grid = {world if alone else f"{variant} {world}": (variant, world) for world in worlds for variant in variants}
-    scenarios = {each: variants[variant] for each, (variant, _) in grid.items()}
-    sweep = Sweep.of(scenarios, over, {each: worlds[world] for each, (_, world) in grid.items()})
-    return sweep, None if alone else grid
+    warn(plan.warnings)
+    return make_study(plan, carrying)
 
 
 def _compare_scenarios(paths: Sequence[Path], given: Mapping[str, Any], carrying: Carrying) -> int:
     from quorbit.scenario import load_scenario
+    from quorbit.study.design import Design
     from quorbit.study.differences import differences
+    from quorbit.study.plan import Plan, refuse_programs
     from quorbit.study.study_file import Study
     from quorbit.study.study_options import MergedStudy
     from quorbit.study.sweep import Sweep
@@ -232,10 +190,10 @@ def _compare_scenarios(paths: Sequence[Path], given: Mapping[str, Any], carrying
     if len(set(names)) < len(names):
         raise typer.BadParameter("names one scenario twice", param_hint="WHAT")
     scenarios = {name: load_scenario(path, study.settings) for name, path in zip(names, paths, strict=True)}
-    _refuse_programs(scenarios.values())
+    refuse_programs(scenarios.values())
     sweep = Sweep.of(scenarios, study.over)
     warn(merged.unused(given, sweep.over))
-    code = make_study("-".join(stems), sweep, study, carrying)
+    code = make_study(Plan("-".join(stems), study, sweep, Design.of_names(scenarios, "Scenario")), carrying)
     _print_differences(differences(scenarios), carrying.form)
     return code
 
@@ -244,7 +202,8 @@ def _compare_runs(runs: "Mapping[str, Result]", given: Mapping[str, Any], carryi
     """Compare single runs, without a verdict that one run each could not support."""
     from quorbit.report.figures.block_times import is_mined
     from quorbit.report.table import doubts
-    from quorbit.study.comparison import Comparison, default_metric
+    from quorbit.study.analysis import analyse, name_columns, note_programs
+    from quorbit.study.comparison import default_metric
     from quorbit.study.differences import differences
     from quorbit.study.row import row_of
 
@@ -253,15 +212,10 @@ def _compare_runs(runs: "Mapping[str, Result]", given: Mapping[str, Any], carryi
     warn(f"{name}: {doubt.strip()}" for name, doubt in doubted.items() if doubt)
     rows = [row_of(result, key=result.digest, variant=name, repetition=1) for name, result in runs.items()]
     metric = given.get("metric") or default_metric(mined=all(map(is_mined, runs.values())))
-    comparison = Comparison.of(rows, metric, ())
-    print_comparison(comparison.of_scenarios(scenarios.values()), carrying.form)
+    columns, notes = name_columns(given.get("metrics", ())), note_programs(scenarios.values())
+    print_comparison(analyse(rows, metric, (), columns=columns, notes=notes), carrying.form)
     _print_differences(differences(scenarios), carrying.form)
     return DONE
-
-
-def _check_form(form: str) -> None:
-    if form not in FORMS:
-        raise typer.BadParameter(f"{form}: must be one of {', '.join(FORMS)}", param_hint="--format")
 
 
 def _print_differences(found: "Mapping[str, Sequence[str]]", form: str) -> None:

@@ -100,7 +100,7 @@ def _apply(tables: dict[str, object], setting: Setting, arrays: frozenset[str]) 
         holder.append(None)
     value = setting.value
     if setting.is_text and not _is_file(value, last):
-        value = _value(str(value))
+        value = parse_value(str(value))
     holder[last] = str(Path(str(value)).absolute()) if _is_file(value, last) else value
     return (*path, last)
 
@@ -132,7 +132,8 @@ def _index_named(holder: list[object], name: str) -> int:
     return -1
 
 
-def _value(written: str) -> object:
+def parse_value(written: str) -> object:
+    """Parse a value in TOML, where a bare word is text. Raise ValueError with a sentence."""
     try:
         value = parse_toml(f"value = {written}")
     except ValueError as error:

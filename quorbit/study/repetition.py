@@ -17,13 +17,8 @@ from quorbit.scenario import Scenario, Walker
 DAY_S: Final = 86_400
 MOST: Final = 2**16
 """Numbers of places and of leaders are drawn below this; they count past the last to the first."""
-OVER: Final = {
-    "start": "the start of the run, within a day; satellites move along their orbits until then",
-    "places": "the places of committees with select = spread or random",
-    "leader": "who leads first",
-    "chance": "the seed: transactions, losses, jitter, which replicas a fault strikes",
-}
-"""What repetitions can vary, and what each means."""
+OVER: Final = {"start": "the start time", "places": "the placement", "leader": "the first leader", "chance": "the seed"}
+"""What repetitions can vary, by its name in `--over`, and its name in sentences."""
 
 
 def check_over(names: Iterable[str]) -> None:

@@ -43,6 +43,10 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
     """Replicas that have committed nothing, though others have."""
     last_final_s: float = 0.0
     """When the last block became final; 0 if none did, or if an earlier release wrote the row."""
+    overloaded: bool = False
+    """True if the backlog of transactions grew significantly in the second half of the run."""
+    mined: bool = False
+    """True if the protocol is a longest chain."""
     digest: str = ""
     cpu_s: float = 0.0
     numbers: Mapping[str, float] = {}
@@ -156,6 +160,8 @@ def row_of(result: Result, key: str, variant: str, repetition: int) -> Row:
         warnings=result.warnings,
         never_committed=result.consensus.never_committed,
         last_final_s=_last_final_s(result),
+        overloaded=result.workload.stable is False,
+        mined=result.consensus.reversals is not None,
         digest=result.digest,
         cpu_s=result.engine.cpu_s,
         numbers=dict(_numbers(result.to_dict())),

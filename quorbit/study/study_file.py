@@ -12,8 +12,11 @@ import msgspec
 from quorbit.example_menu import shipped_study
 from quorbit.network.nested_text import parse_toml
 from quorbit.network.text_files import read_text
+from quorbit.study.design import VARIANT
+from quorbit.study.findings import AxisScale
 from quorbit.study.metric import Metric
 from quorbit.study.repetition import check_over
+from quorbit.study.variants import Varied
 
 
 class Study(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -22,8 +25,12 @@ class Study(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     scenario: str
     """The scenario: a file, relative to the study's, or the name of an example."""
     question: str = ""
-    vary: tuple[str, ...] = ()
-    """What to compare, as after `--vary`."""
+    vary: tuple[Varied, ...] = ()
+    """The keys to vary, as after `--vary`. Keys in an inner list change together, and the first names the values."""
+    variants: Mapping[str, tuple[str, ...] | Mapping[str, tuple[str, ...]]] = {}
+    """Named variants, each with its settings. An inner table is a set of named variants under a heading."""
+    labels: Mapping[str, str] = {}
+    """Labels for varied keys, in place of their own."""
     settings: tuple[str, ...] = msgspec.field(default=(), name="set")
     """Settings that all variants share, as after `--set`."""
     repeat: Annotated[int, msgspec.Meta(ge=1)] = 10
@@ -32,6 +39,8 @@ class Study(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """Go on until each interval is at most so many percent of its mean."""
     metric: str = ""
     """Key of the number to compare; when left out, finality or, for longest chains, the stale rate."""
+    metrics: tuple[str, ...] = ()
+    """Metrics to show under their own names, each as a column and a panel. The first is the default of `metric`."""
     columns: Mapping[str, str] = {}
     """Numbers to show beside each other, by names for people: each a column of the table and a panel of the chart. When
     left out, they show the metric."""
@@ -39,6 +48,17 @@ class Study(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """Try every variant over fibre, relayed by satellites, and in orbit."""
     over: tuple[str, ...] = ()
     """What repetitions vary; when left out, all that the scenario leaves open."""
+    x: str = ""
+    """The varied key for the rows and the x axis, or a metric for the x axis. The default is a numeric key."""
+    x_scale: AxisScale = "auto"
+    y_scale: AxisScale = "auto"
+
+    @property
+    def named_variants(self) -> dict[str, dict[str, tuple[str, ...]]]:
+        """The sets of named variants, by heading."""
+        loose = {name: entry for name, entry in self.variants.items() if isinstance(entry, tuple)}
+        sets = {heading: dict(entry) for heading, entry in self.variants.items() if not isinstance(entry, tuple)}
+        return {heading: variants for heading, variants in ({VARIANT: loose} | sets).items() if variants}
 
 
 def read_study(file: Path) -> Study:
@@ -54,7 +74,7 @@ def read_study(file: Path) -> Study:
     try:
         study = msgspec.convert(tables["study"], Study)
         check_over(study.over)
-        for metric in filter(None, (study.metric, *study.columns.values())):
+        for metric in filter(None, (study.metric, *study.metrics, *study.columns.values())):
             Metric(metric)
     except (msgspec.ValidationError, ValueError) as error:
         raise ValueError(f"{file}: [study]: {error}") from None

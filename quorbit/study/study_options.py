@@ -13,7 +13,7 @@ from quorbit.network.nested_text import parse_toml
 from quorbit.scenario import Scenario, ScenarioError, load_scenario
 from quorbit.scenario.overrides import Setting
 from quorbit.study.study_file import Study
-from quorbit.study.variants import Variant, variants_of
+from quorbit.study.variants import Variant, Varied, variants_of
 
 Key = tuple[str, ...]
 
@@ -36,17 +36,39 @@ class MergedStudy:
         """
         sets, varies = given.get("settings", ()), given.get("vary", ())
         own = [Setting.read(each, f"{file}: set") for each in study.settings]
-        tables = _tables(study.scenario, own) if study.vary or varies else {}
-        for varied in (study.vary, varies):
+        tables = _tables(study.scenario, own) if study.vary or study.variants or varies else {}
+        named = [
+            each
+            for variants in study.named_variants.values()
+            for each in {_key(one, tables): one for settings in variants.values() for one in settings}.values()
+        ]
+        for varied in ([*_flatten(study.vary), *named], varies):
             keys = [_key(each, tables) for each in varied]
             if twice := [each for each, key in zip(varied, keys, strict=True) if keys.count(key) > 1]:
                 raise ValueError(f"{' and '.join(twice)} vary the same key: give all its values in one list")
+        fixed, new = {_key(each, tables) for each in sets}, {_key(each, tables): each for each in varies}
+        taken = fixed | new.keys()
+
+        def remaining(settings: Sequence[str]) -> tuple[str, ...]:
+            return tuple(each for each in settings if _key(each, tables) not in taken)
+
         # A key that both vary keeps its position, which decides rows and columns.
-        fixed = {_key(each, tables) for each in sets}
-        vary = {key: each for each in study.vary if (key := _key(each, tables)) not in fixed}
-        vary |= {_key(each, tables): each for each in varies}
-        merged = {**given, "vary": tuple(vary.values()), "settings": (*study.settings, *sets)}
-        return cls(replace(study, **merged), [*own, *map(Setting.read, sets)], tables)
+        vary: list[Varied] = []
+        for entry in study.vary:
+            together = _flatten([entry])
+            vary += [new.pop(key) for each in together if (key := _key(each, tables)) in new]
+            if rest := remaining(together):
+                vary.append(rest if len(rest) > 1 else rest[0])
+        variants = {
+            heading: {name: remaining(settings) for name, settings in each.items()}
+            for heading, each in study.named_variants.items()
+        }
+        merged = {"vary": (*vary, *new.values()), "variants": variants, "settings": (*study.settings, *sets)}
+        return cls(replace(study, **{**given, **merged}), [*own, *map(Setting.read, sets)], tables)
+
+    def variants(self) -> list[Variant]:
+        """Return all variants. Raise ValueError with a sentence for each mistake."""
+        return variants_of(self.study.vary, self.study.named_variants)
 
     def scenario_of(self, variant: Variant) -> Scenario:
         """Load a variant's scenario. Settings inside a table or list that is varied as a whole are applied last, unless
@@ -72,17 +94,21 @@ class MergedStudy:
 
     def unused(self, given: Mapping[str, Any], over: Sequence[str]) -> Iterator[str]:
         """Yield a sentence for each option or setting without effect, if repetitions vary what `over` names."""
-        variants = variants_of(self.study.vary)
+        variants, varied = self.variants(), _flatten(self.study.vary)
         for each in given.get("settings", ()):
             if all(self._gives(variant, _key(each, self._tables)) for variant in variants):
                 yield f"--set {each} has no effect: --vary gives this key its values"
-        for each in (*self.study.settings, *self.study.vary):
+        for each in (*self.study.settings, *varied):
             key = _key(each, self._tables)
-            if (drawn := _drawn_as(key, varied=each in self.study.vary)) in over:
+            if (drawn := _drawn_as(key, varied=each in varied)) in over:
                 yield f"{each} has no effect: each repetition draws this key. Leave {drawn} out of --over to keep it"
         for what in self.study.over:
             if what not in over:
                 yield f"--over {what} has no effect: the scenario does not leave that open"
+
+
+def _flatten(varied: Sequence[Varied]) -> list[str]:
+    return [each for entry in varied for each in ((entry,) if isinstance(entry, str) else entry)]
 
 
 def _has(value: object, key: Key) -> bool:

@@ -1,27 +1,31 @@
-"""The report of a study: the verdict first, then the chart and the table, in one HTML file."""
+"""The page of a study: the question, the answer, the figure, the tables, the warnings and the scenario."""
 
 from __future__ import annotations
 
-import re
-from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
 
 from markupsafe import Markup
 
 from quorbit.report.page.run_page import page_template, report_style
 from quorbit.study.chart import PHONE_IN, chart_svg, is_drawable
+from quorbit.study.design import join_words
+from quorbit.study.findings import Findings
+from quorbit.study.tables import make_tables
 
 
-def study_page(study: Mapping[str, Any]) -> str:
-    """The report of a study, as HTML; `study` is what `quorbit sweep` writes into its folder."""
+def study_page(findings: Findings) -> str:
+    """Return the page of a study as one HTML file."""
+    drawable = is_drawable(findings)
     return page_template(Path(__file__).with_name("study.html")).render(
-        title=study["question"] or study["name"],
+        study=findings,
         style=Markup(report_style()),
-        # Release 0.1.0 kept the verdict alone, in which a name may look like the end of a sentence.
-        sentences=study.get("sentences") or re.split(r"(?<=[.)]) (?=[A-Za-z])", study["verdict"]),
-        chart=Markup(chart_svg(study) if is_drawable(study) else ""),
-        # Panels beside each other have no room there: the page moves them sideways.
-        phone_chart=Markup(chart_svg(study, PHONE_IN) if is_drawable(study) and "columns" not in study else ""),
-        **{key: study[key] for key in ("question", "header", "cells", "command")},
+        details=" ".join(sentence for sentence in findings.sentences if sentence != findings.answer),
+        chart=Markup(chart_svg(findings) if drawable else ""),
+        phone_chart=Markup(chart_svg(findings, PHONE_IN) if drawable else ""),
+        tables=make_tables(findings),
+        varied=[
+            (factor.label.text, join_words([level.text for level in factor.levels]))
+            for factor in findings.design.factors
+            if len(factor.levels) > 1
+        ],
     )

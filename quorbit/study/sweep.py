@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -22,10 +21,6 @@ from quorbit.study.row import Job, Row, read_row
 from quorbit.study.run_key import run_key
 from quorbit.world.build import start_of
 
-if TYPE_CHECKING:
-    from pyarrow import Table
-
-_COLUMNS: Final = ("key", "variant", "repetition", "ok", "error", "digest", "cpu_s")
 Execute = Callable[[Sequence[Sequence[Job]], Path], Iterator[None]]
 """Makes groups of runs, each group in one worker, and writes their rows at the end of a file as they are done.
 
@@ -117,23 +112,6 @@ class Rows:
             for job in jobs
             if job.key in self._rows
         ]
-
-    def table(self, jobs: Sequence[Job]) -> Table:
-        """The rows of these jobs, with a column for each number of a result.
-
-        Others may be in the file as well: of an earlier study of the same scenario.
-        """
-        import pyarrow as pa
-
-        rows = self.of(jobs)
-        drawn = [job.scenario for job in jobs if job.key in self._rows]
-        names = sorted({name for row in rows for name in row.numbers})
-        columns: dict[str, list[Any]] = {name: [getattr(row, name) for row in rows] for name in _COLUMNS}
-        columns["seed"] = [scenario.seed for scenario in drawn]
-        columns["start"] = [scenario.start for scenario in drawn]
-        columns["first_leader"] = [scenario.consensus.first_leader for scenario in drawn]
-        columns |= {name: [row.numbers.get(name) for row in rows] for name in names}
-        return pa.table(columns)
 
 
 def carry_out(groups: Sequence[Sequence[Job]], rows: Rows, execute: Execute) -> Iterator[int]:

@@ -1,82 +1,134 @@
-"""Variants: what a study compares, from `--vary key=a,b,c` and `--vary key=10..100:10`."""
+"""The variants of a study, from `--vary key=a,b,c`, keys that vary together, and named variants."""
 
 from __future__ import annotations
 
+import math
 import re
+from collections import Counter
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from itertools import product
+from types import MappingProxyType
 from typing import Final, NamedTuple
 
-from quorbit.scenario.overrides import Setting
+from quorbit.scenario.models import label_of
+from quorbit.scenario.overrides import Setting, parse_value
 from quorbit.scenario.value_lists import values_of
+from quorbit.study.design import Design, Factor, Level
+from quorbit.study.units import rescale_label
 
-LEAST_IN_GRID: Final = 6
-"""Number of variants from which on several keys make rows and columns."""
-_NUMBER: Final = re.compile(r"-?\d+(\.\d+)?")
+Varied = str | tuple[str, ...]
+"""`key=a,b,c`, or several such texts whose values change together."""
+NamedVariants = Mapping[str, Mapping[str, Sequence[str]]]
+"""Sets of named variants by their headings. Each variant has settings, as after `--set`."""
+_IDENTIFIERS: Final = ("seed", "first_leader", "offset")
+"""Keys whose numbers choose something, so that their order means nothing."""
 
 
 class Variant(NamedTuple):
-    """One thing to compare: a name for tables, and the keys that it sets with their values."""
+    """One combination of values to run."""
 
     name: str
+    """The name in JSON, CSV and `runs.parquet`."""
     values: tuple[tuple[str, str], ...]
+    """The keys that it sets, with their values in TOML."""
+    levels: tuple[tuple[str, str], ...] = ()
+    """Each factor's key and value, or its heading and the name of the variant. Empty if each value is a factor."""
 
     @property
     def settings(self) -> tuple[Setting, ...]:
-        """What it sets in the scenario."""
+        """Its values as settings of a scenario."""
         return tuple(Setting.read(f"{key}={value}", "--vary") for key, value in self.values)
 
 
-def variants_of(varied: Sequence[str]) -> list[Variant]:
-    """Every combination of the values of all keys. Raises ValueError with a sentence for each that cannot be read."""
-    keys, mistakes = [], []
+def variants_of(varied: Sequence[Varied], named: NamedVariants = MappingProxyType({})) -> list[Variant]:
+    """Return every combination of the factors' levels. Raise ValueError with a sentence for each mistake."""
+    factors, mistakes = [], []
     for written in varied:
+        together = (written,) if isinstance(written, str) else written
         try:
-            key, values = _values(written)
-            keys.append([(key, value) for value in values])
+            factors.append(_read_levels(together))
         except ValueError as error:
-            mistakes.append(f"--vary {written}: {error}")
+            mistakes.append(f"--vary {' with '.join(together)}: {error}")
+    for heading, variants in named.items():
+        mistakes += [
+            f"{name}: {each}: must be key=value" for name in variants for each in variants[name] if "=" not in each
+        ]
+        factors.append([Variant(name, tuple(map(_split, each)), ((heading, name),)) for name, each in variants.items()])
     if mistakes:
         raise ValueError("\n".join(mistakes))
-    return [Variant(_name(chosen), chosen) for chosen in product(*keys)]
-
-
-class Axis(NamedTuple):
-    """The key of numbers over which a study's variants make curves."""
-
-    key: str
-    places: Mapping[str, tuple[float, str]]
-    """By variant: its number, and the name of the curve it is on."""
-
-
-def axis_of(variants: Sequence[Variant]) -> Axis | None:
-    """The first key whose values are three numbers or more; None if there is none."""
-    for key, _ in variants[0].values:
-        numbers = {one.name: dict(one.values)[key] for one in variants}
-        if len(set(numbers.values())) > 2 and all(map(_NUMBER.fullmatch, numbers.values())):
-            lines = {one.name: _name([each for each in one.values if each[0] != key]) for one in variants}
-            return Axis(key, {name: (float(number), lines[name]) for name, number in numbers.items()})
-    return None
-
-
-def grid_of(variants: Sequence[Variant]) -> dict[str, tuple[str, str]] | None:
-    """The row and the column of each variant, where several keys make too many for a list; else None. The first key
-    makes the rows."""
-    if len(variants[0].values) < 2 or len(variants) < LEAST_IN_GRID:
-        return None
-    return {one.name: (_name(one.values[:1]), _name(one.values[1:])) for one in variants}
-
-
-def _name(chosen: Sequence[tuple[str, str]]) -> str:
-    """`pbft count 10`: words speak for themselves, numbers need their key."""
-    words = [
-        value.strip('"') if re.match(r'"?[a-zA-Z]', value) else f"{key.split('.')[-1]} {value}" for key, value in chosen
+    found = [
+        Variant(
+            " ".join(part.name for part in parts) or "as written",
+            tuple(value for part in parts for value in part.values),
+            tuple(level for part in parts for level in part.levels),
+        )
+        for parts in product(*factors)
     ]
-    return " ".join(words) or "as written"
+    if twice := [name for name, count in Counter(variant.name for variant in found).items() if count > 1]:
+        raise ValueError(f"two variants are called {twice[0]}: give them different names or values")
+    return found
 
 
-def _values(written: str) -> tuple[str, list[str]]:
-    key, equals, text = (part.strip() for part in written.partition("="))
-    if not equals or not key or not text:
+def design_of(variants: Sequence[Variant], labels: Mapping[str, str] = MappingProxyType({})) -> Design:
+    """Return the design of variants that all have the same factors. `labels` replaces the labels of some keys."""
+    chosen = [variant.levels or variant.values for variant in variants]
+    if not chosen[0]:
+        return Design.of_names(variant.name for variant in variants)
+    keys = {key for variant in variants for key, _ in variant.values}
+    factors, orders = [], []
+    for index, (key, _) in enumerate(chosen[0]):
+        texts = list(dict.fromkeys(levels[index][1] for levels in chosen))
+        factor, order = (
+            _make_factor(key, texts, labels.get(key)) if key in keys else (Factor.of_names(key, texts), texts)
+        )
+        factors.append(factor)
+        orders.append(order)
+    indices = {
+        variant.name: [order.index(text) for order, (_, text) in zip(orders, levels, strict=True)]
+        for variant, levels in zip(variants, chosen, strict=True)
+    }
+    return Design(factors, indices, {variant.name: dict(variant.values) for variant in variants}).with_main()
+
+
+def _make_factor(key: str, texts: Sequence[str], own_label: str | None) -> tuple[Factor, list[str]]:
+    """Make the factor of a key. Also return the values as they were written, in the order of its levels."""
+    label = replace(label_of(key), text=own_label) if own_label else label_of(key)
+    values = {text: parse_value(text) for text in texts}
+    numbers = {text: value for text, value in values.items() if isinstance(value, int | float)}
+    flags = any(isinstance(value, bool) for value in values.values())
+    if len(numbers) < len(values) or flags or key.rpartition(".")[2] in _IDENTIFIERS:
+        levels = [Level(label.value(value), label.phrase(value)) for value in values.values()]
+        if len({level.text for level in levels}) < len(levels):  # such as files of one name in different folders
+            levels = [Level(text, text) for text in texts]
+        return Factor(key, replace(label, values={}), levels), list(texts)
+    order = sorted(numbers, key=numbers.__getitem__)
+    label, size = rescale_label(label, [value for value in numbers.values() if math.isfinite(value)])
+    scaled = [numbers[text] if size == 1 else numbers[text] / size for text in order]
+    levels = [Level(label.value(each), label.phrase(each), each if math.isfinite(each) else None) for each in scaled]
+    return Factor(key, label, levels, numeric=len(levels) > 1), order
+
+
+def _read_levels(together: Sequence[str]) -> list[Variant]:
+    """Read the values of keys that change together. The first key names the levels."""
+    lists = [[(key, value) for value in values] for key, values in map(_read_values, together)]
+    if len(set(map(len, lists))) != 1:
+        raise ValueError("keys that vary together need the same number of values")
+    return [Variant(_name_value(*values[0]), values, values[:1]) for values in zip(*lists, strict=True)]
+
+
+def _name_value(key: str, value: str) -> str:
+    """Name a value for JSON and CSV: `pbft`, but `count 10`."""
+    return value.strip('"') if re.match(r'"?[a-zA-Z]', value) else f"{key.split('.')[-1]} {value}"
+
+
+def _split(setting: str) -> tuple[str, str]:
+    key, _, value = setting.partition("=")
+    return key.strip(), value.strip()
+
+
+def _read_values(written: str) -> tuple[str, list[str]]:
+    key, text = _split(written)
+    if not key or not text:
         raise ValueError("must be key=value,value,… or key=first..last:step")
     return key, values_of(text)

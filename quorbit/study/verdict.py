@@ -133,6 +133,13 @@ def standings(
     return found + sorted(beyond, key=lambda each: rank(each.name))
 
 
+def find_differences(values: Mapping[str, Sequence[float | None]]) -> set[frozenset[str]]:
+    """Return the pairs of variants that differ significantly. `values` is as for `standings`."""
+    arrays = {name: np.array(row, dtype=np.float64) for name, row in values.items()}
+    geometric = not any((row <= 0).any() for row in arrays.values())
+    return _told_apart({name: np.log(row) if geometric else row for name, row in arrays.items()}, geometric)
+
+
 def _told_apart(arrays: Mapping[str, FloatArray], logarithms: bool) -> set[frozenset[str]]:
     """The pairs between which there is a difference, by Holm's step-down procedure."""
     chances = {}

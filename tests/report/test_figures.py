@@ -334,7 +334,7 @@ def test_everything_that_is_read_stands_out_from_the_page(theme: int) -> None:
     for name, values in COLOURS.items():
         if name not in ("paper", "rule"):
             low, high = sorted((page, luminance(values[theme])))
-            assert (high + 0.05) / (low + 0.05) >= 4.5, name
+            assert (high + 0.05) / (low + 0.05) >= (3 if name.startswith("series") else 4.5), name  # WCAG: marks, text
 
 
 def test_no_colour_is_left_that_a_dark_page_would_not_change(drawn: dict[str, dict[str, str]]) -> None:

@@ -39,7 +39,7 @@ COLOURS: Final[dict[str, tuple[str, str]]] = {
     )
 }
 """The light and the dark value of each colour. Figures are drawn in the light ones."""
-PAPER, INK, DIM, RULE, FINAL, HELD, VOTE, OTHER, LOST = (light for light, _ in COLOURS.values())
+PAPER, INK, DIM, RULE, FINAL, HELD, VOTE, OTHER, LOST, *SERIES = (light for light, _ in COLOURS.values())
 
 HALF_IN: Final = 4.9
 """Width of a figure that stands beside another one in the report."""

@@ -1,0 +1,102 @@
+"""From the rows of a study to its findings."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from types import MappingProxyType
+from typing import Any, Final
+
+import msgspec
+
+from quorbit.scenario import Scenario
+from quorbit.scenario.models import label_of
+from quorbit.study.answer import write_answer
+from quorbit.study.caveats import group_warnings
+from quorbit.study.comparison import Comparison
+from quorbit.study.design import Design, join_words
+from quorbit.study.findings import Caveat, Findings, Measure
+from quorbit.study.metric import Metric, is_metric
+from quorbit.study.row import Row
+from quorbit.study.units import DisplayUnit
+
+_DESCRIPTION: Final = (
+    *("name", "question", "scenario", "settings", "scenario_toml"),
+    *("command", "asked", "runs", "x_scale", "y_scale"),
+)
+"""The fields of findings that do not depend on the metrics."""
+
+
+def analyse(
+    rows: Sequence[Row],
+    metric: str,
+    over: Sequence[str],
+    design: Design | None = None,
+    columns: Mapping[str, str] = MappingProxyType({}),
+    *,
+    x: str = "",
+    notes: Sequence[Caveat] = (),
+) -> Findings:
+    """Compare the rows by `metric` and by each of `columns`, which maps headings to metrics.
+
+    `x` chooses the x axis: a varied key, or a metric. `notes` are caveats that the rows do not show. Raises ValueError
+    if `x` is neither.
+    """
+    design = design or Design.of_names(row.variant for row in rows)
+    x_metric = x if is_metric(x) and all(factor.key != x for factor in design.factors) else ""
+    if x and not x_metric:
+        design = design.with_main(x)
+    keys = dict.fromkeys(filter(None, (metric, *columns.values(), x_metric)))
+    measures = {key: _measure(Comparison.of(rows, key, over, design), notes) for key in keys}
+    return Findings(
+        **msgspec.structs.asdict(measures[metric]),
+        design=design,
+        columns={name: measures[key] for name, key in columns.items()},
+        x=measures.get(x_metric),
+        warnings=group_warnings(rows),
+    )
+
+
+def reanalyse(stored: Findings, rows: Sequence[Row], metrics: Sequence[str] = (), x: str = "") -> Findings:
+    """Analyse the rows of a stored study again, with other metrics or another x axis."""
+    columns = name_columns(metrics) if metrics else {name: each.metric for name, each in stored.columns.items()}
+    notes = [caveat for caveat in stored.caveats if caveat.kind == "programs"]
+    metric, x = metrics[0] if metrics else stored.metric, x or (stored.x.metric if stored.x else "")
+    found = analyse(rows, metric, stored.over, stored.design, columns, x=x, notes=notes)
+    description: dict[str, Any] = {name: getattr(stored, name) for name in _DESCRIPTION}
+    return msgspec.structs.replace(found, **description)
+
+
+def name_columns(metrics: Sequence[str]) -> dict[str, str]:
+    """Give each of several metrics its own heading. A single metric needs no column."""
+    return {_heading(Metric(key)): key for key in metrics} if len(metrics) > 1 else {}
+
+
+def note_programs(scenarios: Iterable[Scenario]) -> list[Caveat]:
+    """Return a caveat if the scenarios have programs, which a simulation does not run."""
+    with_programs = [each for each in scenarios if each.program]
+    if not with_programs:
+        return []
+    label = label_of("consensus.protocol")
+    protocols = list(dict.fromkeys(label.value(each.consensus.protocol) for each in with_programs))
+    programs = list(dict.fromkeys(program.title for each in with_programs for program in each.program))
+    clause = f"{join_words(programs)} did not run"
+    text = f"This is simulated {join_words(protocols)}: {clause} (see quorbit emulate)."
+    return [Caveat("programs", [], clause, text, marked=False)]
+
+
+def _measure(comparison: Comparison, notes: Sequence[Caveat]) -> Measure:
+    sentences = [*(note.text for note in notes), *write_answer(comparison)]
+    return Measure(
+        metric=comparison.metric.key,
+        label=_heading(comparison.metric),
+        verdict=" ".join(sentences),
+        sentences=sentences,
+        over=list(comparison.over),
+        repetitions=comparison.repetitions,
+        variants=comparison.points(),
+        caveats=[*notes, *comparison.caveats.found],
+    )
+
+
+def _heading(metric: Metric) -> str:
+    return DisplayUnit(1.0, metric.label.unit).heading(metric.label.text)

@@ -1,0 +1,292 @@
+"""Find the caveats of a study's numbers. This is the only place that decides them; every output renders them.
+
+A time covers only the blocks and transactions that became final. It therefore looks best where a run stopped early or
+dropped most of its load.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import chain
+from statistics import mean, median
+from typing import Final
+
+from quorbit.measure.report_part import OutOf
+from quorbit.report.digits import named_replicas
+from quorbit.scenario.labels import Label
+from quorbit.study.design import Design, drop_shared_words, list_levels
+from quorbit.study.findings import Caveat, RunWarning
+from quorbit.study.metric import Metric, Numbers
+from quorbit.study.row import Row
+from quorbit.time_units import length_text
+
+Runs = Mapping[str, Sequence[Row]]
+"""The runs of each variant."""
+
+LAST: Final = 0.25
+"""A run has stopped if nothing became final in this last share of it, while another variant went on."""
+COMPLETE: Final = 0.9
+"""A time is marked if it covers less than this share of the blocks or transactions that had time to finish."""
+LITTLE: Final = 0.5
+"""A variant is not ranked if it finishes less than this fraction of the share that the best variant finishes."""
+UNREACHABLE: Final = 0.01
+"""A longest chain counts as partitioned if more than this share of its messages has no route."""
+FILLED: Final = 0.5
+"""Blocks count as unfilled if their mean size is less than this share of a varied limit."""
+
+
+@dataclass(frozen=True)
+class Caveats:
+    """The caveats of one metric."""
+
+    found: list[Caveat]
+    unranked: dict[str, str]
+    """The reason why a variant is not ranked, as a predicate: "stopped after 1 s". It never has all variants."""
+
+
+def find_caveats(metric: Metric, runs: Runs, design: Design) -> Caveats:
+    """Find the caveats of a metric. Each variant gets at most one for an incomplete time: the most specific."""
+    valid = {name: [row for row in rows if row.ok] for name, rows in runs.items()}
+    stopped = dict(_find_stopped(valid)) if metric.among else {}
+    unranked = {name: f"stopped after {_format_time(after_s)}" for name, after_s in stopped.items()}
+    found = [*_describe_stopped(stopped), *_find_partitions(runs)]
+    for key, among in metric.among:
+        went_on = {name: rows for name, rows in valid.items() if name not in stopped}
+        progress = {name: each for name, rows in went_on.items() if (each := _measure_progress(rows, key, among))}
+        best = max((each.of_due for each in progress.values()), default=0.0)
+        for name, each in progress.items():
+            if each.of_due < LITTLE * best:
+                unranked[name] = f"finished only {_format_shares([each.share])} of the {among.things}"
+        explained = {name for caveat in found for name in caveat.variants}
+        found += _describe_incomplete({name: progress[name] for name in progress if name not in explained}, among)
+    found += [*_find_failures(metric, runs), *_find_unfilled_blocks(valid, design)]
+    return Caveats([*found, *_find_silent_replicas(runs, design), *_find_idle_keys(valid, design)], unranked)
+
+
+# Times that cover only a part of a run
+
+
+@dataclass(frozen=True)
+class _Progress:
+    share: float
+    """The share of all blocks or transactions that finished."""
+    due: float
+    """The share that was submitted early enough to finish at the pace of consensus. The rest is merely under way."""
+    overloaded: bool
+
+    @property
+    def of_due(self) -> float:
+        return min(1.0, self.share / self.due) if self.due else 1.0
+
+
+def _measure_progress(rows: Sequence[Row], key: str, among: OutOf) -> _Progress | None:
+    """Pool the runs of a variant. `key` counts the blocks or transactions that finished."""
+    rows = [row for row in rows if row.numbers.get(among.key) and row.numbers.get(key)]
+    if not rows:
+        return None
+    total = sum(row.numbers[among.key] for row in rows)
+    due = sum(_count_due(row.numbers, key, among) for row in rows)
+    overloaded = among.things == "transactions" and 2 * sum(row.overloaded for row in rows) > len(rows)
+    return _Progress(sum(row.numbers[key] for row in rows) / total, due / total, overloaded)
+
+
+def _count_due(numbers: Numbers, key: str, among: OutOf) -> float:
+    """Count the blocks or transactions of a run, without those that must still be under way at its end."""
+    if among.things == "transactions":  # they wait for a block, and then for its finality
+        pace_ms = numbers.get("consensus.block_interval_ms.mean", 0.0) + numbers.get("consensus.finality_ms.p50", 0.0)
+    else:
+        pace_ms = numbers.get(key.removesuffix("count") + "p50", 0.0)
+    under_way = pace_ms / 1e3 / (numbers.get("engine.virtual_s") or float("inf"))
+    return max(0.0, numbers[among.key] * (1 - under_way) - 1)
+
+
+def _describe_incomplete(progress: Mapping[str, _Progress], among: OutOf) -> Iterator[Caveat]:
+    kinds: dict[str, dict[str, float]] = {"overloaded": {}, "incomplete": {}, "short": {}}
+    for name, each in progress.items():
+        if each.overloaded or each.of_due < COMPLETE or each.due < LITTLE:
+            kind = "overloaded" if each.overloaded else "incomplete" if each.of_due < COMPLETE else "short"
+            kinds[kind][name] = each.share
+    for kind, shares in kinds.items():
+        if shares:
+            some = f"{_format_shares(shares.values())} of the {among.things}"
+            summary, text = {
+                "overloaded": (
+                    "the chain is overloaded",
+                    f"Overloaded: the backlog grows. Times cover only the {some}",
+                ),
+                "incomplete": (f"only {some} finish", f"Incomplete: times cover only the {some}"),
+                "short": ("the runs are too short for a steady state", f"Runs too short: times cover only the {some}"),
+            }[kind]
+            yield Caveat(kind, list(shares), summary, f"{text} that finished.")
+
+
+def _find_stopped(runs: Runs) -> Iterator[tuple[str, float]]:
+    """Yield the variants that stopped in all their runs, with the median time of their last final block in seconds.
+
+    A single run may just pause at its end, as when it is the turn of replicas that are down.
+    """
+    made = {name: [row for row in rows if row.last_final_s] for name, rows in runs.items()}
+    furthest: dict[int, float] = {}
+    for row in chain.from_iterable(made.values()):
+        furthest[row.repetition] = max(furthest.get(row.repetition, 0.0), _last_final_share(row))
+    for name, rows in made.items():
+        if rows and all(_has_stopped(row, furthest[row.repetition]) for row in rows):
+            yield name, median(row.last_final_s for row in rows)
+
+
+def _has_stopped(row: Row, furthest: float) -> bool:
+    """Tell whether a run was silent at its end, and another variant went on for more than half of that time."""
+    silence = 1 - _last_final_share(row)
+    return silence >= LAST and furthest > 1 - silence / 2 and not row.mined  # mining pauses at random
+
+
+def _last_final_share(row: Row) -> float:
+    """Return the time at which the last block became final, as a share of the run."""
+    return row.last_final_s / row.numbers["engine.virtual_s"]
+
+
+def _describe_stopped(stopped: Mapping[str, float]) -> Iterator[Caveat]:
+    if stopped:
+        after = " to ".join(dict.fromkeys(map(_format_time, (min(stopped.values()), max(stopped.values())))))
+        text = f"Stopped after {after}: times cover only the blocks before that."
+        yield Caveat("stopped", list(stopped), f"the chain stopped after {after}", text)
+
+
+# Other reasons to doubt a value
+
+
+def _find_partitions(runs: Runs) -> Iterator[Caveat]:
+    """Mark longest chains whose miners cannot reach each other: each part then grows a chain of its own."""
+    names = [name for name, rows in runs.items() if any(row.mined and _is_partitioned(row.numbers) for row in rows)]
+    if names:
+        text = "Partitioned: miners cannot all reach each other, so forks come from the partition and not from latency."
+        yield Caveat("partitioned", names, "the network is partitioned", text)
+
+
+def _is_partitioned(numbers: Numbers) -> bool:
+    lost = sum(numbers.get(f"network.drops.{reason}", 0.0) for reason in ("no_route", "partition"))
+    if lost > UNREACHABLE * numbers.get("network.messages", 0.0):
+        return True
+    # Floods and gossip drop nothing at a partition: they only end there.
+    reached = "propagation.t100_ms.count"
+    if "network.drops.loss" in numbers or "network.drops.buffer_full" in numbers or lost:
+        return False
+    return numbers.get("consensus.stale_blocks", 0.0) > 0 and not numbers.get(reached)
+
+
+def _find_failures(metric: Metric, runs: Runs) -> Iterator[Caveat]:
+    """Mark the variants that have no value in some repetitions, once for each reason."""
+    reasons: dict[str, dict[str, int]] = {}
+    repetitions = len({row.repetition for rows in runs.values() for row in rows})
+    for name, rows in runs.items():
+        lacking = [row for row in rows if not row.ok or metric.key not in row.numbers]
+        if count := len(lacking) + repetitions - len(rows):
+            why = _explain_failure(lacking[0], metric) if lacking else "the run was not made"
+            similar = next((other for other in reasons if _skeleton(other) == _skeleton(why)), why)
+            reasons.setdefault(similar, {})[name] = count
+    for why, counts in reasons.items():
+        some = " to ".join(dict.fromkeys(map(str, (min(counts.values()), max(counts.values())))))
+        clause = f"no value in {some} of {repetitions} repetitions ({why})"
+        yield Caveat("failed", list(counts), clause, f"N{clause[1:]}.")
+
+
+def _explain_failure(row: Row, metric: Metric) -> str:
+    if row.error:
+        return row.error
+    if not row.numbers.get("consensus.committed_blocks"):
+        return "nothing was committed"
+    return f"the run has no {metric.label.noun}"
+
+
+def _find_silent_replicas(runs: Runs, design: Design) -> Iterator[Caveat]:
+    """Note replicas that committed nothing while others did: they add nothing to any time."""
+    silent = {name: found for name, rows in runs.items() if (found := [row for row in rows if row.never_committed])}
+    if silent:
+        rows = list(chain.from_iterable(silent.values()))
+        sets = {tuple(row.never_committed) for row in rows}
+        who = named_replicas(sets.pop()) if len(sets) == 1 else f"up to {max(map(len, sets)):,} of the replicas"
+        clause = f"{who} committed nothing in {len(rows)} of {sum(len(runs[name]) for name in silent)} runs"
+        yield Caveat("silent", list(silent), clause, design.qualify(design.describe(silent), clause), marked=False)
+
+
+# Varied keys without effect
+
+
+def _find_unfilled_blocks(runs: Runs, design: Design) -> Iterator[Caveat]:
+    """Mark the variants whose blocks stay far below the size limit that names them."""
+    for index, factor in enumerate(design.factors):
+        if factor.key != "workload.block_max_bytes" or not factor.numeric:
+            continue
+        sizes = {
+            name: mean(found)
+            for name, rows in runs.items()
+            if (found := [size for row in rows if (size := _mean_block_bytes(row.numbers)) is not None])
+        }
+        unfilled = {
+            name: size for name, size in sizes.items() if size < FILLED * (design.level(name, index).number or 0)
+        }
+        if unfilled:
+            ends = (float(f"{size:.2g}") for size in (min(unfilled.values()), max(unfilled.values())))
+            held = " to ".join(drop_shared_words(list(dict.fromkeys(map(Label("", "B").value, ends)))))
+            clause = f"blocks held only {held} on average, because the load did not fill them"
+            yield Caveat("unfilled", list(unfilled), clause, f"B{clause[1:]}.")
+
+
+def _mean_block_bytes(numbers: Numbers) -> float | None:
+    blocks_per_s = numbers.get("consensus.chain_growth_per_s")
+    return numbers.get("workload.goodput_bytes_per_s", 0.0) / blocks_per_s if blocks_per_s else None
+
+
+def _find_idle_keys(runs: Runs, design: Design) -> Iterator[Caveat]:
+    """Note levels of a factor whose runs have the same digests, so that nothing at all differs between them."""
+    for index, factor in enumerate(design.factors):
+        found: dict[tuple[int, ...], list[str]] = {}
+        for group in design.groups(index):
+            alike: dict[tuple[tuple[int, str], ...], list[str]] = {}
+            for name in group:
+                if digests := tuple((row.repetition, row.digest) for row in runs[name] if row.digest):
+                    alike.setdefault(digests, []).append(name)
+            for names in (names for names in alike.values() if len(names) > 1):
+                found.setdefault(tuple(design.variants[name][index] for name in names), []).extend(names)
+        for levels, names in found.items():
+            clause = f"{factor.label.noun} has no effect: {list_levels(factor, levels)} give identical runs"
+            groups = [name for group in design.groups(index) if not set(group).isdisjoint(names) for name in group]
+            yield Caveat("no_effect", names, clause, design.qualify(design.describe(groups), clause), marked=False)
+
+
+# Warnings of runs
+
+
+def group_warnings(rows: Iterable[Row]) -> list[RunWarning]:
+    """Group the warnings of all runs that differ only in numbers and endpoints."""
+    groups: dict[tuple[str, int], list[tuple[str, str]]] = {}
+    for row in rows:
+        seen: list[str] = []
+        for text in row.warnings:  # similar warnings of one run are about different things, such as two faults
+            groups.setdefault((skeleton := _skeleton(text), seen.count(skeleton)), []).append((row.variant, text))
+            seen.append(skeleton)
+    return [
+        RunWarning(found[0][1], list(dict(found)), len(found), identical=len({text for _, text in found}) == 1)
+        for found in groups.values()
+    ]
+
+
+def _skeleton(text: str) -> str:
+    """Reduce a sentence to its words, without numbers, endpoints, units and the words that list them."""
+    words = (word.strip(",;:()") for word in text.split() if not re.search(r"[\d/]", word))
+    return " ".join(
+        word.removesuffix("s") for word in words if word not in ("to", "and", "more", "ms", "s", "min", "h")
+    )
+
+
+def _format_time(time_s: float) -> str:
+    return length_text(float(f"{time_s:.2g}"))
+
+
+def _format_shares(shares: Iterable[float]) -> str:
+    """Format the range of some shares: "8 to 31 %". A share below 1 is never rounded up to 100 %."""
+    ordered = sorted(shares)
+    ends = (f"{min(100 * share, 99):.2g}" for share in (ordered[0], ordered[-1]))
+    return f"{' to '.join(dict.fromkeys(ends))} %"

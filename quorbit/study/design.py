@@ -1,0 +1,184 @@
+"""The design of a study: the factors that it varies, and the level of each factor in each variant.
+
+A design is plain data with its labels, and is stored with the study. Tables, figures and sentences take their rows,
+series and names from it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Final
+
+import msgspec
+
+from quorbit.scenario.labels import Label
+
+MOST_NAMED: Final = 4
+"""Largest number of variants or levels that a sentence lists by name."""
+VARIANT: Final = "Variant"
+"""The heading of variants that have names and no common key."""
+
+
+class Level(msgspec.Struct, frozen=True):
+    """One value of a factor."""
+
+    text: str
+    """The value under the factor's heading: "16"."""
+    phrase: str
+    """The value on its own: "16 replicas"."""
+    number: float | None = None
+    """The value in the unit of the factor's label; None for a category, and for "unlimited"."""
+
+
+class Factor(msgspec.Struct, frozen=True):
+    """A varied key, several keys that vary together, or a set of named variants."""
+
+    key: str
+    """The first scenario key, or the heading of named variants."""
+    label: Label
+    levels: list[Level]
+    numeric: bool = False
+    """True if the levels are numbers, in ascending order."""
+    named: bool = False
+    """True if the user chose the names of the levels, which are then never capitalised."""
+
+    @classmethod
+    def of_names(cls, heading: str, names: Iterable[str]) -> Factor:
+        """Make a factor of named levels."""
+        return cls(heading, Label(heading), [Level(name, name) for name in dict.fromkeys(names)], named=True)
+
+
+class Design(msgspec.Struct, frozen=True):
+    """The factors of a study, and its variants."""
+
+    factors: list[Factor]
+    variants: dict[str, list[int]]
+    """The index of each factor's level, by the name of the variant."""
+    values: dict[str, dict[str, str]] = {}
+    """The varied scenario keys with their values in TOML, by the name of the variant."""
+    main: int = 0
+    """The index of the factor that makes the rows of tables and the x axis of curves."""
+
+    def __post_init__(self) -> None:
+        sizes = [len(factor.levels) for factor in self.factors]
+        fits = all(0 <= at < size for levels in self.variants.values() for at, size in zip(levels, sizes, strict=True))
+        if not (fits and 0 <= self.main < len(sizes)):
+            raise ValueError("a design must have each factor and level that it refers to")
+
+    @classmethod
+    def of_names(cls, names: Iterable[str], heading: str = VARIANT) -> Design:
+        """Make the design of variants that only have names."""
+        factor = Factor.of_names(heading, names)
+        return cls([factor], {level.text: [index] for index, level in enumerate(factor.levels)})
+
+    @property
+    def axis(self) -> Factor:
+        """The main factor."""
+        return self.factors[self.main]
+
+    @property
+    def others(self) -> list[int]:
+        """The indices of the other factors."""
+        return [index for index in range(len(self.factors)) if index != self.main]
+
+    def with_main(self, key: str = "") -> Design:
+        """Choose the main factor by its key, the end of its key or its label. Raise ValueError if none matches.
+
+        The default is the numeric factor with the most levels. Two numbers give way to more than two categories.
+        """
+        if key:
+            found = [
+                index
+                for index, factor in enumerate(self.factors)
+                if f".{factor.key}".endswith(f".{key}") or factor.label.text.lower() == key.lower()
+            ]
+            if len(found) != 1:
+                keys = ", ".join(factor.key for factor in self.factors)
+                raise ValueError(f"{key}: must be a metric, or one of the keys that the study varies: {keys}")
+            return msgspec.structs.replace(self, main=found[0])
+        sizes = [len(factor.levels) for factor in self.factors]
+        numeric = [index for index, factor in enumerate(self.factors) if factor.numeric]
+        curves = [index for index in numeric if sizes[index] > 2 or max(sizes) == 2]
+        categories = [index for index, factor in enumerate(self.factors) if not factor.numeric and sizes[index] > 1]
+        return msgspec.structs.replace(self, main=max(curves, key=sizes.__getitem__, default=[*categories, 0][0]))
+
+    def level(self, variant: str, factor: int | None = None) -> Level:
+        """Return a variant's level of a factor, by default of the main one."""
+        factor = self.main if factor is None else factor
+        return self.factors[factor].levels[self.variants[variant][factor]]
+
+    def groups(self, along: int | None = None) -> list[list[str]]:
+        """Group the variants that differ only in one factor, by default the main one. Both are in order of levels."""
+        along = self.main if along is None else along
+        found: dict[tuple[int, ...], list[str]] = {}
+        for name, levels in sorted(self.variants.items(), key=lambda entry: entry[1][along]):
+            found.setdefault((*levels[:along], *levels[along + 1 :]), []).append(name)
+        return [found[rest] for rest in sorted(found)]
+
+    def label(self, variant: str, factors: Iterable[int] | None = None) -> str:
+        """Name a variant by its levels of some factors, by default of all: "100 kB, no ISLs"."""
+        chosen = range(len(self.factors)) if factors is None else factors
+        return ", ".join(self.level(variant, factor).phrase for factor in chosen)
+
+    def describe(self, variants: Collection[str]) -> str:
+        """Name a set of variants briefly: "no ISLs" for all with that level. Return "" for all variants."""
+        names = [name for name in self.variants if name in variants]
+        used = [sorted({self.variants[name][index] for name in names}) for index in range(len(self.factors))]
+        if all(name in variants for name, levels in self.variants.items() if all(map(list.__contains__, used, levels))):
+            parts = [(factor, some) for factor, some in zip(self.factors, used, strict=True)]
+            return ", ".join(list_levels(*part) for part in parts if len(part[1]) < len(part[0].levels))
+        if len(names) <= MOST_NAMED:
+            return "; ".join(map(self.label, names))
+        return f"{len(names)} of {len(self.variants)} variants"
+
+    def capitalise(self, text: str) -> str:
+        """Begin a sentence with a capital, unless it begins with a name that the user chose."""
+        own = (level.phrase for factor in self.factors if factor.named for level in factor.levels)
+        if text.startswith(tuple(own)) or not text.partition(" ")[0].rstrip(",:").isalpha():
+            return text
+        return text[:1].upper() + text[1:]
+
+    def qualify(self, subject: str, clause: str) -> str:
+        """Make a sentence of a clause that is about some variants: "No ISLs: the network is partitioned."."""
+        return f"{self.capitalise(f'{subject}: {clause}' if subject else clause)}."
+
+    def crossed(self, heading: str, variants: Mapping[str, tuple[str, str]]) -> Design:
+        """Add a factor of named levels. `variants` gives each new variant's old name and its new level."""
+        factor = Factor.of_names(heading, (level for _, level in variants.values()))
+        texts = [level.text for level in factor.levels]
+        levels = {name: [*self.variants[old], texts.index(level)] for name, (old, level) in variants.items()}
+        values = {name: self.values.get(old, {}) for name, (old, _) in variants.items()}
+        return Design([*self.factors, msgspec.structs.replace(factor, named=False)], levels, values)
+
+
+def list_levels(factor: Factor, indices: Sequence[int]) -> str:
+    """List some levels of a factor: "1 and 10 MB", "4 to 128 replicas", "PBFT and Raft"."""
+    phrases = [factor.levels[index].phrase for index in indices]
+    if not factor.numeric:
+        return join_words(phrases) if len(phrases) <= MOST_NAMED else f"{phrases[0]} and {len(phrases) - 1} others"
+    if len(indices) > 2 and indices[-1] - indices[0] == len(indices) - 1:
+        return " to ".join(drop_shared_words([phrases[0], phrases[-1]]))
+    return join_words(drop_shared_words(phrases))
+
+
+def drop_shared_words(phrases: Sequence[str]) -> list[str]:
+    """Keep words that all phrases begin with only in the first phrase, and a shared unit only in the last."""
+    words = [phrase.split(" ") for phrase in phrases]
+    if len(words) < 2:
+        return list(phrases)
+    begin, end = list[str](), list[str]()
+    for place, shared in ((0, begin), (-1, end)):
+        while all(len(each) > 1 and each[place] == words[0][place] for each in words):
+            if words[0][place][:1].isdigit():
+                break
+            shared.append(words[0][place])
+            for each in words:
+                del each[place]
+    words[0], words[-1] = [*begin, *words[0]], [*words[-1], *reversed(end)]
+    return [" ".join(each) for each in words]
+
+
+def join_words(words: Sequence[str]) -> str:
+    """Join words with commas and "and"."""
+    *others, last = words
+    return f"{', '.join(others)} and {last}" if others else last

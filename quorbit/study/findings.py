@@ -1,0 +1,209 @@
+"""The findings of a study as plain data: the content of `study.json`, from which every output is made.
+
+The names of the JSON keys are public. Nothing here needs the runs, the scenario or the protocol.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Final, Literal
+
+import msgspec
+from msgspec import UNSET, UnsetType
+
+from quorbit.study.design import Design
+from quorbit.study.metric import Metric
+from quorbit.study.units import DisplayUnit
+
+AxisScale = Literal["auto", "linear", "log"]
+WARNED: Final = ("no_effect", "unfilled")
+"""The kinds of caveats that are listed among the warnings, and not in the verdict."""
+_MARKS: Final = "†‡§¶"
+
+
+class Caveat(msgspec.Struct, frozen=True):
+    """A reason to read the values of some variants with care."""
+
+    kind: str
+    variants: list[str]
+    summary: str
+    """A short clause for the answer: "the chain is overloaded"."""
+    text: str
+    """The footnote. It names its variants only if it has no mark."""
+    marked: bool = True
+    """True if the values get a mark in tables and a hollow marker in figures."""
+
+
+class Point(msgspec.Struct, frozen=True, kw_only=True):
+    """The value of one metric in one variant, in the metric's own unit."""
+
+    name: str
+    mean: float | None
+    start: float | None = msgspec.field(name="from")
+    """The lower end of the mean's 95 % interval."""
+    end: float | None = msgspec.field(name="to")
+    ratio: float | None = None
+    """The mean relative to that of the best variant; `low` and `high` are the ends of its interval."""
+    low: float | None = None
+    high: float | None = None
+    ties: bool = False
+    failures: int = 0
+    """The number of repetitions without a value."""
+    predicted: float | None = None
+    row: str | UnsetType = UNSET
+    column: str | UnsetType = UNSET
+    block_interval_ms: float | UnsetType = msgspec.field(default=UNSET, name="a block every, ms")
+    messages_per_block: float | UnsetType = msgspec.field(default=UNSET, name="messages a block")
+    kb_per_block: float | UnsetType = msgspec.field(default=UNSET, name="kB a block")
+    unranked: str = ""
+    """The reason why the variant is not ranked."""
+    label: str = ""
+    """The name of the variant for people."""
+
+
+class Measure(msgspec.Struct, frozen=True, kw_only=True):
+    """The comparison of all variants by one metric."""
+
+    metric: str
+    label: str
+    verdict: str
+    sentences: Annotated[list[str], msgspec.Meta(min_length=1)]
+    """The sentences of the verdict."""
+    over: list[str] = []
+    repetitions: int = 0
+    variants: list[Point]
+    """The variants, best first."""
+    caveats: list[Caveat] = []
+
+    def __post_init__(self) -> None:
+        Metric(self.metric)
+
+    @property
+    def points(self) -> dict[str, Point]:
+        """The variants by name."""
+        return {point.name: point for point in self.variants}
+
+    @property
+    def has_values(self) -> bool:
+        """True if any variant has a value."""
+        return any(point.mean is not None for point in self.variants)
+
+    def marked_caveats(self, variant: str) -> list[Caveat]:
+        """Return the caveats that mark a variant's value."""
+        return [caveat for caveat in self.caveats if caveat.marked and variant in caveat.variants]
+
+    def display(self, name: str) -> tuple[str, DisplayUnit]:
+        """Return the heading and the unit under which to show the values, given the name of their column.
+
+        A name that the user chose may state the metric's own unit, so only shares are converted under it.
+        """
+        label = Metric(self.metric).label
+        unit = DisplayUnit.of(label.unit, [point.mean for point in self.variants if point.mean is not None])
+        if name == self.label:
+            return unit.heading(label.text), unit
+        if unit.name == "%":
+            return name if "%" in name else unit.heading(name), unit
+        return name, DisplayUnit(1.0, label.unit)
+
+
+class RunWarning(msgspec.Struct, frozen=True):
+    """A warning of runs. It stands for all warnings that differ from it only in numbers and endpoints."""
+
+    text: str
+    variants: list[str]
+    runs: int
+    identical: bool
+    """True if all these runs have this very text."""
+
+
+class Findings(Measure, frozen=True, kw_only=True):
+    """The comparison by a study's main metric, with all else that its outputs show."""
+
+    design: Design
+    columns: dict[str, Measure] = {}
+    """The metrics to show, by heading; empty to show the main one."""
+    x: Measure | None = None
+    """The metric on the x axis of the figure; None for the design's main factor."""
+    x_scale: AxisScale = "auto"
+    y_scale: AxisScale = "auto"
+    warnings: list[RunWarning] = []
+    name: str = "study"
+    question: str = ""
+    scenario: str = ""
+    """The file or the example that was varied."""
+    settings: list[str] = []
+    """The settings that all variants share."""
+    scenario_toml: str = ""
+    """The complete scenario of the first variant."""
+    command: str = ""
+    asked: str = ""
+    """A hash of the scenarios and metrics. Two studies that differ in it are not versions of one."""
+    runs: str = ""
+    """A hash of the runs, which `runs.parquet` has in its metadata too. Empty in studies of release 0.1.0."""
+
+    def __post_init__(self) -> None:
+        for measure in (self, *self.columns.values(), *filter(None, [self.x])):
+            Metric(measure.metric)
+            if measure.points.keys() != self.design.variants.keys():
+                raise ValueError("each metric must have the variants of the design")
+
+    @property
+    def shown(self) -> dict[str, Measure]:
+        """The metrics that tables and figures show, by the names of their columns."""
+        return self.columns or {self.label: self}
+
+    @property
+    def answer(self) -> str:
+        """The answer in one sentence."""
+        preface = [caveat.text for caveat in self.caveats if caveat.kind == "programs"]
+        return next((sentence for sentence in self.sentences if sentence not in preface), self.verdict)
+
+    @property
+    def title(self) -> str:
+        """The question or, without one, what is measured against what."""
+        metrics = [Metric(measure.metric).label.noun for measure in self.shown.values()][:2]
+        factors = [factor.label.noun for factor in self.design.factors if len(factor.levels) > 1]
+        title = " by ".join(filter(None, (" and ".join(metrics), " and ".join(factors))))
+        return self.question or title[:1].upper() + title[1:]
+
+    @property
+    def level_order(self) -> list[int]:
+        """The levels of the main factor: numbers ascending, named variants as written, other categories best first."""
+        design = self.design
+        if design.axis.numeric or (design.axis.named and any(design.values.values())):
+            return list(range(len(design.axis.levels)))
+        return list(dict.fromkeys(design.variants[point.name][design.main] for point in self.variants))
+
+    @property
+    def shown_caveats(self) -> list[Caveat]:
+        """The caveats of all metrics that are shown, the marked ones first."""
+        found = [caveat for measure in (*self.shown.values(), *filter(None, [self.x])) for caveat in measure.caveats]
+        return sorted(found, key=lambda caveat: not caveat.marked)
+
+    @property
+    def marks(self) -> dict[str, str]:
+        """The mark of each footnote, by its text. It is the same in all tables and figures of the study."""
+        texts = dict.fromkeys(caveat.text for caveat in self.shown_caveats if caveat.marked)
+        return {text: _MARKS[index % len(_MARKS)] * (1 + index // len(_MARKS)) for index, text in enumerate(texts)}
+
+    def footnotes(self, *, unmarked: bool = True) -> list[str]:
+        """Return each footnote after its mark, then the caveats without a mark if `unmarked`."""
+        notes = dict.fromkeys(caveat.text for caveat in self.shown_caveats if unmarked and not caveat.marked)
+        return [*(f"{mark} {text}" for text, mark in self.marks.items()), *notes]
+
+    def describe_warnings(self) -> list[str]:
+        """Return the warnings about keys without effect and those of the runs, each with the variants concerned."""
+        texts = [
+            self.design.qualify(self.design.describe(caveat.variants), caveat.summary) if caveat.marked else caveat.text
+            for caveat in self.caveats
+            if caveat.kind in WARNED
+        ]
+        for warning in self.warnings:
+            count = "" if warning.identical else f"in {warning.runs:,} runs, for example"
+            subject = ", ".join(filter(None, (self.design.describe(warning.variants), count)))
+            texts.append(f"{self.design.capitalise(subject)}: {warning.text}" if subject else warning.text)
+        return texts
+
+    def to_dict(self) -> dict[str, Any]:
+        """Convert the findings to dictionaries and lists for JSON."""
+        found: dict[str, Any] = msgspec.to_builtins(self)
+        return {key: value for key, value in found.items() if value or key != "columns"}

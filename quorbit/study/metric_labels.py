@@ -1,0 +1,124 @@
+"""Names and units of metrics for people: `consensus.finality_ms.p50` is "Median finality", in ms."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from quorbit.scenario.labels import PERCENT, Label, label_from_name
+
+_NAMES: Final = {
+    "engine.virtual_s": "simulated time",
+    "engine.wall_s": "wall time",
+    "engine.cpu_s": "CPU time of the simulator",
+    "engine.deliveries_per_s": "simulator speed",
+    "engine.peak_rss_mb": "peak memory",
+    "consensus.max_reorg_depth": "deepest reorganisation",
+    "consensus.finality_first_ms": "finality at the first replica",
+    "consensus.finality_quorum_ms": "finality at a quorum",
+    "consensus.finality_last_ms": "finality at the last replica",
+    "consensus.chain_growth_per_s": "chain growth",
+    "consensus.transactions_per_s": "throughput",
+    "consensus.longest_pause_ms": "longest stall",
+    "consensus.chain_quality.k": "chain quality window",
+    "consensus.chain_quality.whole": "chain quality",
+    "consensus.leader_share_gini": "Gini coefficient of leaders",
+    "consensus.downtime.at_once": "replicas down at once",
+    "consensus.downtime.without_quorum_s": "time without a quorum",
+    "compute.utilisation": "CPU utilisation",
+    "compute.busiest.utilisation": "utilisation of the busiest CPU",
+    "compute.queueing_ms": "wait for the CPU",
+    "propagation.pooled_ms": "propagation time",
+    "propagation.mean_weighted_ms": "power-weighted propagation time",
+    "propagation.satellites_ms": "lower bound of propagation",
+    "network.bytes": "traffic",
+    "network.link_bytes": "traffic on links",
+    "network.busiest_lasers_share": "traffic on the busiest tenth of ISLs",
+    "network.egress_mbps": "egress rate",
+    "network.ingress_mbps": "ingress rate",
+    "network.egress_peak_mbps": "peak egress rate",
+    "workload.submitted": "transactions submitted",
+    "workload.submitted_per_s": "offered load",
+    "workload.final": "transactions finalised",
+    "workload.final_share": "transactions finalised",
+    "workload.to_replica_ms": "time to reach a replica",
+    "workload.in_mempool_ms": "time in the mempool",
+    "workload.in_consensus_ms": "time in consensus",
+    "workload.goodput_share": "goodput share of traffic",
+    "workload.backlog_growth_se": "standard error of the backlog growth",
+    "workload.censored.latency_ms": "latency of censored transactions",
+    "workload.censored.others_ms": "latency of other transactions",
+    "workload.censored.final_share": "censored transactions finalised",
+    "bound.blocks": "blocks with a lower bound",
+    "bound.finality_ms": "lower bound of finality",
+    "bound.se_ms": "standard error of the lower bound",
+    "bound.ratio": "finality relative to the lower bound",
+    "bound.ratio_min": "best finality relative to the lower bound",
+    "bound.fork_rate.predicted": "fork rate in theory",
+    "bound.stale_rate.predicted": "stale rate in theory",
+}
+"""Names that do not follow from the key. Statistics such as `.p50` are added to them."""
+_PATTERNS: Final = {
+    r"propagation\.t(\d+)_ms": r"propagation to \1 %",
+    r"propagation\.effective(\d+)_mbps": r"effective rate to \1 %",
+    r"propagation\.by_place\.(.+)\.t(\d+)_ms": r"propagation to \2 % (\1)",
+    r"faults\.(.+)\.effect\.count": r"effects of fault \1",
+    r"faults\.(.+)\.recovery\.committed_blocks": r"blocks committed during fault \1",
+    r"faults\.(.+)\.recovery\.lost_blocks": r"blocks lost to fault \1",
+    r"faults\.(.+)\.recovery\.resumed_ms": r"time to resume after fault \1",
+    r"faults\.(.+)\.recovery\.level_ms": r"time to catch up after fault \1",
+    r"network\.by_kind\.(.+)\.messages": r"messages of type \1",
+    r"network\.by_kind\.(.+)\.bytes": r"traffic of type \1",
+    r"network\.delays_ms\.(propagation|transmission|queueing|processing)": r"\1 delay",
+    r"network\.delays_ms\.one_way": "one-way delay",
+    r"network\.drops\.(.+)": r"messages dropped (\1)",
+    r"workload\.dropped\.(.+)": r"transactions dropped (\1)",
+    r"compute\.work_ms\.(sign|verify|hash|execute)": r"CPU time to \1",
+}
+_STATISTICS: Final = {
+    "p50": "median {}",
+    "mean": "mean {}",
+    "p90": "p90 {}",
+    "p99": "p99 {}",
+    "max": "maximum {}",
+    "min": "minimum {}",
+    "value": "{}",
+    "low": "lower limit of the {}",
+    "high": "upper limit of the {}",
+    "predicted": "predicted {}",
+    "count": "samples of {}",
+    "of": "base of the {}",
+}
+_SHARES: Final = re.compile(
+    r"_share$|utilisation(\.(p\d+|mean|max))?$|_rate\.(value|low|high|predicted|se)$|chain_quality\.(min|mean|whole)$"
+)
+_TRANSACTIONS: Final = ("transactions_per_s", "submitted_per_s", "backlog_growth_per_s", "backlog_growth_se")
+_OBVIOUS: Final = ("consensus", "network", "workload")
+"""Parts of a result that the names of their metrics leave out."""
+
+
+def label_metric(key: str, unit: str) -> Label:
+    """Return the label of a metric, whose definition has this unit."""
+    base, _, statistic = key.rpartition(".")
+    name = _find_name(key)
+    if name is None and statistic in _STATISTICS:
+        name = _STATISTICS[statistic].format(_find_name(base) or _derive_name(base))
+        unit = "" if statistic in ("count", "of") else unit
+    name = (name or _derive_name(key)).replace("_", " ")
+    if _SHARES.search(key):
+        unit = PERCENT
+    elif key.endswith(_TRANSACTIONS):
+        unit = "tx/s"
+    elif key.endswith("chain_growth_per_s"):
+        unit = "blocks/s"
+    return Label(name[:1].upper() + name[1:], {"bytes": "B", "blocks": ""}.get(unit, unit))
+
+
+def _find_name(key: str) -> str | None:
+    matches = (found.expand(name) for pattern, name in _PATTERNS.items() if (found := re.fullmatch(pattern, key)))
+    return _NAMES.get(key) or next(matches, None)
+
+
+def _derive_name(key: str) -> str:
+    parts = [part for index, part in enumerate(key.split(".")) if index or part not in _OBVIOUS]
+    return " ".join(label_from_name(part).noun for part in parts if not part.startswith("by_"))

@@ -1,0 +1,105 @@
+"""The plan of a study: its runs and its design, before anything runs; and the findings that its rows give."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from quorbit.scenario import Scenario
+from quorbit.scenario.mistakes import ABSENT, Mistake
+from quorbit.study.analysis import analyse, name_columns, note_programs
+from quorbit.study.comparison import metric_for
+from quorbit.study.design import Design
+from quorbit.study.findings import Findings
+from quorbit.study.metric import is_metric
+from quorbit.study.row import Row
+from quorbit.study.stored_study import digest_of
+from quorbit.study.study_file import Study, read_study, unread_warnings
+from quorbit.study.study_options import MergedStudy
+from quorbit.study.sweep import Sweep
+from quorbit.study.variants import design_of
+from quorbit.study.worlds import worlds_of
+
+
+@dataclass(frozen=True)
+class Plan:
+    """A study that is ready to run."""
+
+    name: str
+    study: Study
+    sweep: Sweep
+    design: Design
+    warnings: Sequence[str] = ()
+    """Warnings about options and settings that have no effect."""
+
+    @property
+    def metric(self) -> str:
+        """The metric by which the variants are compared."""
+        return self.study.metric or next(iter(self.study.metrics), "") or metric_for(self.sweep.variants.values())
+
+    def analyse(self, rows: Sequence[Row], command: str = "") -> Findings:
+        """Return the findings of these rows. `command` is the command line that repeats the study."""
+        study, sweep = self.study, self.sweep
+        columns = {**name_columns(study.metrics), **study.columns}
+        notes = note_programs(sweep.variants.values())
+        scenarios = {variant: scenario.toml() for variant, scenario in sweep.variants.items()}
+        return msgspec.structs.replace(
+            analyse(rows, self.metric, sweep.over, self.design, columns, x=study.x, notes=notes),
+            name=self.name,
+            question=study.question,
+            scenario=study.scenario,
+            settings=list(study.settings),
+            scenario_toml=next(iter(scenarios.values())),
+            x_scale=study.x_scale,
+            y_scale=study.y_scale,
+            command=command,
+            asked=digest_of([scenarios, sweep.over, self.metric, columns]),
+        )
+
+
+def plan_study(path: Path, given: Mapping[str, Any]) -> Plan:
+    """Plan the study in a file, or a study of a scenario. `given` has fields of `Study` that override the file's.
+
+    Raises ValueError and ScenarioError with a sentence.
+    """
+    merged = MergedStudy.of(read_study(path), given, str(path))
+    study, chosen = merged.study, merged.variants()
+    variants = {one.name: merged.scenario_of(one) for one in chosen}
+    refuse_programs(variants.values())
+    name, design = path.stem, design_of(chosen, study.labels)
+    if study.worlds:
+        name += "-worlds" if "worlds" in given else ""  # a study in a file has a name of its own
+        sweep, design = _cross_with_worlds(variants, design, study.over)
+    else:
+        sweep = Sweep.of(variants, study.over)
+    if study.x and not is_metric(study.x):
+        design = design.with_main(study.x)
+    varied = {key for one in chosen for key, _ in one.values}
+    unlabelled = [f"{path}: labels: {key} is not varied" for key in study.labels if key not in varied]
+    return Plan(name, study, sweep, design, [*unread_warnings(path), *merged.unused(given, sweep.over), *unlabelled])
+
+
+def refuse_programs(scenarios: Iterable[Scenario]) -> None:
+    """Raise ScenarioError for a scenario with programs that names no protocol: the default would stand in for them."""
+    for scenario in scenarios:
+        if scenario.program and "protocol" not in scenario.consensus.model_fields_set:
+            text = (
+                f"studies simulate protocols and cannot run {' and '.join(each.title for each in scenario.program)}: "
+                "use quorbit emulate, or simulate a protocol there with --set consensus.protocol=NAME"
+            )
+            raise scenario.error([Mistake(("program",), text, ABSENT)])
+
+
+def _cross_with_worlds(variants: Mapping[str, Scenario], design: Design, over: Sequence[str]) -> tuple[Sweep, Design]:
+    """Put every variant over fibre, relayed by satellites and in orbit."""
+    worlds = worlds_of(next(iter(variants.values())))
+    alone = len(variants) == 1
+    # Variants of one world follow each other, so that they can share its network.
+    grid = {world if alone else f"{variant} {world}": (variant, world) for world in worlds for variant in variants}
+    scenarios = {each: variants[variant] for each, (variant, _) in grid.items()}
+    sweep = Sweep.of(scenarios, over, {each: worlds[world] for each, (_, world) in grid.items()})
+    return sweep, Design.of_names(grid, "Network") if alone else design.crossed("Network", grid).with_main()

@@ -1,0 +1,65 @@
+"""`runs.parquet`: a row for each run of a study, with a typed column for each varied key and for each metric."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+import pyarrow as pa
+
+from quorbit.scenario.overrides import parse_value
+from quorbit.study.design import VARIANT, Design
+from quorbit.study.metric import is_metric
+from quorbit.study.row import Job, Row
+
+_FIELDS: Final = (
+    *("key", "variant", "repetition", "ok", "error", "digest", "cpu_s"),
+    *("warnings", "never_committed", "last_final_s", "overloaded", "mined"),
+)
+"""The fields of a row that are columns too. Tables of releases before 0.3.0 have the first seven."""
+
+
+def tabulate_runs(rows: Sequence[Row], jobs: Sequence[Job], design: Design) -> pa.Table:
+    """Make the table of these rows. `jobs` has at least their jobs."""
+    scenarios = {job.key: job.scenario for job in jobs}
+    drawn = [scenarios[row.key] for row in rows]
+    columns: dict[str, Any] = {name: [getattr(row, name) for row in rows] for name in _FIELDS}
+    columns["seed"] = [scenario.seed for scenario in drawn]
+    columns["start"] = [scenario.start for scenario in drawn]
+    columns["first_leader"] = [scenario.consensus.first_leader for scenario in drawn]
+    for name, column in tabulate_factors(design, [row.variant for row in rows]).items():
+        columns.setdefault(name, column)
+    names = sorted({name for row in rows for name in row.numbers})
+    return pa.table(columns | {name: [row.numbers.get(name) for row in rows] for name in names})
+
+
+def tabulate_factors(design: Design, variants: Sequence[str]) -> dict[str, pa.Array]:
+    """Return a typed column for each varied key, and one of names for each set of named variants.
+
+    A key is null in named variants that do not set it. Values of mixed types, lists and tables stay TOML text.
+    """
+    columns = {}
+    keys = dict.fromkeys(key for values in design.values.values() for key in values)
+    for index, factor in enumerate(design.factors):
+        if factor.key not in keys and (keys or factor.key != VARIANT):
+            columns[factor.key] = pa.array([design.level(name, index).text for name in variants], pa.string())
+    for key in keys:
+        texts = [design.values[name].get(key) for name in variants]
+        values = [None if text is None else parse_value(text) for text in texts]
+        types = {type(value) for value in values if value is not None}
+        plain = types <= {int, float} or (len(types) == 1 and not types & {list, dict})
+        columns[key] = pa.array(values if plain else texts)
+    return columns
+
+
+def rows_in_table(table: pa.Table, design: Design) -> list[Row]:
+    """Read the rows back from a table of any release."""
+    varied = {key for values in design.values.values() for key in values}
+    metrics = [name for name in table.column_names if name not in varied and is_metric(name)]
+    return [
+        Row(
+            **{name: found[name] for name in _FIELDS if name in found},
+            numbers={name: found[name] for name in metrics if found[name] is not None},
+        )
+        for found in table.to_pylist()
+    ]

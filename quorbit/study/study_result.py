@@ -1,0 +1,173 @@
+"""Studies from Python: run one, or open a stored one, and read it as tables and figures."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import pyarrow as pa
+import tomli_w
+from pyarrow import parquet
+
+from quorbit.scenario.overrides import settings_of
+from quorbit.study.analysis import reanalyse
+from quorbit.study.findings import AxisScale, Findings
+from quorbit.study.metric import Metric
+from quorbit.study.plan import plan_study
+from quorbit.study.row import Job, rows_of
+from quorbit.study.run_table import rows_in_table, tabulate_factors, tabulate_runs
+from quorbit.study.stored_study import TABLE_FILE, check_replaceable, is_of_other_runs, read_stored_study, write_study
+from quorbit.study.sweep import Rows, carry_out
+from quorbit.study.tables import as_latex, as_markdown
+from quorbit.study.workers import on_all_cores
+
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure
+
+
+@dataclass(frozen=True, repr=False)
+class StudyResult:
+    """A stored study. Nothing here runs a simulation."""
+
+    folder: Path
+    _findings: Findings
+
+    @property
+    def answer(self) -> str:
+        """The answer in one sentence."""
+        return self._findings.answer
+
+    @property
+    def warnings(self) -> list[str]:
+        """The warnings of all runs, grouped, and those about varied keys without effect."""
+        return self._findings.describe_warnings()
+
+    @property
+    def runs(self) -> pa.Table:
+        """A row for each run, with a column for each varied key and each metric."""
+        return parquet.read_table(self.folder / TABLE_FILE)
+
+    def table(self, *metrics: str) -> pa.Table:
+        """Return a row for each variant and metric: the varied keys, the mean, its 95 % interval and its caveats."""
+        findings = select(self.folder, self._findings, metrics)
+        names = [name for group in findings.design.groups() for name in group]
+        found = [
+            (measure, points[name])
+            for measure in findings.shown.values()
+            for points in [measure.points]
+            for name in names
+        ]
+        columns: dict[str, Any] = {"variant": [point.name for _, point in found]}
+        columns |= tabulate_factors(findings.design, columns["variant"])
+        columns["metric"] = [measure.metric for measure, _ in found]
+        for column, field in (("mean", "mean"), ("low", "start"), ("high", "end")):
+            columns[column] = pa.array([getattr(point, field) for _, point in found], pa.float64())
+        columns["caveats"] = [" ".join(each.text for each in one.marked_caveats(point.name)) for one, point in found]
+        return pa.table(columns)
+
+    def plot(
+        self,
+        *metrics: str,
+        x: str = "",
+        x_scale: AxisScale | None = None,
+        y_scale: AxisScale | None = None,
+        width_in: float = 7.16,
+    ) -> Figure:
+        """Draw a panel for each metric. `x` is a varied key or a metric."""
+        from quorbit.study.chart import chart
+
+        return chart(select(self.folder, self._findings, metrics, x), width_in, x_scale=x_scale, y_scale=y_scale)
+
+    def markdown(self, *metrics: str) -> str:
+        """Format the table in Markdown, with its footnotes."""
+        return as_markdown(select(self.folder, self._findings, metrics))
+
+    def latex(self, *metrics: str) -> str:
+        """Format the table in LaTeX, with its footnotes."""
+        return as_latex(select(self.folder, self._findings, metrics))
+
+    def __repr__(self) -> str:
+        return f"<study in {self.folder}: {self.answer}>"
+
+
+def select(folder: Path, stored: Findings, metrics: Sequence[str] = (), x: str = "") -> Findings:
+    """Return a stored study by other metrics or with another x axis. Raise ValueError with a sentence."""
+    if not metrics and not x:
+        return stored
+    for metric in metrics:
+        Metric(metric)
+    file = folder / TABLE_FILE
+    if not file.is_file() or is_of_other_runs(folder, stored):
+        raise ValueError(f"{file}: does not have the runs of this study; quorbit sweep writes it anew")
+    return reanalyse(stored, rows_in_table(parquet.read_table(file), stored.design), metrics, x)
+
+
+def load_study(folder: str | Path) -> StudyResult:
+    """Open the study that `quorbit sweep` or `run_study` stored in a folder. Raise ValueError if it has none."""
+    findings = read_stored_study(Path(folder))
+    if findings is None:
+        raise ValueError(f"{folder}: has no study")
+    return StudyResult(Path(folder), findings)
+
+
+def run_study(
+    source: str | Path,
+    *,
+    vary: Mapping[str, Sequence[object]] | None = None,
+    set: Mapping[str, object] | None = None,  # noqa: A002 - as in `load_scenario`
+    metrics: Sequence[str] = (),
+    repeat: int | None = None,
+    out: str | Path | None = None,
+    workers: int = 1,
+) -> StudyResult:
+    """Run a study file, or the variants of a scenario, as `quorbit sweep` does, and store it in `out`.
+
+    Runs that the folder already has are not made again. The study makes `repeat` repetitions, and ignores `until`.
+    With several `workers`, a script must call this under `if __name__ == "__main__":`. Raises ValueError and
+    ScenarioError for mistakes.
+    """
+    if repeat is not None and repeat < 1:
+        raise ValueError(f"repeat={repeat}: must be at least 1")
+    given = {
+        "vary": tuple(f"{key}={','.join(map(_as_toml, values))}" for key, values in (vary or {}).items()),
+        "settings": tuple(f"{key}={_as_toml(value)}" for key, value in (set or {}).items()),
+        "repeat": repeat,
+    }
+    shown = {"metric": "", "metrics": tuple(Metric(key).key for key in metrics), "columns": {}} if metrics else {}
+    plan = plan_study(Path(source), {key: value for key, value in given.items() if value} | shown)
+    folder = Path(out) if out is not None else Path("studies", plan.name)
+    check_replaceable(folder)
+    folder.mkdir(parents=True, exist_ok=True)
+    rows = Rows(folder / "runs.jsonl")
+    groups = [plan.sweep.jobs(number) for number in range(1, plan.study.repeat + 1)]
+    for _ in carry_out(groups, rows, _in_this_process if workers == 1 else partial(on_all_cores, workers=workers)):
+        pass
+    jobs = [job for group in groups for job in group]
+    write_study(folder, plan.analyse(rows.of(jobs)), tabulate_runs(rows.of(jobs), jobs, plan.design), {})
+    return load_study(folder)
+
+
+def _in_this_process(groups: Sequence[Sequence[Job]], file: Path) -> Iterator[None]:
+    for group in groups:
+        rows_of(group, file)
+        yield
+
+
+def _as_toml(value: object) -> str:
+    """Write a value as on the command line."""
+    match settings_of({"value": value}, None)[0].value:
+        case Mapping() as table:
+            return "{" + ",".join(f"{_as_toml(key)}={_quoted(each)}" for key, each in table.items()) + "}"
+        case list() as values:
+            return f"[{','.join(map(_quoted, values))}]"
+        case str() as text if text.isidentifier() and text not in ("true", "false", "inf", "nan"):
+            return text
+        case plain:
+            return _quoted(plain)
+
+
+def _quoted(value: object) -> str:
+    return _as_toml(value) if isinstance(value, Mapping | list) else tomli_w.dumps({"v": value})[4:].strip()

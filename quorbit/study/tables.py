@@ -1,0 +1,189 @@
+"""The tables of a study, and their formats: Markdown, LaTeX and CSV. Each cell has one number, with its interval."""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+import msgspec
+
+from quorbit.escaping import latex_table, markdown_table, write_csv
+from quorbit.study.findings import Findings, Measure, Point
+from quorbit.study.metric import Metric
+from quorbit.study.units import DisplayUnit, count_decimals, format_interval
+from quorbit.study.verdict import OPEN
+
+MOST_COLUMNS: Final = 6
+"""The largest number of series that stand beside each other. With more, each variant gets a row."""
+DENSE: Final = 0.75
+"""The smallest share of its cells that a table of series must fill."""
+_COSTS: Final = (
+    ("block_interval_ms", "Block interval", "ms"),
+    ("messages_per_block", "Messages per block", ""),
+    ("kb_per_block", "kB per block", ""),
+)
+
+
+class Cell(NamedTuple):
+    """A value or a name, its interval, and the marks of its caveats."""
+
+    text: str
+    interval: str = ""
+    marks: str = ""
+
+    def __str__(self) -> str:
+        return " ".join(filter(None, self))
+
+
+@dataclass(frozen=True)
+class Table:
+    """One table of a study."""
+
+    header: list[str]
+    rows: list[list[Cell]]
+    title: str = ""
+    """What the numbers are, if the header does not say so."""
+    names: int = 1
+    """The number of columns that name a row."""
+
+    @property
+    def texts(self) -> list[list[str]]:
+        """The rows as plain text."""
+        return [list(map(str, row)) for row in self.rows]
+
+
+def make_tables(findings: Findings) -> list[Table]:
+    """Lay out a study: a table for each metric with a column for each series, or one table with a row per variant."""
+    design, shown = findings.design, findings.shown
+    if findings.x is not None and all(each.metric != findings.x.metric for each in shown.values()):
+        shown = {findings.x.label: findings.x, **shown}
+    series = design.groups()
+    dense = len(design.variants) >= DENSE * len(series) * len(design.axis.levels)
+    if design.others and dense and len(shown) <= len(series) <= MOST_COLUMNS:
+        return [_tabulate_series(findings, name, measure) for name, measure in shown.items()]
+    factors = [design.main, *design.others] if not design.axis.numeric else [*design.others, design.main]
+    rows = findings.level_order
+    if design.axis.numeric:
+        names = [name for group in series for name in group]
+    else:
+        names = sorted(
+            design.variants, key=lambda name: (rows.index(design.variants[name][design.main]), design.variants[name])
+        )
+    columns = dict(_format_values(findings, name, measure) for name, measure in shown.items())
+    if len(shown) == 1 and not findings.columns and not design.others:
+        columns |= _format_details(findings)
+    header = [*(design.factors[index].label.text for index in factors), *columns]
+    cells = [
+        [*(Cell(design.level(name, index).text) for index in factors), *(column[name] for column in columns.values())]
+        for name in names
+    ]
+    return [Table(header, cells, names=len(factors))]
+
+
+def _tabulate_series(findings: Findings, name: str, measure: Measure) -> Table:
+    design = findings.design
+    heading, cells = _format_values(findings, name, measure)
+    series = [{design.variants[name][design.main]: cells[name] for name in group} for group in design.groups()]
+    header = [design.label(group[0], design.others) for group in design.groups()]
+    rows = [
+        [Cell(design.axis.levels[level].text), *(column.get(level, Cell("–")) for column in series)]
+        for level in findings.level_order
+    ]
+    by = " and ".join(design.factors[index].label.noun for index in design.others)
+    return Table([design.axis.label.text, *map(design.capitalise, header)], rows, f"{heading}, by {by}")
+
+
+def _format_values(findings: Findings, name: str, measure: Measure) -> tuple[str, dict[str, Cell]]:
+    """Return the heading of a metric, and the cell of each variant. All cells have the same decimals."""
+    heading, unit = measure.display(name)
+    scaled = {
+        point.name: [None if value is None else value / unit.size for value in (point.mean, point.start, point.end)]
+        for point in measure.variants
+    }
+    halves = [(high - low) / 2 for _, low, high in scaled.values() if low is not None and high is not None]
+    decimals = count_decimals([mean for mean, _, _ in scaled.values() if mean is not None], halves)
+    cells, symbols = {}, findings.marks
+    for variant, (mean, low, high) in scaled.items():
+        marks = " ".join(symbols[caveat.text] for caveat in measure.marked_caveats(variant))
+        if mean is None:
+            cells[variant] = Cell("–", marks=marks)
+        else:
+            cells[variant] = Cell(f"{mean:,.{decimals}f}", format_interval(mean, low, high, decimals), marks)
+    return heading, cells
+
+
+def _format_details(findings: Findings) -> dict[str, dict[str, Cell]]:
+    """Return the columns beside a single metric: the ratio to the best or the theory, and the costs per block."""
+    columns = {}
+    if findings.design.axis.numeric:
+        unit = findings.display(findings.label)[1]
+        predicted = {point.name: point.predicted for point in findings.variants}
+        columns[unit.heading(Metric(findings.metric).theory.capitalize())] = _format_column(predicted, unit)
+    elif len(findings.variants) > 1:
+        columns["Relative to best"] = {point.name: _format_ratio(point, findings) for point in findings.variants}
+    for field, text, name in _COSTS:
+        found = {point.name: getattr(point, field) for point in findings.variants}
+        values = {variant: None if value is msgspec.UNSET else value for variant, value in found.items()}
+        unit = DisplayUnit.of(name, filter(None, values.values()))
+        if text != findings.design.axis.label.text:
+            columns[unit.heading(text)] = _format_column(values, unit)
+    return {heading: cells for heading, cells in columns.items() if any(cell.text != "–" for cell in cells.values())}
+
+
+def _format_column(values: Mapping[str, float | None], unit: DisplayUnit) -> dict[str, Cell]:
+    decimals = count_decimals([value / unit.size for value in values.values() if value is not None])
+    return {
+        name: Cell("–" if value is None else f"{value / unit.size:,.{decimals}f}") for name, value in values.items()
+    }
+
+
+def _format_ratio(point: Point, measure: Measure) -> Cell:
+    if point.unranked:
+        return Cell("not ranked")
+    if point is measure.variants[0]:
+        return Cell("–" if point.mean is None else "1.00")
+    unsure = (point.low is not None and point.low < 1 / OPEN) or (point.high is not None and point.high > OPEN)
+    remark = ("(unsure)" if unsure else "(tie)") if point.ties else ""
+    return Cell("–" if point.ratio is None else f"{point.ratio:,.2f}", remark)
+
+
+def as_markdown(findings: Findings) -> str:
+    """Format the tables in Markdown, with their footnotes."""
+    return _join_tables(findings, markdown_table)
+
+
+def as_latex(findings: Findings) -> str:
+    """Format the tables in LaTeX for the package booktabs, with their footnotes."""
+    return _join_tables(findings, latex_table)
+
+
+def _join_tables(findings: Findings, write: Callable[..., str]) -> str:
+    tables = make_tables(findings)
+    notes: Sequence[str] = findings.footnotes()
+    return "\n".join(
+        write(each.header, each.texts, names=each.names, title=each.title, notes=notes if each is tables[-1] else ())
+        for each in tables
+    )
+
+
+def as_csv(findings: Findings) -> str:
+    """Format the variants as CSV, with plain numbers in the metric's own unit, for each metric that is shown."""
+    design, rows = findings.design, []
+    for name, measure in findings.shown.items():
+        points = measure.points
+        order = [one for group in design.groups() for one in group] if design.axis.numeric else list(points)
+        for variant in order:
+            caveats = " ".join(caveat.text for caveat in measure.caveats if variant in (caveat.variants or [variant]))
+            values = {key: text.strip('"') for key, text in design.values.get(variant, {}).items()}
+            shown = {"shown": name} if findings.columns else {}
+            rows.append({**shown, **msgspec.to_builtins(points[variant]), **values, "caveats": caveats})
+    keys = list(dict.fromkeys(key for row in rows for key in row))
+    text = io.StringIO()
+    write_csv(text, [keys, *([row.get(key) for key in keys] for row in rows)])
+    return text.getvalue()
+
+
+FORMATS: Final[Mapping[str, Callable[[Findings], str]]] = {"markdown": as_markdown, "latex": as_latex, "csv": as_csv}
+"""The formats in which a study can be printed for other tools, beside JSON."""

@@ -1,0 +1,82 @@
+"""The unit and the digits in which a study shows a set of numbers."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from quorbit.scenario.labels import PERCENT, Label
+from quorbit.time_units import column_unit
+
+_MS_PER: Final = {"ms": 1.0, "s": 1e3}
+_PREFIXES: Final = ((1e9, "G"), (1e6, "M"), (1e3, "k"))
+MOST_DECIMALS: Final = 6
+
+
+class DisplayUnit(NamedTuple):
+    """A unit for people. `size` is its size in the unit of the stored numbers."""
+
+    size: float
+    name: str
+
+    @classmethod
+    def of(cls, unit: str, values: Iterable[float]) -> DisplayUnit:
+        """Choose one unit for all values: percent for shares, a longer one for long times, a prefix for bytes."""
+        known = [value for value in values if 0 < value < math.inf]
+        if unit == PERCENT:
+            return cls(0.01, unit)
+        if known and unit in _MS_PER:
+            longer = column_unit(_MS_PER[unit] * value for value in known)
+            if longer.ms > _MS_PER[unit]:
+                return cls(longer.ms / _MS_PER[unit], longer.name)
+        if known and unit in ("B", "B/s"):
+            typical = math.sqrt(min(known) * max(known))
+            return next((cls(size, prefix + unit) for size, prefix in _PREFIXES if typical >= size), cls(1.0, unit))
+        return cls(1.0, unit)
+
+    @property
+    def suffix(self) -> str:
+        """The text that follows a number."""
+        return f" {self.name}" if self.name else ""
+
+    def heading(self, text: str) -> str:
+        """Append the unit to the name of a column or an axis."""
+        return f"{text} ({self.name})" if self.name else text
+
+
+def rescale_label(label: Label, values: Sequence[float]) -> tuple[Label, float]:
+    """Return a key's label with a longer unit of time if all values suit one, and the divisor for the values."""
+    unit = DisplayUnit.of(label.unit, values) if label.unit in _MS_PER else DisplayUnit(1.0, label.unit)
+    if unit.size > 1 and all(round(value / unit.size, 1) == value / unit.size for value in values):
+        return replace(label, unit=unit.name), unit.size
+    return label, 1.0
+
+
+def count_decimals(means: Sequence[float], halves: Sequence[float] = ()) -> int:
+    """Choose the decimals of a column: three digits of a typical mean, and fewer if the intervals leave them open.
+
+    The smallest mean keeps at least one digit. `halves` are half the widths of the intervals.
+    """
+    sizes = sorted(abs(mean) for mean in means if mean)
+    known = [half for half in halves if 0 < half < math.inf]
+    if not sizes or (not known and all(math.isclose(size, round(size), rel_tol=1e-9) for size in sizes)):
+        return 0
+    decimals = 2 - math.floor(math.log10(sizes[(len(sizes) - 1) // 2]))
+    if known:
+        half = sorted(known)[(len(known) - 1) // 2]
+        decimals = min(1 - math.floor(math.log10(half)), decimals + (half < 10 ** (1 - decimals)))
+    return min(max(decimals, -math.floor(math.log10(sizes[0])), 0), MOST_DECIMALS)
+
+
+def format_interval(mean: float, low: float | None, high: float | None, decimals: int) -> str:
+    """Format an interval as it follows its mean: `± 3.7`, or `(96 to 333)` if it is lopsided; "" if there is none."""
+    if low is None or high is None or not math.isfinite(high - low):
+        return ""
+    half = (high - low) / 2
+    if half < 0.5 * 10**-decimals:
+        return ""
+    if abs(low + high - 2 * mean) > max(half / 2, 10**-decimals):
+        return f"({low:,.{decimals}f} to {high:,.{decimals}f})"
+    return f"± {half:,.{decimals}f}"
