@@ -209,6 +209,7 @@ def test_fuzz_writes_a_script_that_run_and_trace_play(tmp_path, capsys):
         ('steps = ["jump 1"]', '"jump 1" is no step'),
         ('steps = ["fire 4"]', "there is no replica 4"),
         ('steps = ["forge vote from 0 to 1 with view +1"]', "need a Byzantine replica"),
+        ('steps = ["echo vote from 0 to 1"]', "need a Byzantine replica"),
         ('steps = ["stop 1", "stop 2"]', "at most one replica"),
         ('byzantine = 0\nsteps = ["rewind 1 by 2"]', "only the Byzantine replica can rewind"),
         ('byzantine = 0\nbehaviours = ["rude"]', '"rude" is none'),
@@ -227,3 +228,22 @@ def test_a_wrong_script_is_one_sentence(text, sentence, tmp_path, capsys):
 def test_every_strategy_has_a_task_at_the_start():
     tasks = _in_turns(Campaign("pbft", 1), 2600, None, None)
     assert {next(tasks).kind for _ in TURN} == set(TURN)
+
+
+@pytest.mark.parametrize(("verb", "views"), [("duplicate", {1}), ("echo", {1, 2})])
+def test_an_echo_counts_as_the_vote_of_the_byzantine_replica(verb, views):
+    steps = ["deliver proposal from 1 to 2", f"{verb} vote from 1 to 2", "deliver vote from 1 to 2"]
+    run = Run(script("jolteon", steps, byzantine=3))
+
+    def take_steps():
+        yield from run.script.steps
+        assert run.progress.views == views
+
+    assert not run.play(take_steps()).failed
+
+
+def test_a_lead_step_gives_away_one_turn():
+    votes = ["deliver proposal from 1 to 0", "deliver vote from 0 to 2", "deliver vote from 1 to 2"]
+    run = Run(script("jolteon", ["lead 0", "deliver proposal from 1 to 2", *votes]))
+    assert not run.play(run.script.steps).failed
+    assert [run.leader(run.committee, view) for view in range(1, 6)] == [1, 2, 0, 0, 1]

@@ -25,7 +25,7 @@ from quorbit.consensus.byzantine import BEHAVIOURS, Adversary, corrupted, corrup
 from quorbit.consensus.effects import Broadcast, Committed, Effect, Fact, Persist, Send, Settled
 from quorbit.consensus.messages import GENESIS, Block, Message, Payload
 from quorbit.consensus.replica import NOTHING, Dag, Lottery, Recovered, Seat, StateMachine
-from quorbit.consensus.types import BlockId, ReplicaId
+from quorbit.consensus.types import BlockId, Committee, ReplicaId, View
 from quorbit.fuzz.draw import Tables, committee_of
 from quorbit.fuzz.steps.script import Script
 from quorbit.measure.one_order import after
@@ -65,8 +65,10 @@ def check_script(script: Script) -> None:
         raise ValueError(f"parameters: {error}") from None
     if unknown := [name for name in script.behaviours if name not in ADVERSARIES]:
         raise ValueError(f'behaviours: "{unknown[0]}" is none for a script; use {", ".join(ADVERSARIES)}')
-    if script.byzantine is None and (script.behaviours or any(step.change for step in script.steps)):
-        raise ValueError("behaviours and changed fields need a Byzantine replica; add e.g. byzantine = 0")
+    if script.byzantine is None and (
+        script.behaviours or any(step.change or step.verb == "echo" for step in script.steps)
+    ):
+        raise ValueError("behaviours, echoes and changed fields need a Byzantine replica; add e.g. byzantine = 0")
     if any(step.verb == "rewind" and step.replica != script.byzantine for step in script.steps):
         raise ValueError("only the Byzantine replica can rewind; name it in byzantine, or use restart")
     if len({script.byzantine, *(step.replica for step in script.steps if step.verb == "stop")} - {None}) > 1:
@@ -84,6 +86,10 @@ class Cluster:
         self.committee = committee_of(scenario_tables(script), self.facts)
         self.view_name = partial(self.protocol.view_name, self.committee)
         self.now_ns = 0
+        self.next_leader: int | None = None
+        """The replica that a `lead` step has named, until it has been given a turn."""
+        self.leaders: dict[int | None, int | None] = {}
+        """The leader of each turn that was looked up; None for the usual one."""
         self.outbox: list[tuple[int, Envelope]] = []
         """Messages that were sent, each with its receiver."""
         self.notary = Notary(Modelled(self.n, b"steps"), b"steps")
@@ -97,13 +103,13 @@ class Cluster:
     def _make_checks(self) -> list[Check]:
         facts, committee, name = self.facts, self.committee, self.view_name
         faulty = frozenset({self.script.byzantine} & set(range(self.n)))
-        honest, leaders = frozenset(range(self.n)) - faulty, facts.leaders()
+        honest = frozenset(range(self.n)) - faulty
         order: list[Check] = [Agreement(cast(frozenset[int], faulty)), CommitOrder(self.n)]
         if isinstance(facts.shape, Lottery):
             order = [Confirmations(self.n, getattr(self.parameters, "confirmations", 1))]
 
         def entitled(block: Block, _: Message) -> Any:
-            return self.protocol.proposers(committee, block.view, leaders)
+            return self.protocol.proposers(committee, block.view, self.leader)
 
         return [
             *order,
@@ -112,6 +118,14 @@ class Cluster:
             CertificateSoundness(facts, committee, self.notary, honest, name),
             *([Elections(honest, name)] if facts.elected else []),
         ]
+
+    def leader(self, committee: Committee, view: View) -> ReplicaId:
+        """Return the leader of a view. The first look-up of a turn fixes its leader for all replicas."""
+        turn = self.protocol.turn(self.committee, view, 1)
+        if turn not in self.leaders:
+            self.leaders[turn], self.next_leader = self.next_leader, None
+        chosen = self.leaders[turn]
+        return self.facts.leaders()(committee, view) if chosen is None else ReplicaId(chosen)
 
     def start(self, me: int) -> None:
         """Start a replica from its store, in a new host."""
@@ -193,7 +207,7 @@ class Node:
         ]
         seat = Seat(
             *(self.me, cluster.committee, DELTA_NS, None, random.Random(script.seed * cluster.n + self.me)),
-            *(self._payload, 1 << 10, cluster.parameters, cluster.facts.leaders()),
+            *(self._payload, 1 << 10, cluster.parameters, cluster.leader),
             member=corrupted_member(adversaries, Counter()),
         )
         self._replica = corrupted(cluster.protocol, cluster.protocol, adversaries, Counter())(seat)

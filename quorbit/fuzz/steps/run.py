@@ -6,6 +6,7 @@ import os
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
+from itertools import chain
 from operator import attrgetter
 from typing import Final
 
@@ -104,10 +105,10 @@ class Run(Cluster):
         verb, me = step.verb, step.replica
         if me in self.stopped:
             return
-        if verb in ("deliver", "duplicate"):
-            if waiting := self.in_transit.get((step.sender, me, step.kind)):
-                index = max(0, len(waiting) - 1 - step.age)
-                self._deliver(me, waiting.pop(index) if verb == "deliver" else waiting[index])
+        if verb in ("deliver", "duplicate", "echo"):
+            self._carry(step)
+        elif verb == "lead":
+            self.next_leader = me
         elif verb == "fire":
             self._fire(me)
         elif verb == "restart":
@@ -121,6 +122,7 @@ class Run(Cluster):
             self._announce(me, "stop for good")
             self.stopped.add(me)
             self.nodes[me].timers.clear()
+            self.in_transit = {link: waiting for link, waiting in self.in_transit.items() if link[0] != me}
         elif verb == "corrupt":
             self._rules[me, step.kind] = step
         elif (forged := self.forge(step)) is not None:
@@ -129,6 +131,15 @@ class Run(Cluster):
         if self.nodes[me].down and not self._is_unsafe():
             self._restart(me, "crash right after sending, restart")
         self._collect()
+
+    def _carry(self, step: Step) -> None:
+        """Deliver a message that is in transit, a duplicate of it, or the Byzantine replica's echo of it."""
+        if waiting := self.in_transit.get((step.sender, step.replica, step.kind)):
+            index = max(0, len(waiting) - 1 - step.age)
+            if step.verb != "echo":
+                self._deliver(step.replica, waiting.pop(index) if step.verb == "deliver" else waiting[index])
+            elif (echo := self._sign_changed(waiting[index].message, step)) is not None:
+                self._send_forged(step.replica, echo)
 
     def _collect(self) -> None:
         """Put the messages that were just sent in transit."""
@@ -153,9 +164,10 @@ class Run(Cluster):
             self.features.add(RESTARTS)
         self.start(me)
 
-    def first_timer(self) -> tuple[int, int] | None:
-        """Return the due time and the replica of the earliest timer; None if none is set."""
-        return min([(timer[0], node.me) for node in self.nodes for timer in node.timers.values()], default=None)
+    def first_timer(self, absent: int | None = None) -> tuple[int, int] | None:
+        """Return the due time and the replica of the earliest timer, ignoring replica `absent`; None if none is set."""
+        timers = [(timer[0], node.me) for node in self.nodes if node.me != absent for timer in node.timers.values()]
+        return min(timers, default=None)
 
     def _fire(self, me: int) -> None:
         """Fire a replica's earliest timer. The time jumps there: other replicas' timers and all messages are late."""
@@ -193,8 +205,8 @@ class Run(Cluster):
         assert self.script.byzantine is not None, "only a Byzantine replica knows messages, or has rules"
         me = ReplicaId(self.script.byzantine)
         # Other values come from earlier messages of the same sender and kind, or else from the latest of any.
-        known = [*(each[-1] for each in self.known.values()), *self.known.get((step.sender, step.kind), ())]
-        changed = mutate(message, step.field, step.change, known)
+        known = chain((each[-1] for each in self.known.values()), self.known.get((step.sender, step.kind), ()))
+        changed = mutate(message, step.field, step.change, [*known] if step.change.startswith("other") else ())
         # The protocol's code may refuse the message anywhere here. A real node would drop it then.
         with suppress(Exception):
             if changed is not None:
@@ -221,7 +233,7 @@ class Run(Cluster):
         awaited = [me for me in range(self.n) if me not in faulty]
         self.features |= {VIEW_CHANGES} if progress.view_changes else set()
         self.features |= {COMMITS} if progress.height else set()
-        progress.fair = True
+        progress.fair, self.next_leader = True, None
         for node in self.nodes:
             node.crashing = False
         self._announce(-1, f"the network is fair from here on; messages in transit are {script.in_transit}")
@@ -230,7 +242,9 @@ class Run(Cluster):
         must = must_recover(scenario_tables(script), self.facts, faulty)
         longest_ns = max(node.longest_timer_ns for node in self.nodes)
         timeout_ns = DELTA_NS * self.facts.timeout_deltas if self.facts.timeout_deltas else max(DELTA_NS, longest_ns)
-        limit_ns = (3 * self.now_ns + stalled * timeout_ns) if must else 2 * self.n * timeout_ns
+        # After `lead` steps a faulty replica may have several turns in a row, and timeouts may double in each.
+        doubled = 15 if faulty & set(self.leaders.values()) else 3
+        limit_ns = (doubled * self.now_ns + stalled * timeout_ns) if must else 2 * self.n * timeout_ns
         goal = script.commits * (self.n if isinstance(self.facts.shape, Dag) else 1)
         queue: deque[tuple[int, int, Envelope]] = deque()
         least, since_ns, end = 0, self.now_ns, self.events + MOST_EVENTS

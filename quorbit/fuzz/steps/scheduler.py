@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import random
+from bisect import insort
 from collections import Counter, defaultdict
 from collections.abc import Callable, Generator, Hashable, Iterator
 from dataclasses import dataclass, field
 from itertools import islice
+from operator import itemgetter
 from typing import Final
 
 from msgspec.structs import replace
 
+from quorbit.consensus.messages import Ancestors, Fetch, Message, Vote
 from quorbit.consensus.replica import Chained, Dag, Lottery
 from quorbit.fuzz.draw import draw_parameters
 from quorbit.fuzz.steps.cluster import ADVERSARIES, DELTA_NS
@@ -18,9 +21,10 @@ from quorbit.fuzz.steps.mutations import draw_changes
 from quorbit.fuzz.steps.run import Link, Run
 from quorbit.fuzz.steps.script import Script, Step
 from quorbit.fuzz.trial import Trial
+from quorbit.fuzz.twins.enumeration import has_schedules
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.node.random_streams import python_random
-from quorbit.node.wire import Envelope
+from quorbit.node.wire import Envelope, encode
 from quorbit.virtual.simulation import no_collection
 
 PLANES: Final = ((2, 8), (2, 8), (2, 8), (3, 12), (4, 13), (4, 16))
@@ -35,6 +39,8 @@ CLASSES: Final[tuple[Callable[[Link, int], Hashable], ...]] = (
 )
 """Classes of messages that are held back together: by pair of replicas, by sender and kind, by receiver and kind, by
 all three, and by kind with an exception for one receiver."""
+PRIORITIES: Final[tuple[Callable[[Link], Hashable], ...]] = (*[itemgetter(1)] * 4, itemgetter(0), itemgetter(0, 1), len)
+"""Classes of links that share a priority: by receiver, by sender, by both, or all links together."""
 FORKING: Final = (
     *("equivocate", "double_vote", "twins", "fork", "deep_fork", "two_chains"),
     *("stale_certificate", "weak_certificate", "borrowed_certificate", "old_certificate", "old_timeout", "out_of_turn"),
@@ -83,9 +89,11 @@ def draw_script(rng: random.Random, protocol: str, *, ambush: bool = False) -> S
     """Draw all of a script but its steps."""
     replica = load_protocol(protocol)
     facts, mined = replica.facts, isinstance(replica.facts.shape, Lottery)
-    parameters = {} if mined or rng.random() < 0.5 else draw_parameters(rng, replica, DELTA_NS / 1e6)
-    n = facts.resilience + rng.choice([1, 1, 1, 1, 1, 1, 1, 2, 3 if facts.crashes_only else 1])
-    if isinstance(facts.shape, Chained) and rng.random() < (0.8 if ambush else 0.4):
+    parameters = (
+        {} if mined or rng.random() < (0.8 if ambush else 0.5) else draw_parameters(rng, replica, DELTA_NS / 1e6)
+    )
+    n = facts.resilience + rng.choice([1] * (20 if ambush else 7) + [2, 3 if facts.crashes_only else 1])
+    if isinstance(facts.shape, Chained) and rng.random() < (0.3 if ambush else 0.5):
         n = max(n, facts.shape.chain + 2)  # enough honest leaders in a row to commit beside a faulty one
     if facts.by_plane:
         parameters["plane_size"], n = rng.choice(PLANES)
@@ -101,8 +109,8 @@ def draw_script(rng: random.Random, protocol: str, *, ambush: bool = False) -> S
     if facts.crashes_only or mined or (not ambush and rng.random() < 0.35):
         return script
     if ambush:
-        forking = rng.sample(FORKING, rng.choice([0, 0, 1, 1, 2, 3]))
-        return replace(script, byzantine=rng.randrange(n), behaviours=tuple(forking), commits=2)
+        forking = rng.sample(FORKING, rng.choice([0, 1, 1, 2, 3]))
+        return replace(script, byzantine=rng.randrange(n), behaviours=tuple(forking), commits=1)
     behaviours = rng.choice([[], [], [], ["twins"], rng.sample(ADVERSARIES, 1), rng.sample(ADVERSARIES, 2)])
     # The first leaders have the most to say in a short run.
     byzantine = rng.choice([0, 1, rng.randrange(n), rng.randrange(n)])
@@ -110,7 +118,7 @@ def draw_script(rng: random.Random, protocol: str, *, ambush: bool = False) -> S
 
 
 class Scheduler:
-    """Chooses the steps of a run one by one, from what is in transit at that moment.
+    """Chooses the steps of a run one by one, from the messages that are in transit at that moment.
 
     A run has several periods. In each, some replicas are cut off and some classes of messages are held back.
     """
@@ -119,38 +127,41 @@ class Scheduler:
         self.steps: list[Step] = []
         self._run, self._rng = run, rng
         self._round = min(run.n, 8) ** 2 * (3 if isinstance(run.facts.shape, Dag) else 1)
-        """The unit of periods: about as many steps as one round of messages from all to all. Where all replicas propose
-        at once, a decision takes more messages."""
-        self._count = rng.choice([1, 2, 3, 4, 6, 8])
+        """The unit of periods: about as many steps as one round of messages from all to all, or three in a DAG."""
         self._liar = None if run.script.byzantine is None else Liar(run, rng)
-        # Probabilities for each step.
+        # Probabilities for each step. `_early` is that of a timer which fires although messages are waiting.
         self._early = rng.choice([0, 0.01, 0.03, 0.1])
         self._lies = rng.choice([0, 0.01, 0.03, 0.1]) if self._liar else 0
         self._duplicates = rng.choice([0, 0, 0.1])
         self._reorders = rng.choice([0, 0.1, 1])
         self._restarts = rng.choice([0, 0, 0.005, 0.03])
-        self._strikes = rng.choice([0, 0.3, 0.8])
-        """Probability that the first replica to commit a block is cut off at once, while the others go on."""
+        self._echoes = self._rewinds = 0.0
+        self._cuts = rng.choice([0, 0, 0.4])
+        """Probability that `_interrupt` follows the first message of a kind in a view."""
+        self._sent: set[tuple[str, str]] = set()
+        """The kinds of message that were sent, each with its view."""
         self._triggers = rng.choice([0, 0, 0.15, 0.4])
         """Share of the kinds of message after which their sender or receiver often restarts."""
-        self._is_trigger: dict[tuple[str, bool], bool] = {}
+        self._is_trigger: defaultdict[Hashable, bool] = defaultdict(lambda: rng.random() < self._triggers)
         self._loses = rng.random() < 0.3
-        """True if what is held back is lost, and false if it comes in a later period."""
+        """True if messages that are held back are lost; false if they arrive later."""
         self._victim = rng.choice([None, rng.randrange(run.n)])
         """The only replica that restarts, and the one that is cut off most; None for any."""
         self._by_view = False
         """True if other classes are held back in each view, and a link's first messages in a view overtake the rest."""
-        self._carried: Counter[Link] = Counter()
-        """The messages that each link has carried since the last new view, if `_by_view`."""
-        self._rewinds = 0.0
-        """Probability that the Byzantine replica rewinds after it has sent something."""
-        self._free: list[tuple[Link, Envelope]] = []
+        self._leaders: list[int] = []
+        """The replicas from which the next leaders are drawn; empty if leaders take turns."""
+        self._frozen: int | None = None
+        """A replica whose timers do not fire."""
+        self._free = Queue(rng)
         self._held: list[tuple[Link, Envelope]] = []
 
     def __iter__(self) -> Iterator[Step]:
         for step in self._choose():
             self.steps.append(step)
             yield step
+            if step.verb == "stop":
+                return
 
     def _choose(self) -> Iterator[Step]:
         run, rng = self._run, self._rng
@@ -164,15 +175,15 @@ class Scheduler:
 
     def _periods(self) -> Iterator[Step]:
         run, rng = self._run, self._rng
-        for _ in range(self._count):
+        count, strikes = rng.choice([1, 2, 3, 4, 6, 8]), rng.choice([0, 0.3, 0.8])
+        for _ in range(count):
             one = rng.randrange(run.n)
             victim = one if self._victim is None else self._victim
             apart = rng.choice([set(), set(), {one}, {victim}, {victim}, set(rng.sample(range(run.n), run.n // 2))])
-            share, rounds = rng.choice([0, 0, 0.15, 0.3, 0.5]), rng.choice([0.5, 1, 2, 4, 4, 16 / self._count])
-            struck = yield from self._period(apart, share, rounds, self._strikes)
+            share, rounds = rng.choice([0, 0, 0.15, 0.3, 0.5]), rng.choice([0.5, 1, 2, 4, 4, 16 / count])
+            struck = yield from self._period(apart, share, rounds, strikes)
             if struck is not None:
-                # What the others have seen, but not the decision, stays that way.
-                self._free.clear()
+                self._free.drain()  # so that the others do not learn the decision
                 yield from self._restart_several(0.3)
                 yield from self._period({struck}, rng.choice([0, 0, 0.15]), rng.choice([3, 6]), 0)
             yield from self._restart_several(0.1)
@@ -182,76 +193,136 @@ class Scheduler:
     ) -> Generator[Step, None, int | None]:
         """Cut `apart` off from the others and hold `share` of the classes of messages back, for about `rounds` rounds.
 
-        With probability `strikes` it ends when a replica is the first to commit a block, and returns that replica.
+        When a replica is the first to commit a block, end with probability `strikes` and return that replica.
         """
-        run, rng = self._run, self._rng
-        classify, favoured = rng.choice(CLASSES), rng.randrange(run.n)
+        run, rng, progress = self._run, self._rng, self._run.progress
+        classify, favoured, fired = rng.choice(CLASSES), rng.randrange(run.n), 0
         is_held: defaultdict[Hashable, bool] = defaultdict(lambda: rng.random() < share)
-        run.fresh[:0] = self._free if self._loses else self._held[-8 * run.n :] + self._free
-        self._free, self._held = [], []
+        self._release()
         for _ in range(round(rounds * self._round)):
-            for each in run.fresh:
-                link = each[0]
-                held = (link[0] in apart) != (link[1] in apart) or is_held[classify(link, favoured)]
-                (self._held if held else self._free).append(each)
+            if self._leaders and run.next_leader is None:
+                yield Step("lead", rng.choice(self._leaders))
+            for link, envelope in run.fresh:
+                if (link[0] in apart) != (link[1] in apart) or is_held[classify(link, favoured)]:
+                    self._held.append((link, envelope))
+                else:
+                    self._free.add(link, envelope, self._by_view)
             run.fresh.clear()
-            height, views, step = run.progress.height, len(run.progress.views), self._next_step()
-            yield step
-            if self._by_view and len(run.progress.views) > views:
-                favoured = rng.randrange(run.n)
-                is_held.clear()
-                self._carried.clear()
+            height, views = progress.height, len(progress.views)
+            step = yield from self._take_next()
             if self._rewinds and step.replica == run.script.byzantine and run.fresh and rng.random() < self._rewinds:
                 yield Step("rewind", step.replica, age=rng.choice([1, 1, 2, 4]))
-            if run.progress.height > height and rng.random() < strikes:
+            if progress.height > height and rng.random() < strikes:
                 return step.replica
+            if self._cuts and (first := self._find_first_of_kind()) and rng.random() < self._cuts:
+                yield from self._interrupt(first)
             if self._victim in (None, step.replica) and rng.random() < self._restart_probability(step):
                 yield Step(rng.choice(["restart", "restart", "restart", "crash"]), step.replica)
             if self._liar is not None and rng.random() < self._lies:
                 yield from self._liar.lie(self._victim)
+            fired += step.verb == "fire"
+            # Many timers without a new view show that the messages which are held back are needed.
+            if self._by_view and (len(progress.views) > views or fired > self._round):
+                favoured, fired = rng.randrange(run.n), 0
+                is_held.clear()
+                self._release()
         return None
+
+    def _release(self) -> None:
+        """Have all waiting messages sorted again, with the latest that were held back unless those are lost."""
+        self._run.fresh[:0] = ([] if self._loses else self._held[-8 * self._run.n :]) + self._free.drain()
+        self._held = []
+
+    def _take_next(self) -> Generator[Step, None, Step]:
+        """Take and return one step: a timer that is due, a message that is not held back, or an early timer."""
+        run, rng = self._run, self._rng
+        due_ns, owner = run.first_timer(self._frozen) or (0, 0)
+        if due_ns <= run.now_ns and rng.random() < 0.5:
+            step = Step("fire", owner)
+        elif rng.random() < self._free.timer_probability(self._early):
+            step = Step("fire", owner if rng.random() < 0.7 else rng.randrange(run.n))
+        else:
+            link, envelope = self._free.pop(at_random=rng.random() < self._reorders)
+            age = next(age for age, each in enumerate(reversed(run.in_transit[link])) if each is envelope)
+            step = Step("deliver", link[1], link[2], link[0], age)
+            if self._liar is not None and rng.random() < self._echoes:
+                yield from self._liar.echo(step, envelope.message)
+            if rng.random() < self._duplicates:
+                self._held.append((link, envelope))
+                step = step._replace(verb="duplicate")
+        yield step
+        return step
+
+    def _find_first_of_kind(self) -> Link | None:
+        """Return the link of a message that was just sent and is the first of its kind in its view, if there is one."""
+        for link, envelope in self._run.fresh:
+            key = link[2], str(getattr(envelope.message, "view", len(self._run.progress.views)))
+            if key not in self._sent:
+                self._sent.add(key)
+                return link
+        return None
+
+    def _interrupt(self, link: Link) -> Iterator[Step]:
+        """If the sender on a link may be faulty, let its broadcast reach only some replicas, and stop it for good."""
+        run, rng, (sender, _, kind) = self._run, self._rng, link
+        if run.script.byzantine in (None, sender) and not isinstance(run.facts.shape, Lottery):
+            yield from (Step("deliver", to, kind, sender) for to in rng.sample(range(run.n), rng.randint(1, run.n)))
+            yield Step("stop", sender)
 
     def _restart_probability(self, step: Step) -> float:
         """Return how likely a replica restarts after a step: much more if it received or sent a trigger."""
-        if self._triggers and self._run.fresh:
-            for event in (step.kind, False), (self._run.fresh[-1][0][2], True):
-                if event not in self._is_trigger:
-                    self._is_trigger[event] = self._rng.random() < self._triggers
-                if self._is_trigger[event]:
-                    return 0.4
-        return self._restarts
+        fresh = self._run.fresh
+        triggered = fresh and (self._is_trigger["received", step.kind] or self._is_trigger["sent", fresh[-1][0][2]])
+        return 0.4 if triggered else self._restarts
 
     def _restart_several(self, probability: float) -> Iterator[Step]:
         """With this probability, restart most replicas at once."""
         if self._rng.random() < probability:
             yield from (Step("restart", me) for me in range(self._run.n) if self._rng.random() < 0.8)
 
-    def _next_step(self) -> Step:
-        """Choose a timer that is due, a message that is not held back, or a timer that is not due yet."""
-        run, rng = self._run, self._rng
-        due_ns, owner = run.first_timer() or (0, 0)
-        if due_ns <= run.now_ns and rng.random() < 0.5:
-            return Step("fire", owner)
-        # Without a clock, messages that answer each other for ever would crowd out all others, and all timers.
-        carried, every = self._carried, range(len(self._free))
-        first = [index for index in every if carried.get(self._free[index][0], 0) < 2] if carried else every
-        if not self._free or rng.random() < (self._early if first else 0.3):
-            return Step("fire", owner if rng.random() < 0.7 else rng.randrange(run.n))
-        indices = first or every
-        link, envelope = self._free.pop(rng.choice(indices) if rng.random() < self._reorders else indices[0])
-        if self._by_view:
-            carried[link] += 1
-        age = next(age for age, each in enumerate(reversed(run.in_transit[link])) if each is envelope)
-        if rng.random() < self._duplicates:
-            self._held.append((link, envelope))
-            return Step("duplicate", link[1], link[2], link[0], age)
-        return Step("deliver", link[1], link[2], link[0], age)
+
+class Queue:
+    """The messages that may be delivered next, by priority and then by age (PCT: Burckhardt et al., ASPLOS 2010).
+
+    With a priority for each receiver, the first replica commits while the last ones know as little as possible.
+    """
+
+    def __init__(self, rng: random.Random, classify: Callable[[Link], Hashable] = len, hurry: float = 0.3) -> None:
+        """Give each class of links a random priority; by default all links are one class. `hurry` is the probability
+        that a timer fires while only surplus messages wait."""
+        self.ranks: defaultdict[Hashable, float] = defaultdict(rng.random)
+        self._rng, self._classify, self._hurry = rng, classify, hurry
+        self._shuffles = rng.choice([0, 0.3, 1])
+        self._waiting: list[tuple[bool, float, Link, Envelope]] = []
+        self._added: Counter[Link] = Counter()
+
+    def add(self, link: Link, envelope: Envelope, limited: bool) -> None:
+        """Add a message. If `limited`, all but the first two on a link are surplus, and come last: without a clock,
+        messages that answer each other for ever would crowd out all others."""
+        self._added[link] += limited
+        entry = self._added[link] > 2, self.ranks[self._classify(link)], link, envelope
+        insort(self._waiting, entry, key=itemgetter(0, 1))
+
+    def timer_probability(self, usual: float) -> float:
+        """Return the probability that the next step fires a timer, which is `usual` while ordinary messages wait."""
+        return 1 if not self._waiting else self._hurry if self._waiting[0][0] else usual
+
+    def pop(self, *, at_random: bool) -> tuple[Link, Envelope]:
+        """Remove and return the first message, or a random one."""
+        return self._waiting.pop(self._rng.randrange(len(self._waiting)) if at_random else 0)[2:]
+
+    def drain(self) -> list[tuple[Link, Envelope]]:
+        """Remove and return all messages, reset the limits of links, and in some runs draw new priorities."""
+        waiting, self._waiting, self._added = self._waiting, [], Counter()
+        if self._rng.random() < self._shuffles:
+            self.ranks.clear()
+        return [entry[2:] for entry in waiting]
 
 
 class Ambush(Scheduler):
     """Aims at agreement: one replica commits alone and is cut off, and the others go on with as little as they know.
 
-    One of them may have missed the block, others restart, and the Byzantine replica forgets that it voted for it.
+    Some of them restart. The Byzantine replica forgets its votes, echoes those of others, and leads more often.
     """
 
     def __init__(self, run: Run, rng: random.Random) -> None:
@@ -259,28 +330,58 @@ class Ambush(Scheduler):
         self._by_view, self._loses = True, rng.random() < 0.6
         self._lies, self._early = min(self._lies, 0.01), min(self._early, 0.03)
         self._restarts, self._triggers = min(self._restarts, 0.005), rng.choice([0, 0, 0, 0.15])
-        self._rewinds = rng.choice([0, 0, 0, 0.15])
+        self._rewinds, self._echoes = rng.choice([0, 0, 0, 0.15]), rng.choice([0, 0.5, 1, 1])
+        self._cuts, self._reorders = rng.choice([0, 0, 0.15, 0.3]), rng.choice([0, 0, 0.1, 0.1, 1])
+        self._free = Queue(rng, rng.choice(PRIORITIES), rng.choice([0.3, 0.9, 0.9]))
+        # As in Twins schedules, only a protocol with views and its default parameters has to accept any leaders.
+        self._steers = has_schedules(run.protocol) and not run.script.parameters and rng.random() < 0.8
 
     def _periods(self) -> Iterator[Step]:
         run, rng, byzantine = self._run, self._rng, self._run.script.byzantine
         honest = [me for me in range(run.n) if me != byzantine]
         writes = [] if byzantine is None else run.nodes[byzantine].writes
-        for _ in range(rng.choice([1, 2, 4])):
-            written = len(writes)
-            if rng.random() < 0.4:
-                yield from self._period(set(), rng.choice([0, 0.3, 0.5]), rng.choice([1, 2, 4]), 0)
-            ignorant = set(rng.sample(honest, rng.choice([0, 1, 1])))
-            struck = yield from self._period(ignorant, rng.choice([0, 0, 0.15, 0.3]), 8, 1)
-            if struck is None:
-                return
-            self._free.clear()
-            if byzantine is not None and rng.random() < 0.8:
+        struck, written = None, 0
+        if rng.random() < (0.4 if type(run.facts.shape) is Dag else 0.1):
+            # Without a partition, only the order of messages and early timers make replicas differ.
+            self._early, self._cuts, self._loses = rng.choice([0.1, 0.2, 0.4]), 0, False
+            yield from self._period(set(), rng.choice([0, 0.15, 0.3]), 16, 0)
+            return
+        for _ in range(rng.choice([1, 1, 2, 4])):
+            if struck is None or rng.random() < 0.4:
+                written = len(writes)
+                self._steer(None, rng.choice([0, 0, 1, 3]))
+                if rng.random() < 0.3:
+                    yield from self._period(set(), rng.choice([0, 0.3, 0.5]), rng.choice([1, 2, 4]), 0)
+                ignorant = set(rng.sample(honest, rng.choice([0, 0, 1])))
+                struck = yield from self._period(ignorant, 0 if ignorant else rng.choice([0, 0, 0.15, 0.3]), 8, 1)
+                if struck is None:
+                    return
+            self._free.drain()
+            self._steer(struck, rng.choice([1, 3, 9]))
+            if byzantine is not None and rng.random() < 0.7:
                 yield Step("rewind", byzantine, age=rng.choice([max(0, len(writes) - written)] * 2 + [1, 2, 4]))
-            yield from self._restart_several(0.4)
+            yield from self._restart_several(0.5)
             # After a short period, the fair phase begins with replicas that are locked on different blocks.
-            rounds = rng.choice([8, 8, 8, rng.uniform(1, 4)])
-            if (yield from self._period({struck}, rng.choice([0, 0, 0.15, 0.3]), rounds, 1)) is None:
+            rounds, written = rng.choice([12, 12, 12, rng.uniform(1, 4)]), len(writes)
+            if (struck := (yield from self._period({struck}, rng.choice([0, 0, 0.15, 0.3]), rounds, 1))) is None:
                 return
+
+    def _steer(self, absent: int | None, weight: int) -> None:
+        """Freeze replica `absent`, and draw new priorities and leaders. The Byzantine replica's weight as a leader is
+        `weight`, that of each other replica 1."""
+        run, byzantine = self._run, self._run.script.byzantine
+        self._frozen = absent
+        self._free.ranks.clear()
+        if self._steers and byzantine is not None:
+            self._leaders = [me for me in range(run.n) if me not in (absent, byzantine)] + [byzantine] * weight
+            if absent is not None:  # its views have no proposal
+                self._leaders += [absent] * self._rng.choice([0, 0, 3])
+
+    def _interrupt(self, link: Link) -> Iterator[Step]:
+        """Lose all messages in transit, so that only the sender knows what made it send. Replicas may also restart."""
+        self._run.fresh.clear()
+        self._free.drain()
+        yield from self._restart_several(0.15)
 
 
 class Liar:
@@ -291,6 +392,23 @@ class Liar:
         self._others = [me for me in range(run.n) if me != run.script.byzantine]
         self._told: list[Step] = []
         self._left = MOST_FORGERIES
+        self._echoed: set[tuple[int, bytes]] = set()
+        self._contradicts = rng.choice([0, 0, 0.3])
+        """Probability that the echo of a vote names a block that does not exist."""
+
+    def echo(self, delivery: Step, message: Message) -> Iterator[Step]:
+        """Support what another replica tells a receiver, once. So every vote, timeout and report counts twice."""
+        if (
+            delivery.sender in self._others
+            and message.proposes() is None
+            and not isinstance(message, Fetch | Ancestors)
+        ):
+            key = delivery.replica, encode(message.statement())
+            if key not in self._echoed:
+                self._echoed.add(key)
+                if isinstance(message, Vote) and self._rng.random() < self._contradicts:
+                    delivery = delivery._replace(field="block", change="unknown")
+                yield delivery._replace(verb="echo")
 
     def lie(self, victim: int | None) -> Iterator[Step]:
         """Tell an earlier lie again or new ones, once or from now on, to one replica or to many."""

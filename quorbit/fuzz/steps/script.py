@@ -12,9 +12,9 @@ import tomli_w
 from quorbit.fuzz.steps.mutations import CHANGE
 
 _STEP: Final = re.compile(
-    r"(?P<verb>fire|restart|crash|stop) (?P<replica>\d{1,6})"
+    r"(?P<verb>fire|restart|crash|stop|lead) (?P<replica>\d{1,6})"
     r"|rewind (?P<rewound>\d{1,6}) by (?P<writes>\d{1,6})"
-    r"|(?P<carry>deliver|duplicate|forge|corrupt) (?P<kind>.+?) from (?P<sender>\d{1,6}) to (?P<to>\d{1,6})"
+    r"|(?P<carry>deliver|duplicate|echo|forge|corrupt) (?P<kind>.+?) from (?P<sender>\d{1,6}) to (?P<to>\d{1,6})"
     rf"(?: age (?P<age>\d{{1,6}}))?(?: with (?P<field>\S+) (?P<change>{CHANGE}))?"
 )
 
@@ -24,7 +24,9 @@ class Step(NamedTuple):
 
     - `deliver`: a message in transit arrives. `duplicate`: it arrives, and stays in transit.
     - `forge`: the Byzantine replica signs and sends a message that it has sent or received, with one field changed.
+    - `echo`: it signs a message that is in transit as its own, and sends that to the same receiver.
     - `corrupt`: from now on it makes that change in every message of that kind to that replica.
+    - `lead`: the replica leads the next turn whose leader no replica has looked up yet.
     - `fire`: the replica's earliest timer fires.
     - `restart`: the replica starts again from its store. `crash`: the same, but in the middle of its next event that
       sends a message, right after that message. `stop`: the replica is down for good.
@@ -52,7 +54,7 @@ class Step(NamedTuple):
     def parse(cls, text: str) -> Step:
         """Read a step as `str` writes it. Raises ValueError."""
         found = _STEP.fullmatch(text)
-        if found is None or (found["change"] and found["carry"] not in ("forge", "corrupt")):
+        if found is None or (found["change"] and found["carry"] not in ("echo", "forge", "corrupt")):
             raise ValueError(f'steps: "{text}" is no step; write e.g. "deliver vote from 0 to 1" or "fire 2"')
         if found["verb"]:
             return cls(found["verb"], int(found["replica"]))
