@@ -266,6 +266,8 @@ class Validity(Check):
         self._mempool = mempool
         self._proposed: dict[BlockId, tuple[Block, str]] = {}
         self._signed: set[BlockId] = set()
+        self._unsent: dict[ReplicaId, set[BlockId]] = {}
+        """The blocks that each replica has proposed, but perhaps only to itself."""
         self._known: dict[BlockId, Block] = {GENESIS.id: GENESIS}
 
     def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
@@ -285,6 +287,7 @@ class Validity(Check):
         elif not self._mempool.valid(block.payload, parent, now_ns):
             fault = "carries transactions that were not submitted by then or are already in its chain"
         self._proposed[block.id] = (block, fault)
+        self._unsent.setdefault(replica, set()).add(block.id)
         self._known[block.id] = block
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
@@ -295,6 +298,12 @@ class Validity(Check):
             # A replica may have proposed a block to itself alone. It signs for the block when it sends it to others
             # that have asked for it.
             self._signed.update(each.id for each in blocks if each.proposer == sender)
+        if unsent := self._unsent.get(sender):
+            unsent = self._unsent[sender] = {each for each in unsent if each not in self._signed}
+            if unsent and self._notary.check(envelope):
+                # The signed proposal may also travel inside another message, as in a timeout of MonadBFT.
+                carried = (statement.proposes() for signer, statement, _ in message.evidence() if signer == sender)
+                self._signed.update(each.id for each in carried if each is not None and each.id in unsent)
 
     def commits_alike(self, commits: int) -> None:
         self.seen += commits

@@ -247,3 +247,12 @@ def test_a_lead_step_gives_away_one_turn():
     run = Run(script("jolteon", ["lead 0", "deliver proposal from 1 to 2", *votes]))
     assert not run.play(run.script.steps).failed
     assert [run.leader(run.committee, view) for view in range(1, 6)] == [1, 2, 0, 0, 1]
+
+
+def test_a_proposal_that_leaves_its_leader_only_inside_a_timeout_is_valid():
+    run = Run(script("monadbft", [], byzantine=1, behaviours=("silent_leader",)))
+    trial = run.play([Step("fire", 1)])
+    (hidden,) = run.progress.old
+    (validity,) = (check for check in run.checks if check.name == "validity")
+    assert not trial.failed
+    assert hidden in validity._signed
