@@ -44,7 +44,7 @@ class Coding:
         """The sample sizes to report: `SAMPLES`, capped at the number of columns."""
         return tuple(dict.fromkeys(min(samples, self.columns) for samples in SAMPLES))
 
-    def to_spare(self, held: IntArray, left: int) -> int:
+    def tolerated_failures(self, held: IntArray, left: int) -> int:
         """Return how many holders can fail, in the worst case, without losing the block.
 
         `held`, int64[holder], counts each holder's columns. `left` is the total number of remaining columns.
@@ -52,7 +52,7 @@ class Coding:
         lost = np.cumsum(np.sort(held)[::-1])
         return int(np.searchsorted(lost, left - self.needed, side="right"))
 
-    def fooled(self, samples: int) -> float:
+    def false_accept_probability(self, samples: int) -> float:
         """Return the probability that all samples succeed although only `needed` - 1 columns are available."""
         return comb(self.needed - 1, samples) / comb(self.columns, samples)
 
@@ -75,7 +75,7 @@ def orbits_of(constellation: Constellation) -> tuple[IntArray, IntArray]:
     return found.astype(np.int64), orbit_of
 
 
-def holders(constellation: Constellation, columns: int) -> IntArray:
+def column_holders(constellation: Constellation, columns: int) -> IntArray:
     """Return the satellite that stores each column, int64[column], spread evenly over and within the planes.
 
     Satellites outside any plane are used only if there are no planes.
@@ -93,7 +93,7 @@ def holders(constellation: Constellation, columns: int) -> IntArray:
 def columns_left(world: World, coding: Coding, at_s: float) -> IntArray:
     """Return the holder of each column that is still available at `at_s`, omitting satellites in an outage."""
     assert world.constellation is not None, "satellites keep the data"
-    found = holders(world.constellation, coding.columns)
+    found = column_holders(world.constellation, coding.columns)
     now_ns = round(at_s * SECOND_NS)
     outages = [outage for outage in outages_of(world.scenario, world.episodes) if outage.active(now_ns)]
     struck = frozenset[str]().union(*(outage.endpoints for outage in outages))
@@ -113,7 +113,9 @@ def data_in_orbit(world: World, coding: Coding, at_s: float) -> dict[str, object
         "columns": coding.columns,
         "columns_left": len(left),
         "planes": len(orbits),
-        "data_survives": coding.to_spare(np.bincount(orbit[orbit != NOWHERE], minlength=len(orbits)), len(left)),
+        "data_survives": coding.tolerated_failures(
+            np.bincount(orbit[orbit != NOWHERE], minlength=len(orbits)), len(left)
+        ),
         "samples": sample_rows(coding, block_bytes),
         "clients": list(client_rows(world, coding, at_s)),
     }
@@ -126,7 +128,9 @@ def client_rows(world: World, coding: Coding, at_s: float) -> Iterator[dict[str,
     Samples are requested in parallel and share the client's downlink.
     """
     assert world.constellation is not None, "columns are kept by satellites"
-    places = [world.constellation.endpoints[satellite] for satellite in holders(world.constellation, coding.columns)]
+    places = [
+        world.constellation.endpoints[satellite] for satellite in column_holders(world.constellation, coding.columns)
+    ]
     clients = len(world.stations)
     if not clients:
         return
@@ -156,6 +160,10 @@ def _median_of_slowest_ms(taken_ns: FloatArray, samples: int) -> float | None:
 def sample_rows(coding: Coding, block_bytes: int) -> Sequence[dict[str, object]]:
     """Return a row per sample size: the probability of accepting an unavailable block, and the bytes downloaded."""
     return [
-        {"samples": samples, "fooled": coding.fooled(samples), "bytes": samples * coding.column_bytes(block_bytes)}
+        {
+            "samples": samples,
+            "fooled": coding.false_accept_probability(samples),
+            "bytes": samples * coding.column_bytes(block_bytes),
+        }
         for samples in coding.samples
     ]

@@ -13,9 +13,9 @@ from quorbit.world.build import World
 STEP_S: Final = 60.0
 """Preferred interval between counts. Long runs use a larger one."""
 ENOUGH_TIMES: Final = 30
-MOST_LOOKS: Final = 200_000
+MAX_SATELLITE_SAMPLES: Final = 200_000
 """Limit on satellites times sampled instants, unless that would leave fewer than `ENOUGH_TIMES` instants."""
-MOST_MEMBER_LOOKS: Final = 1_000_000
+MAX_REPLICA_SAMPLES: Final = 1_000_000
 """Limit on replicas times sampled instants. It is higher because short peaks can break a quorum: 700 replicas are
 sampled every `STEP_S` for a day."""
 MOST_MEMBER_TIMES: Final = 5_000
@@ -31,10 +31,10 @@ def condition_rows(world: World, at_s: float, until_s: float) -> Sequence[dict[s
         return []
     found = (constellation.endpoints.find(endpoint) for endpoint in world.plan.endpoints)
     members = np.array([satellite for satellite in found if satellite is not None], dtype=np.int64)
-    times_s = [at_s, *_times_s(until_s, min(MOST_MEMBER_TIMES, MOST_LOOKS // len(constellation)))]
+    times_s = [at_s, *_times_s(until_s, min(MOST_MEMBER_TIMES, MAX_SATELLITE_SAMPLES // len(constellation)))]
     counts = _count(constellation, members, times_s)
     # Replicas are few, so they can be sampled separately and more often than a large constellation.
-    finer_s = _times_s(until_s, min(MOST_MEMBER_TIMES, MOST_MEMBER_LOOKS // len(members))) if len(members) else []
+    finer_s = _times_s(until_s, min(MOST_MEMBER_TIMES, MAX_REPLICA_SAMPLES // len(members))) if len(members) else []
     finer = {}
     if len(finer_s) >= len(times_s):
         different, each = np.unique(members, return_inverse=True)  # several may share a satellite

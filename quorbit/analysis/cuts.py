@@ -18,7 +18,7 @@ MOST_EXACT: Final = 200
 """Largest number of domains for which the minimum cut is searched. Above it, only bounds are computed."""
 MOST_CONNECTED: Final = 1000
 """Largest number of relay nodes for which node connectivity is computed. A few thousand would take minutes."""
-MOST_STEPS: Final = 50
+SOLVER_NODE_LIMIT: Final = 50
 """Branch limit of the integer-programming solver. A time limit would give different results on different machines."""
 
 
@@ -36,7 +36,7 @@ class VotingGraph:
     votes: IntArray
     quorum: int
 
-    def together(self, down: BoolArray) -> BoolArray:
+    def largest_group(self, down: BoolArray) -> BoolArray:
         """Return a mask of the connected group with the most votes, after the nodes in the mask `down` have failed.
 
         A non-relaying node that is linked to several components can collect the votes of all of them as their leader.
@@ -70,7 +70,7 @@ class VotingGraph:
         found[reached[np.isin(reached[:, 1], most), 0]] = True
         return found & ~down
 
-    def in_play(self) -> BoolArray:
+    def relevant_nodes(self) -> BoolArray:
         """Return a mask of the nodes that matter for a cut: those joined to a quorum by any path, even through
         non-relays.
 
@@ -80,7 +80,7 @@ class VotingGraph:
         from scipy.sparse.csgraph import connected_components
 
         count = len(self.votes)
-        together = self.together(np.zeros(count, dtype=np.bool_))
+        together = self.largest_group(np.zeros(count, dtype=np.bool_))
         if int(self.votes[together].sum()) < self.quorum:
             return together
         joined = coo_array((np.ones(len(self.links)), tuple(self.links.T)), shape=(count, count))
@@ -128,7 +128,7 @@ class Cut:
     at_least: int
 
 
-def fullest(held: IntArray, wanted: int) -> tuple[int, ...] | None:
+def fewest_with_votes(held: IntArray, wanted: int) -> tuple[int, ...] | None:
     """Return the fewest domains whose votes, `held`, add up to at least `wanted`, or None if all together
     have fewer."""
     if wanted <= 0:
@@ -146,11 +146,11 @@ def smallest_cut(graph: VotingGraph, domain_of: IntArray, count: int) -> Cut | N
     """
     graph, domain_of = graph.merged(domain_of)
     # Ignore nodes that are already disconnected.
-    there = graph.in_play()
+    there = graph.relevant_nodes()
     graph, domain_of = graph.among(there), domain_of[there]
 
     def halts(domains: Collection[int]) -> bool:
-        left = graph.together(np.isin(domain_of, list(domains)))
+        left = graph.largest_group(np.isin(domain_of, list(domains)))
         return int(graph.votes[left].sum()) < graph.quorum
 
     if halts(()):
@@ -160,8 +160,8 @@ def smallest_cut(graph: VotingGraph, domain_of: IntArray, count: int) -> Cut | N
     held = np.zeros(count + 1, dtype=np.int64)
     np.add.at(held, domain_of, graph.votes)  # those in no domain come last
     # Upper bound: removing enough votes prevents a quorum, however well the rest is connected.
-    best = fullest(held[:count], int(graph.votes.sum()) - graph.quorum + 1) or tuple(range(count))
-    at_least = min(len(best), _connectivity(graph, domain_of))
+    best = fewest_with_votes(held[:count], int(graph.votes.sum()) - graph.quorum + 1) or tuple(range(count))
+    at_least = min(len(best), _connectivity_bound(graph, domain_of))
     if count > MOST_EXACT:
         return Cut(best, at_least)
     while at_least < min(3, len(best)):
@@ -170,7 +170,7 @@ def smallest_cut(graph: VotingGraph, domain_of: IntArray, count: int) -> Cut | N
             return Cut(found, at_least)
         at_least += 1
     if at_least < len(best):
-        better, needed = _programme(graph, domain_of, count)
+        better, needed = _solve_cut_milp(graph, domain_of, count)
         if better is not None and not halts(better):  # a station is linked to both sides
             failing = set(best) | set(better)
             for domain in sorted(failing, key=set(better).__contains__):
@@ -182,7 +182,7 @@ def smallest_cut(graph: VotingGraph, domain_of: IntArray, count: int) -> Cut | N
     return Cut(best, at_least)
 
 
-def _connectivity(graph: VotingGraph, domain_of: IntArray) -> int:
+def _connectivity_bound(graph: VotingGraph, domain_of: IntArray) -> int:
     """Return a lower bound on the domains in a cut that disconnects the voters, as opposed to removing their votes."""
     import networkx as nx
 
@@ -197,7 +197,7 @@ def _connectivity(graph: VotingGraph, domain_of: IntArray) -> int:
     return max(1, -(-min(needed, default=1) // in_one))
 
 
-def _programme(graph: VotingGraph, domain_of: IntArray, count: int) -> tuple[tuple[int, ...] | None, int]:
+def _solve_cut_milp(graph: VotingGraph, domain_of: IntArray, count: int) -> tuple[tuple[int, ...] | None, int]:
     """Solve the minimum cut as an integer programme. Returns the best cut found, or None, and a lower bound on its
     size.
 
@@ -242,7 +242,7 @@ def _programme(graph: VotingGraph, domain_of: IntArray, count: int) -> tuple[tup
         integrality=np.ones(unknowns, dtype=np.int64),
         bounds=Bounds(0, most),
         constraints=rules,
-        options={"node_limit": MOST_STEPS},
+        options={"node_limit": SOLVER_NODE_LIMIT},
     )
     domains = None if found.x is None else tuple(np.flatnonzero(found.x[:count] > 0.5).tolist())
     return domains, 0 if found.mip_dual_bound is None else int(np.ceil(found.mip_dual_bound - 1e-6))

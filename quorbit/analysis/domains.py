@@ -13,7 +13,7 @@ from typing import Final
 import numpy as np
 
 from quorbit.analysis.coded_data import Coding, columns_left, orbits_of
-from quorbit.analysis.cuts import Cut, VotingGraph, fullest, smallest_cut
+from quorbit.analysis.cuts import Cut, VotingGraph, fewest_with_votes, smallest_cut
 from quorbit.analysis.survey import Steps, unwatched
 from quorbit.consensus.replica import Lottery
 from quorbit.consensus.types import Committee
@@ -36,7 +36,7 @@ from quorbit.world.run_settings import committee_of
 SLAB_KM: Final = 50.0
 """Thickness of an altitude domain, measured up from its lowest plane. Shells in SpaceX's filing for data centres
 (SAT-LOA-20260108-00016) are up to this thick."""
-MOST_LOOKS: Final = 200
+MAX_CHANGES_CHECKED: Final = 200
 """Maximum number of network changes at which a cut is checked for still stopping the chain."""
 
 
@@ -57,7 +57,7 @@ class Domains:
         """Return the fault targets that select the given domains."""
         return [name for domain in domains for name in self.targets[domain]]
 
-    def of_places(self, plan: OrbitDelays) -> IntArray:
+    def of_nodes(self, plan: OrbitDelays) -> IntArray:
         """Return the domain of each routing node of `plan`, int64[node]."""
         on_ground = islice(plan.node_names, len(self.satellites), None)
         stations = [self.stations.get(name.partition("/")[2], NOWHERE) for name in on_ground]
@@ -82,7 +82,7 @@ def _altitudes(plan: OrbitDelays, scenario: Scenario) -> Domains:
         if altitude_km[orbit] >= lowest_km + SLAB_KM:
             slabs, lowest_km = slabs + 1, altitude_km[orbit]
         slab_of[orbit] = slabs - 1
-    targets = [_in_short(constellation, orbits, slab_of == slab) for slab in range(slabs)]
+    targets = [_plane_targets(constellation, orbits, slab_of == slab) for slab in range(slabs)]
     return Domains(targets, np.append(slab_of, NOWHERE)[orbit_of])  # NOWHERE (-1) indexes the appended entry
 
 
@@ -97,7 +97,7 @@ def _altitudes_km(constellation: Constellation) -> FloatArray:
     return np.concatenate(found)
 
 
-def _in_short(constellation: Constellation, orbits: IntArray, chosen: BoolArray) -> tuple[str, ...]:
+def _plane_targets(constellation: Constellation, orbits: IntArray, chosen: BoolArray) -> tuple[str, ...]:
     """Return fault targets for the `chosen` planes. A shell whose planes are all chosen gets the single target
     shell/NAME."""
     names: list[str] = []
@@ -117,7 +117,7 @@ def _shells(plan: OrbitDelays, scenario: Scenario) -> Domains:
 
 def _operators(plan: OrbitDelays, scenario: Scenario) -> Domains:
     """Group shells and stations into one domain per operator. Those without an operator share one domain."""
-    stations = _speaking(plan, scenario)
+    stations = _active_stations(plan, scenario)
     names = {f"shell/{table.name}": table.operator for table in scenario.shell}
     names |= {f"gs/{table.name}": table.operator for table in stations}
     number = {operator: place for place, operator in enumerate(dict.fromkeys(names.values()))}
@@ -130,12 +130,12 @@ def _operators(plan: OrbitDelays, scenario: Scenario) -> Domains:
 
 
 def _stations(plan: OrbitDelays, scenario: Scenario) -> Domains:
-    names = [table.name for table in _speaking(plan, scenario)]
+    names = [table.name for table in _active_stations(plan, scenario)]
     nowhere = np.full(len(plan.topology.constellation), NOWHERE, dtype=np.int64)
     return Domains([(f"gs/{name}",) for name in names], nowhere, {name: place for place, name in enumerate(names)})
 
 
-def _speaking(plan: OrbitDelays, scenario: Scenario) -> list[GroundStationTable]:
+def _active_stations(plan: OrbitDelays, scenario: Scenario) -> list[GroundStationTable]:
     """Return the ground stations that host replicas or relay traffic."""
     speaking = {station.name for station in plan.topology.stations}
     return [table for table in scenario.ground_station if table.name in speaking]
@@ -175,7 +175,7 @@ def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatch
     committee = committee_of(world, protocol)
     mined = isinstance(protocol.facts.shape, Lottery)
     graph = voting_graph(world.network, _votes(world, committee, at_s), committee.quorum, at_s)
-    speaking = np.where(graph.in_play(), graph.votes, 0)
+    speaking = np.where(graph.relevant_nodes(), graph.votes, 0)
     columns = columns_left(world, coding, at_s)
     rows: list[dict[str, object]] = []
     for name in each(list(DOMAINS), "looking for cuts"):
@@ -183,9 +183,9 @@ def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatch
         count = len(domains.targets)
         if not count:
             continue
-        domain_of = domains.of_places(plan)
+        domain_of = domains.of_nodes(plan)
         to_spare = int(speaking.sum()) - committee.quorum
-        third = None if mined else fullest(_held(domain_of, count, speaking), to_spare + 1)
+        third = None if mined else fewest_with_votes(_sum_by_domain(domain_of, count, speaking), to_spare + 1)
         cut = None if mined else smallest_cut(graph, domain_of, count)
         until_s = None if cut is None else _halted_until_s(world, committee, np.isin(domain_of, cut.domains), at_s)
         if cut is not None and until_s == at_s:
@@ -200,7 +200,9 @@ def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatch
                 "cut_at_most": None if cut is None else len(cut.domains),
                 "cut": [] if cut is None else domains.named(cut.domains),
                 "cut_until_s": until_s,
-                "data_survives": coding.to_spare(_held(domains.satellites[columns], count), len(columns)),
+                "data_survives": coding.tolerated_failures(
+                    _sum_by_domain(domains.satellites[columns], count), len(columns)
+                ),
             }
         )
     return rows
@@ -244,15 +246,15 @@ def _halted_until_s(world: World, committee: Committee, down: BoolArray, at_s: f
     end_ns = round(scenario.duration_s * SECOND_NS)
     back_ns = {each.window.end_ns for each in chain.from_iterable(_stops(world)) if each.window.end_ns is not None}
     changes_ns = sorted(time_ns for time_ns in without.connectivity_changes_ns() | back_ns if at_ns < time_ns < end_ns)
-    for time_ns in (at_ns, *changes_ns[:MOST_LOOKS]):
+    for time_ns in (at_ns, *changes_ns[:MAX_CHANGES_CHECKED]):
         time_s = time_ns / SECOND_NS
         left = voting_graph(without, _votes(world, committee, time_s), committee.quorum, time_s)
-        if int(left.votes[left.together(down)].sum()) >= left.quorum:
+        if int(left.votes[left.largest_group(down)].sum()) >= left.quorum:
             return time_s
     return None
 
 
-def _held(domain_of: IntArray, count: int, amount: IntArray | int = 1) -> IntArray:
+def _sum_by_domain(domain_of: IntArray, count: int, amount: IntArray | int = 1) -> IntArray:
     """Sum a per-item `amount` by domain, int64[count]. Items in no domain are ignored."""
     held = np.zeros(count + 1, dtype=np.int64)
     np.add.at(held, domain_of, amount)  # those in no domain come last

@@ -37,7 +37,7 @@ def link_graph(topology: Topology, at_s: float, links: Links | None = None) -> n
     satellites = topology.constellation.endpoints
     stations = [f"gs/{station.name}" for station in topology.stations]
     graph = nx.Graph(at_s=at_s)
-    graph.add_nodes_from(_flying(topology.constellation, at_s), kind="satellite")
+    graph.add_nodes_from(_satellite_nodes(topology.constellation, at_s), kind="satellite")
     for endpoint, station in zip(stations, topology.stations, strict=True):
         graph.add_node(endpoint, **station_place(station), kind="station")
     access_ns = np.rint([station.access_delay_ms * MILLISECOND_NS for station in topology.stations]).astype(np.int64)
@@ -54,7 +54,7 @@ def link_graph(topology: Topology, at_s: float, links: Links | None = None) -> n
     return graph
 
 
-def _flying(constellation: Constellation, at_s: float) -> Iterator[tuple[str, dict[str, float | str]]]:
+def _satellite_nodes(constellation: Constellation, at_s: float) -> Iterator[tuple[str, dict[str, float | str]]]:
     """Yield (endpoint, node attributes) for each satellite that has a position at `at_s`."""
     position_km = constellation.positions_itrs_km(at_s).T
     time = constellation.epoch.skyfield_time(at_s)

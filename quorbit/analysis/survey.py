@@ -143,17 +143,17 @@ def _route_row(snapshot: Snapshot, at_s: float) -> dict[str, object]:
         "at_s": at_s,
         "routes": int(found.sum()),
         "missing": int(apart.sum() - found.sum()),
-        "min_ms": _rank_ms(delay_ns, 0.0),
+        "min_ms": _quantile_ms(delay_ns, 0.0),
         "mean_ms": float(delay_ns.mean()) / 1e6 if len(delay_ns) else None,
-        "p50_ms": _rank_ms(delay_ns, 0.5),
-        "p90_ms": _rank_ms(delay_ns, 0.9),
-        "max_ms": _rank_ms(delay_ns, 1.0),
+        "p50_ms": _quantile_ms(delay_ns, 0.5),
+        "p90_ms": _quantile_ms(delay_ns, 0.9),
+        "max_ms": _quantile_ms(delay_ns, 1.0),
         "mean_hops": float(hops.mean()) if len(hops) else None,
         "max_hops": int(hops.max()) if len(hops) else None,
     }
 
 
-def _rank_ms(ascending_ns: IntArray, share: float) -> float | None:
+def _quantile_ms(ascending_ns: IntArray, share: float) -> float | None:
     """Return the nearest-rank quantile `share` of sorted delays, in ms, or None if there are none."""
     if not len(ascending_ns):
         return None
@@ -185,7 +185,7 @@ def route_histories(
     plan: DelayMap, pairs: Sequence[tuple[int, int]], until_ns: int, each: Steps = unwatched
 ) -> list[RouteHistory]:
     """Compute the route statistics up to `until_ns` for each pair of indices into `plan.endpoints`."""
-    times_ns = [0, *_read_ns(plan, until_ns)]
+    times_ns = [0, *_sample_times_ns(plan, until_ns)]
     sources, targets = np.array(pairs, dtype=np.int64).T
     delays_ns = np.empty((len(times_ns), len(pairs)), dtype=np.int64)
     paths: list[list[tuple[str, ...]]] = [[] for _ in pairs]
@@ -204,7 +204,7 @@ def route_histories(
     ]
 
 
-def _read_ns(plan: DelayMap, until_ns: int) -> list[int]:
+def _sample_times_ns(plan: DelayMap, until_ns: int) -> list[int]:
     """Return the times in (0, `until_ns`] at which routes are sampled, ascending."""
     changes_ns = plan.changes_ns(until_ns)
     if len(changes_ns) <= MOST_READ:

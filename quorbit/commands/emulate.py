@@ -82,7 +82,7 @@ def _emulate_programs(
     from quorbit.emulate.emulation import Emulation
     from quorbit.emulate.isolation import IsolationError
     from quorbit.emulate.requirements import check_for_emulation
-    from quorbit.emulate.running import TakenError, check_folder
+    from quorbit.emulate.running import FolderError, check_folder
     from quorbit.launch.launcher import Interruption
     from quorbit.world.build import build_world
 
@@ -91,7 +91,7 @@ def _emulate_programs(
     check_writable(folder, "--out")
     try:
         check_folder(folder)
-    except TakenError as error:
+    except FolderError as error:
         raise typer.BadParameter(str(error), param_hint="--out") from None
     with ProgressLine("building the network") as line:
         world = build_world(scenario, line.begin)
@@ -110,12 +110,12 @@ def _emulate_programs(
     with Interruption() as interruption:
         try:
             result = emulation.run(lambda: interruption.requested, partial(_store, folder, running=True))
-        except (IsolationError, TakenError) as error:
+        except (IsolationError, FolderError) as error:
             print(error, file=sys.stderr)
             return MISTAKE
         _store(folder, result)
     warn(warning for warning in result.warnings if warning not in world.warnings)
-    return _tell(result, folder, as_json)
+    return _print_result(result, folder, as_json)
 
 
 def _store(folder: Path, result: "EmulationResult", *, running: bool = False) -> None:
@@ -123,7 +123,7 @@ def _store(folder: Path, result: "EmulationResult", *, running: bool = False) ->
         result.write(folder, running=running)
 
 
-def _tell(result: "EmulationResult", folder: Path, as_json: bool) -> int:
+def _print_result(result: "EmulationResult", folder: Path, as_json: bool) -> int:
     """Print a result; returns the exit code."""
     if as_json:
         print_json(result.to_dict())

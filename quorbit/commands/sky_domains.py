@@ -42,7 +42,7 @@ def show_domains(
             except ValueError as error:
                 raise typer.BadParameter(str(error), param_hint="--domains") from None
             for row in found["domains"]:
-                row["run"] = _halting(world, row, at_s, again) if row["cut"] else None
+                row["run"] = _command_with_cut(world, row, at_s, again) if row["cut"] else None
             if span_ns := world.network.connectivity_span_ns:
                 found["assumes"] = _BY_CONTACTS.format(hours=span_ns / 3600e9, at=number(at_s))
         if data is not None:
@@ -91,7 +91,7 @@ def _coding_of(written: str | None) -> Coding:
     return coding
 
 
-def _halting(world: World, row: Mapping[str, Any], at_s: float, again: Sequence[object]) -> str:
+def _command_with_cut(world: World, row: Mapping[str, Any], at_s: float, again: Sequence[object]) -> str:
     """Return the command line that runs the scenario with an extra outage of the domains in `row`'s cut."""
     targets = ", ".join(json.dumps(name, ensure_ascii=False) for name in row["cut"])
     window_s = ", ".join(f"{time_s:.12g}" for time_s in (at_s, row["cut_until_s"]) if time_s is not None)

@@ -10,7 +10,7 @@ from rich.text import Text
 from quorbit.report.digits import NAMED, counted, rate
 from quorbit.time_units import length_text
 
-_WORDS: Final = {
+_LABELS: Final = {
     "until_s": "counted over, s",
     "choices": "link updates",
     "per_station_per_minute": "handovers per station and minute",
@@ -41,13 +41,13 @@ def sky_tables(found: Mapping[str, Any]) -> Group:
         else:
             parts += ["", _values_table(key, rows[0]) if key == "handovers" else _rows_table(key, rows)]
     if "contacts" in found:
-        parts += ["", Text(_waits(found["contacts"]))]
+        parts += ["", Text(_describe_contacts(found["contacts"]))]
     elif rows := found["routes"]:
-        parts += ["", _rows_table(f"routes between {_who(found)}, delays in ms", rows, told="ms")]
+        parts += ["", _rows_table(f"routes between {_who(found)}, delays in ms", rows, title_unit="ms")]
     return Group(*parts)
 
 
-def _waits(contacts: Mapping[str, Any]) -> str:
+def _describe_contacts(contacts: Mapping[str, Any]) -> str:
     """Describe a store-and-forward network in sentences: its contacts, the longest wait and the derived timeouts."""
     times = {
         "Δ is {}": contacts["delta_s"],
@@ -91,13 +91,13 @@ def _stations_table(rows: Sequence[Mapping[str, Any]]) -> Table:
 
 def route_tables(found: Mapping[str, Any]) -> Group:
     """Build a table of the route over time for each pair of endpoints, followed by a summary sentence."""
-    ways: dict[str, list[dict[str, object]]] = {}
+    routes: dict[str, list[dict[str, object]]] = {}
     for delay in found["delays"]:
-        ways.setdefault(f"{delay['source']} to {delay['target']}", []).append(_way(delay))
+        routes.setdefault(f"{delay['source']} to {delay['target']}", []).append(_route_row(delay))
     parts: list[RenderableType] = []
     for history in found["between"]:
         title = f"{history['source']} to {history['target']}"
-        parts += [_rows_table(title, ways[title]), Text(_sentence(history)), ""]
+        parts += [_rows_table(title, routes[title]), Text(_describe_route_history(history)), ""]
     longest_s = found.get("longest_wait_s", 0)
     if longest_s is not None and longest_s <= 1:  # there is always a route
         return Group(*parts[:-1])
@@ -105,7 +105,7 @@ def route_tables(found: Mapping[str, Any]) -> Group:
     return Group(*parts, Text(f"Messages that wait for contacts {there}."))
 
 
-def _way(delay: Mapping[str, Any]) -> dict[str, object]:
+def _route_row(delay: Mapping[str, Any]) -> dict[str, object]:
     return {key: delay[key] for key in ("at_s", "one_way_ms", "hops")} | {"through": _through(delay)}
 
 
@@ -117,7 +117,7 @@ def _through(delay: Mapping[str, Any]) -> str:
     return " … ".join(dict.fromkeys((between[0], between[-1]))) if between else ""
 
 
-def _sentence(history: Mapping[str, Any]) -> str:
+def _describe_route_history(history: Mapping[str, Any]) -> str:
     span = f"From 0 to {_cell('until_s', history['until_s'])} s"
     if history["min_ms"] is None:
         return f"{span}: no route."
@@ -227,16 +227,16 @@ def _values_table(title: str, values: Mapping[str, object]) -> Table:
     table.add_column()
     table.add_column(justify="right" if title else "left")
     for key, value in values.items():
-        table.add_row(_words(key), _cell(key, value))
+        table.add_row(_heading(key), _cell(key, value))
     return table
 
 
-def _rows_table(title: str, rows: Sequence[Mapping[str, object]], told: str = "") -> Table:
-    """Build a table with a column per key of `rows`. `told` is a unit that the title states, so that headings
+def _rows_table(title: str, rows: Sequence[Mapping[str, object]], title_unit: str = "") -> Table:
+    """Build a table with a column per key of `rows`. `title_unit` is a unit that the title states, so that headings
     omit it."""
     table = Table(title=title or None, title_justify="left", box=None, pad_edge=False)
     for column, value in rows[0].items():
-        words = _words(column).removesuffix(f", {told}")
+        words = _heading(column).removesuffix(f", {title_unit}")
         table.add_column(
             words,
             justify="left" if isinstance(value, str) else "right",
@@ -248,10 +248,10 @@ def _rows_table(title: str, rows: Sequence[Mapping[str, object]], told: str = ""
     return table
 
 
-def _words(key: str) -> str:
+def _heading(key: str) -> str:
     """Convert a result key to a heading, such as `max_km` to `max, km`."""
     words, _, unit = key.rpartition("_")
-    return _WORDS.get(key) or (f"{words}, {unit}" if unit in _UNITS else key).replace("_", " ")
+    return _LABELS.get(key) or (f"{words}, {unit}" if unit in _UNITS else key).replace("_", " ")
 
 
 def _cell(key: str, value: object) -> str:

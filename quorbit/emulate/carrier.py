@@ -71,7 +71,7 @@ class Packet(NamedTuple):
     """Upper bound on the time that the packet waited at its device before it was read."""
 
 
-class Carrier:
+class PacketForwarder:
     """The event loop that forwards packets between the members' devices. It can also watch other file descriptors."""
 
     def __init__(self, clock: VirtualClock, transport: Forwarding, addresses: Sequence[bytes]) -> None:
@@ -80,7 +80,7 @@ class Carrier:
         self._transport = transport
         self._members = {address: member for member, address in enumerate(addresses)}
         self._devices: list[int | None] = [None] * len(addresses)
-        self._actions = [self._handing_to(member) for member in range(len(addresses))]
+        self._actions = [self._make_delivery(member) for member in range(len(addresses))]
         self._poll = select.epoll()
         self._readers: dict[int, Callable[[], object]] = {}
         self._began_ns = time.monotonic_ns()
@@ -101,7 +101,7 @@ class Carrier:
         """Schedule `action(parcel, due_ns)` on the emulation's clock."""
         self._clock.at(due_ns, action, parcel)
 
-    def begin_anew(self, clock: VirtualClock, transport: Forwarding) -> None:
+    def restart_time(self, clock: VirtualClock, transport: Forwarding) -> None:
         """Restart at time 0 with another clock and transport. Packets in flight are delivered at once, and counters are
         reset."""
         while self._clock.next_ns is not None:
@@ -122,7 +122,7 @@ class Carrier:
     def attach(self, member: int, device: int) -> None:
         """Start forwarding the packets of `member`, whose TUN device is the file descriptor `device`."""
         self._devices[member] = device
-        self.watch(device, lambda: self._take(member, device))
+        self.watch(device, lambda: self._read_packets(member, device))
 
     def detach(self, member: int) -> None:
         """Close a member's device, and drop packets to it until it is attached again."""
@@ -171,7 +171,7 @@ class Carrier:
             overslept_ns = min(self.now_ns - begin_ns - wait_ns, _MOST_OVERSLEPT_NS)
             self._overslept_ns += (overslept_ns - self._overslept_ns) / 16
 
-    def _take(self, source: int, device: int) -> None:
+    def _read_packets(self, source: int, device: int) -> None:
         """Read up to `_BURST` packets from a member's device, and pass them to the transport."""
         for _ in range(_BURST):
             try:
@@ -188,7 +188,7 @@ class Carrier:
             if due_ns < 0 and due_ns != UNDER_WAY:
                 self.account.lost[Drop(due_ns).name.lower()] += count
 
-    def _handing_to(self, target: int) -> Callable[[Packet, int], None]:
+    def _make_delivery(self, target: int) -> Callable[[Packet, int], None]:
         devices = self._devices
 
         def hand_over(packet: Packet, due_ns: int) -> None:

@@ -18,11 +18,11 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from quorbit.emulate.carrier import Carrier
+from quorbit.emulate.carrier import PacketForwarder
 from quorbit.emulate.emulation_result import RUNNING_FILE, EmulationResult, PairTraffic, ProgramReport
 from quorbit.emulate.event_times import event_rows, event_times, event_ways, log_events_table, unmatched_events
 from quorbit.emulate.isolation import IsolatedMember, MemberNetwork, StartedProgram
-from quorbit.emulate.log_events import Began
+from quorbit.emulate.log_events import RunStart
 from quorbit.emulate.packet_account import PacketAccount
 from quorbit.emulate.packet_network import packet_network_of, still_transport_of
 from quorbit.emulate.placeholders import PREFIX_BITS, places_in, started_at
@@ -83,13 +83,13 @@ class Emulation:
             transport = still_transport_of(world, clock)
         self._places = places_in(world, folder)
         addresses = [place.address for place in self._places]
-        self._carrier = Carrier(clock, transport, [address.packed for address in addresses])
+        self._forwarder = PacketForwarder(clock, transport, [address.packed for address in addresses])
         self._members = [
             _Member(MemberNetwork(str(address), PREFIX_BITS, MTU_BYTES, QUEUE_PACKETS, self._network.whole))
             for address in addresses
         ]
-        self._logs = ProgramLogs(folder / "logs", world.scenario.program, self._carrier.watch)
-        self._began = Began(0, 0.0, 0)
+        self._logs = ProgramLogs(folder / "logs", world.scenario.program, self._forwarder.watch)
+        self._began = RunStart(0, 0.0, 0)
         self._ready_s: float | None = None
         self._reports: dict[tuple[int, str], ProgramReport] = {}
         self._killed: list[IsolatedMember] = []
@@ -123,11 +123,11 @@ class Emulation:
             for number, member in enumerate(self._members):
                 self._watch(number, member)
                 while member.isolated is not None and not member.isolated.pid:
-                    self._hear(number)
+                    self._handle_message(number)
             with no_collection():
-                cpu_s, stopped_early = self._carry(interrupted)
-                lasted_ns = min(self._carrier.now_ns, self._end_ns)
-                account = deepcopy(self._carrier.account)  # exclude the traffic during shutdown
+                cpu_s, stopped_early = self._forward_until_end(interrupted)
+                lasted_ns = min(self._forwarder.now_ns, self._end_ns)
+                account = deepcopy(self._forwarder.account)  # exclude the traffic during shutdown
                 for key, report in self._reports.items():
                     self._reports[key] = replace(report, printed=self._logs.last_line(*key))
                 self._stop()
@@ -137,7 +137,7 @@ class Emulation:
                 if member.isolated is not None:
                     member.isolated.kill()
                     self._killed.append(member.isolated)
-            self._carrier.close()
+            self._forwarder.close()
             self._logs.close()
             for isolated in self._killed:
                 isolated.wait()
@@ -148,7 +148,7 @@ class Emulation:
             place.folder.mkdir(parents=True)
         (self._folder / "logs").mkdir()
 
-    def _carry(self, interrupted: Callable[[], bool]) -> tuple[float, bool]:
+    def _forward_until_end(self, interrupted: Callable[[], bool]) -> tuple[float, bool]:
         """Start the programs and forward packets until the end. Returns the CPU time used, and whether it was
         interrupted."""
         clock = self._clock
@@ -159,28 +159,28 @@ class Emulation:
                     clock.at(end_ns, self._restart, number)
         clock.at(SECOND_NS, self._end_window)
         clock.at(self._end_ns, self._finish)
-        self._tell_running()
-        _hurry()
-        self._carrier.begin()
-        self._began = Began.now(int(time.time()))
+        self._write_running_file()
+        _raise_priority()
+        self._forwarder.begin()
+        self._began = RunStart.now(int(time.time()))
         self._start_programs(0)
         if self._world.scenario.times_from == "ready":
             self._wait_until_ready(interrupted)
         cpu_s = time.process_time()
-        self._carrier.run(lambda: self._over or interrupted())
-        self._carrier.account.end_window(self._carrier.now_ns)
+        self._forwarder.run(lambda: self._over or interrupted())
+        self._forwarder.account.end_window(self._forwarder.now_ns)
         return time.process_time() - cpu_s, not self._over
 
     def _wait_until_ready(self, interrupted: Callable[[], bool]) -> None:
         """Wait until all programs are ready, then reset the time to 0. On timeout the run ends."""
-        self._carrier.at(seconds(READY_WITHIN_S), self._give_up)
-        self._carrier.run(lambda: self._ready_s is not None or self._over or interrupted())
-        if self._over and not self._silent():  # the last program has ended since it was ready
-            self._ready_s = round(self._carrier.now_ns / 1e9, 3)
+        self._forwarder.at(seconds(READY_WITHIN_S), self._give_up)
+        self._forwarder.run(lambda: self._ready_s is not None or self._over or interrupted())
+        if self._over and not self._members_not_ready():  # the last program has ended since it was ready
+            self._ready_s = round(self._forwarder.now_ns / 1e9, 3)
         if self._ready_s is None:
             return
-        self._carrier.begin_anew(self._clock, self._network.transport)
-        self._began = Began.now(self._began.start_s)
+        self._forwarder.restart_time(self._clock, self._network.transport)
+        self._began = RunStart.now(self._began.start_s)
         for key, report in self._reports.items():
             if report.ended_s is not None:
                 self._reports[key] = replace(report, ended_s=round(report.ended_s - self._ready_s, 3))
@@ -201,9 +201,9 @@ class Emulation:
             )
             if member.isolated is not None:
                 self._start(number, started)
-        self._go_on(table, self._carrier.now_ns)
+        self._start_next_when_ready(table, self._forwarder.now_ns)
 
-    def _go_on(self, table: int, now_ns: int) -> None:
+    def _start_next_when_ready(self, table: int, now_ns: int) -> None:
         """Start the next `[[program]]` once the one with the index `table` is ready. End the run if all programs have
         exited."""
         programs = self._world.scenario.program
@@ -211,7 +211,7 @@ class Emulation:
             return
         if self._not_ready(programs[table]):
             self._over |= self._all_ended()
-            self._carrier.at(now_ns + READY_INTERVAL_NS, self._go_on, table)
+            self._forwarder.at(now_ns + READY_INTERVAL_NS, self._start_next_when_ready, table)
         elif table + 1 < len(programs):
             self._start_programs(table + 1)
         else:
@@ -220,7 +220,7 @@ class Emulation:
     def _give_up(self, _: object, now_ns: int) -> None:
         self._over |= self._ready_s is None
 
-    def _silent(self) -> list[int]:
+    def _members_not_ready(self) -> list[int]:
         """Return the members at which the most recently started program is not ready yet."""
         return self._not_ready(self._world.scenario.program[self._tables_started - 1])
 
@@ -249,8 +249,8 @@ class Emulation:
     def _take_down(self, number: int) -> None:
         member = self._members[number]
         assert member.isolated is not None, "it is up"
-        self._carrier.detach(number)
-        self._carrier.forget(member.isolated.socket.fileno())
+        self._forwarder.detach(number)
+        self._forwarder.forget(member.isolated.socket.fileno())
         member.isolated.kill()
         self._killed.append(member.isolated)
         member.isolated = None
@@ -263,7 +263,7 @@ class Emulation:
         self._watch(number, member)
 
     def _end_window(self, _: object, now_ns: int) -> None:
-        self._carrier.account.end_window(now_ns)
+        self._forwarder.account.end_window(now_ns)
         self._clock.at(now_ns + SECOND_NS, self._end_window)
 
     def _finish(self, _: object, now_ns: int) -> None:
@@ -273,17 +273,17 @@ class Emulation:
 
     def _watch(self, number: int, member: _Member) -> None:
         assert member.isolated is not None, "it has just been started"
-        self._carrier.watch(member.isolated.socket.fileno(), partial(self._hear, number))
+        self._forwarder.watch(member.isolated.socket.fileno(), partial(self._handle_message, number))
 
-    def _hear(self, number: int) -> None:
+    def _handle_message(self, number: int) -> None:
         member = self._members[number]
         assert member.isolated is not None, "nobody listens to those who are down"
-        news, device = member.isolated.hear()
+        news, device = member.isolated.receive()
         if device is not None:
-            self._carrier.attach(number, device)
+            self._forwarder.attach(number, device)
             for program in member.programs:
                 self._start(number, program)
-            self._tell_running()
+            self._write_running_file()
         elif "ended" in news:
             self._note_end(number, news["ended"], news["code"], news["cpu_s"])
         elif "worked" in news:
@@ -298,13 +298,13 @@ class Emulation:
         """Record that a program has exited by itself. The run ends when all programs have."""
         if self._stopping:
             return
-        ended_s = round(self._carrier.now_ns / 1e9, 3)
+        ended_s = round(self._forwarder.now_ns / 1e9, 3)
         self._reports[number, name] = replace(
             self._reports[number, name], exit_code=code, ended_s=ended_s, cpu_s=round(cpu_s, 2)
         )
         self._over |= self._tables_started == len(self._world.scenario.program) and self._all_ended()
 
-    def _tell_running(self) -> None:
+    def _write_running_file(self) -> None:
         """Write `running.json`, which lists the members that are up, for `quorbit emulate --enter`."""
         up = [(own, member.isolated) for own, member in zip(self._places, self._members, strict=True)]
         entries = [
@@ -322,13 +322,13 @@ class Emulation:
         for member in self._members:
             if member.isolated is not None:
                 member.isolated.stop(GRACE_S)
-        latest_ns = self._carrier.now_ns + round((GRACE_S + 1) * SECOND_NS)
-        self._carrier.run(lambda: not any(m.isolated for m in self._members) or self._carrier.now_ns > latest_ns)
+        latest_ns = self._forwarder.now_ns + round((GRACE_S + 1) * SECOND_NS)
+        self._forwarder.run(lambda: not any(m.isolated for m in self._members) or self._forwarder.now_ns > latest_ns)
 
     def _result(self, cpu_s: float, lasted_ns: int, partial: bool, account: PacketAccount) -> EmulationResult:
         scenario, network = self._world.scenario, self._network
         account.miss(self._overflowed)
-        carried = self._carried(account, lasted_ns)
+        carried = self._link_usage(account, lasted_ns)
         lateness_ms = LatenessPercentiles(
             p50=account.lateness_ns(0.5) / 1e6, p99=account.lateness_ns(0.99) / 1e6, max=account.lateness_ns(1.0) / 1e6
         )
@@ -379,11 +379,11 @@ class Emulation:
             if self._ready_s is not None or self._world.scenario.times_from == "start":
                 return None
             names = "the run never began"
-        if silent := self._silent():
-            return f'{names}: {waited_for.title} did not print "{waited_for.ready}" at {_members(silent)}'
+        if silent := self._members_not_ready():
+            return f'{names}: {waited_for.title} did not print "{waited_for.ready}" at {_format_members(silent)}'
         return f"{names}: the run was over when {waited_for.title} was ready"
 
-    def _carried(self, account: PacketAccount, lasted_ns: int) -> NetworkUsage:
+    def _link_usage(self, account: PacketAccount, lasted_ns: int) -> NetworkUsage:
         """Return the traffic statistics of the links."""
         if self._network.fabric is not None:
             return fabric_usage(self._network.fabric, lasted_ns)
@@ -417,7 +417,7 @@ def invalid_because(p99_ms: float, budget_ms: float) -> str | None:
     )
 
 
-def _members(numbers: Sequence[int]) -> str:
+def _format_members(numbers: Sequence[int]) -> str:
     """Format member numbers for a message: "member 3", "members 0 and 1", "members 0, 1, 2 and 61 others"."""
     words = [str(number) for number in numbers]
     if len(words) > 4:
@@ -425,7 +425,7 @@ def _members(numbers: Sequence[int]) -> str:
     return f"members {', '.join(words[:-1])} and {words[-1]}" if words[1:] else f"member {words[0]}"
 
 
-def _hurry() -> None:
+def _raise_priority() -> None:
     """Give this process real-time scheduling priority, if permitted. Child processes do not inherit it."""
     with suppress(OSError):
         os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(1))

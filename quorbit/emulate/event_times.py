@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 import msgspec
 import numpy as np
 
-from quorbit.emulate.log_events import ToldEvent
+from quorbit.emulate.log_events import LoggedEvent
 from quorbit.measure.report_part import ReportPart, Unit
 from quorbit.measure.statistics import MS, Summary, summary
 from quorbit.network.arrays import UNREACHABLE
@@ -97,12 +97,12 @@ def rows_in(table: Table) -> list[EventRow]:
     return [EventRow(**row) for row in table.to_pylist()]
 
 
-def event_rows(told: Iterable[ToldEvent], until_ns: int) -> list[EventRow]:
+def event_rows(logged: Iterable[LoggedEvent], until_ns: int) -> list[EventRow]:
     """Return the first occurrence of each (event, key, member) up to `until_ns`, in time order.
 
     Keys that first appeared before the run, while programs were getting ready, are left out.
     """
-    there = [each for each in told if each.at_ns <= until_ns]
+    there = [each for each in logged if each.at_ns <= until_ns]
     # Of events with the same timestamp, the one that fewer members log is taken for the cause: one proposes a block.
     members = Counter((event, key) for event, key, _ in {(each.event, each.key, each.member) for each in there})
     there.sort(key=lambda each: (each.at_ns, members[each.event, each.key]))
@@ -112,7 +112,7 @@ def event_rows(told: Iterable[ToldEvent], until_ns: int) -> list[EventRow]:
         if not each.up_to:
             happened.setdefault((each.event, each.key, each.member), each.at_ns)
             first.setdefault(each.key, (each.member, each.at_ns))
-    _spread_back([each for each in there if each.up_to], first, happened)
+    _expand_up_to_events([each for each in there if each.up_to], first, happened)
     rows = [
         EventRow(event, _text(key), member, at_ns, first[key][0], at_ns - first[key][1])
         for (event, key, member), at_ns in happened.items()
@@ -121,12 +121,14 @@ def event_rows(told: Iterable[ToldEvent], until_ns: int) -> list[EventRow]:
     return sorted(rows, key=lambda row: row.at_ns)
 
 
-def _spread_back(told: Sequence[ToldEvent], first: dict[str | float, tuple[int, int]], happened: Happened) -> None:
+def _expand_up_to_events(
+    logged: Sequence[LoggedEvent], first: dict[str | float, tuple[int, int]], happened: Happened
+) -> None:
     """Expand each `up_to` event in `happened` to all keys that are not greater and had already appeared."""
     keys = sorted(key for key in first if not isinstance(key, str))
     left: dict[tuple[str, int], list[float]] = defaultdict(keys.copy)
     """For each (event, member), the keys that have not had the event yet."""
-    for each in told:
+    for each in logged:
         if isinstance(each.key, str):
             continue
         ahead = left[each.event, each.member]
@@ -171,12 +173,12 @@ def event_times(rows: Sequence[EventRow]) -> list[EventTimes]:
     return sorted(found, key=lambda each: 0.0 if each.after_ms is None else each.after_ms.p50)
 
 
-def unmatched_events(told: Sequence[ToldEvent], rows: Sequence[EventRow]) -> Iterator[str]:
+def unmatched_events(logged: Sequence[LoggedEvent], rows: Sequence[EventRow]) -> Iterator[str]:
     """Yield a warning for each logged event whose keys match no other event or member, so that it has no timing."""
     later = later_rows(rows)
     timed_keys = {row.key for own in later.values() for row in own}
     timed = {row.event for row in rows if row.key in timed_keys}
-    for event, example in {each.event: each for each in told}.items():
+    for event, example in {each.event: each for each in logged}.items():
         if event not in timed:
             smaller = " or a smaller one" if example.up_to else ""
             yield (

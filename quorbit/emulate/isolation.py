@@ -59,7 +59,7 @@ class IsolatedMember:
     """Handle on an emulated host that has its own network and process namespaces."""
 
     def __init__(self, network: MemberNetwork) -> None:
-        """Start the member's init process. It reports when its network is ready; see `hear`."""
+        """Start the member's init process. It reports when its network is ready; see `receive`."""
         if sys.platform != "linux" or not hasattr(signal, "SIGKILL"):
             raise IsolationError(
                 "quorbit emulate needs Linux, whose kernel can give each program a network of its own: "
@@ -76,17 +76,17 @@ class IsolatedMember:
             start_new_session=True,
         )
         end.close()
-        self._tell(asdict(network))
+        self._send(asdict(network))
 
     def start(self, program: StartedProgram) -> None:
         """Ask the member's init process to start `program`."""
-        self._tell({"start": asdict(program)})
+        self._send({"start": asdict(program)})
 
     def stop(self, grace_s: float) -> None:
         """Ask the member's programs to exit. Those still running after `grace_s` are killed."""
-        self._tell({"stop": grace_s})
+        self._send({"stop": grace_s})
 
-    def hear(self) -> tuple[dict[str, Any], int | None]:
+    def receive(self) -> tuple[dict[str, Any], int | None]:
         """Receive one message from the member's init process, and any TUN descriptor sent with it.
 
         Returns ({}, None) if the process has exited. Raises `IsolationError` if it could not set up its network.
@@ -97,7 +97,7 @@ class IsolatedMember:
             message, devices = b"", []
         news: dict[str, Any] = json.loads(message) if message else {}
         if "failed" in news:
-            raise IsolationError(refusal(news["failed"], news["errno"], contained=contained()))
+            raise IsolationError(refusal(news["failed"], news["errno"], contained=in_container()))
         if not news and not self.pid:
             raise IsolationError("a member's first process ended before its network was there")
         self.pid = news.get("ready", self.pid) if news else 0
@@ -114,7 +114,7 @@ class IsolatedMember:
         """Wait until all of the member's processes have exited."""
         self._process.wait()
 
-    def _tell(self, order: dict[str, Any]) -> None:
+    def _send(self, order: dict[str, Any]) -> None:
         with suppress(BrokenPipeError, ConnectionResetError):
             self.socket.send(json.dumps(order).encode())
 
@@ -123,7 +123,7 @@ def check_isolation() -> None:
     """Start and kill a trial member. Raises `IsolationError` if this machine does not allow isolated networks."""
     member = IsolatedMember(MemberNetwork("10.0.0.1", bits=16, mtu=1500, queue=1, offload=True))
     try:
-        _, device = member.hear()
+        _, device = member.receive()
         if device is not None:
             os.close(device)
     finally:
@@ -136,7 +136,7 @@ def environment_inside() -> dict[str, str]:
     return {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
 
 
-def contained() -> bool:
+def in_container() -> bool:
     """Return whether this process runs inside a Docker or Podman container."""
     return any(mark.exists() for mark in _CONTAINER_MARKS)
 

@@ -25,7 +25,7 @@ PATTERN_LIMIT_S: Final = 2.0
 """CPU time that a pattern may take for `PORTION_BYTES` of a log; an ordinary one takes about a millisecond."""
 
 
-class ToldEvent(NamedTuple):
+class LoggedEvent(NamedTuple):
     """An event found in the log of a member's program."""
 
     event: str
@@ -39,7 +39,7 @@ class ToldEvent(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Began:
+class RunStart:
     """The start of a run: the value of `{start}`, the exact Unix time, and the monotonic time."""
 
     start_s: int
@@ -48,7 +48,7 @@ class Began:
     monotonic_ns: int
 
     @classmethod
-    def now(cls, start_s: int) -> Began:
+    def now(cls, start_s: int) -> RunStart:
         """Record the current time as the start of a run."""
         return cls(start_s, time.time(), time.monotonic_ns())
 
@@ -56,7 +56,7 @@ class Began:
 class LogPattern:
     """Matches one `[[program.event]]` against log lines after the run, and counts successes and failures."""
 
-    def __init__(self, event: LogEvent, began: Began) -> None:
+    def __init__(self, event: LogEvent, began: RunStart) -> None:
         self.event = event
         self.found = 0
         """Number of lines that gave an event."""
@@ -93,7 +93,7 @@ class LogPattern:
             self.stopped_at = f"{log}:{first + index}"
         return found
 
-    def told(self, match: re.Match[str], member: int, printed_ns: int | None) -> ToldEvent | None:
+    def told(self, match: re.Match[str], member: int, printed_ns: int | None) -> LoggedEvent | None:
         """Build the event from a matching line that was printed at the monotonic time `printed_ns`.
 
         Returns None if its key or time cannot be determined.
@@ -113,7 +113,7 @@ class LogPattern:
         self.found += 1
         self._whole_seconds &= unix_s % 1 == 0
         at_ns = round((unix_s - self._began.unix_s) * 1e9)
-        return ToldEvent(self.event.name, key, member, at_ns, self.event.up_to)
+        return LoggedEvent(self.event.name, key, member, at_ns, self.event.up_to)
 
     def _key_and_time(self, known: Mapping[str, str | float]) -> tuple[str | float, float]:
         """Compute the key and the Unix time. Raises ValueError with a clause, and ArithmeticError."""
@@ -176,9 +176,9 @@ def needs_clock(event: LogEvent) -> bool:
     return "printed" in Formula(event.time_s).names | Formula(event.key).names
 
 
-def told_in(
+def read_log_events(
     log: Path, member: int, patterns: Sequence[LogPattern], growth: LogGrowth | None
-) -> Iterator[tuple[LogPattern, ToldEvent]]:
+) -> Iterator[tuple[LogPattern, LoggedEvent]]:
     """Yield the events in a member's log in the order of its lines, each with the pattern that found it."""
     size, first = 0, 1
     with log.open("rb") as file:

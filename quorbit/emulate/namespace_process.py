@@ -110,7 +110,7 @@ def lengthen_queue(packets: int) -> None:
         control.send(header + link + attribute)
 
 
-def make_at_home() -> None:
+def configure_namespace() -> None:
     """Mount a private /proc, and allow unprivileged ping and low ports.
 
     Failures are ignored: some containers forbid these steps, and most programs do not need them.
@@ -166,17 +166,17 @@ class Member:
                 message = self._orders.recv(LONGEST_MESSAGE)
                 if not message:
                     return
-                self._obey(json.loads(message))
+                self._execute(json.loads(message))
             if not self._reap() and self._until_s < float("inf"):
                 break
-        self._tell({"overflowed": overflowed()})
+        self._send({"overflowed": overflowed()})
 
-    def _obey(self, order: dict[str, Any]) -> None:
+    def _execute(self, order: dict[str, Any]) -> None:
         if "start" in order:
             self._programs[start(order["start"])] = order["start"]["name"]
         else:
             used_s = cpu_s_of(self._programs)
-            self._tell({"worked": {name: used_s[process] for process, name in self._programs.items()}})
+            self._send({"worked": {name: used_s[process] for process, name in self._programs.items()}})
             self._until_s = time.monotonic() + order["stop"]
             with suppress(ProcessLookupError):
                 os.kill(-1, signal.SIGTERM)
@@ -190,11 +190,11 @@ class Member:
                     return True
                 if process in self._programs:
                     ended = {"ended": self._programs.pop(process), "code": os.waitstatus_to_exitcode(status)}
-                    self._tell({**ended, "cpu_s": usage.ru_utime + usage.ru_stime})
+                    self._send({**ended, "cpu_s": usage.ru_utime + usage.ru_stime})
         except ChildProcessError:
             return False
 
-    def _tell(self, news: dict[str, Any]) -> None:
+    def _send(self, news: dict[str, Any]) -> None:
         with suppress(OSError):
             self._orders.send(json.dumps(news).encode())
 
@@ -226,10 +226,10 @@ def overflowed() -> int:
     return 0
 
 
-def be_first(orders: socket.socket, network: dict[str, Any], own_id: int) -> None:
+def run_init(orders: socket.socket, network: dict[str, Any], own_id: int) -> None:
     """Act as the member's init process: set up its network, send the TUN descriptor, and supervise its programs."""
     _LIBC.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
-    make_at_home()
+    configure_namespace()
     device = open_device(network)
     socket.send_fds(orders, [json.dumps({"ready": own_id}).encode()], [device])
     os.close(device)
@@ -256,7 +256,7 @@ def main() -> None:
         (own_id,) = struct.unpack("i", os.read(told, 4))
         os.close(told)
         os.close(tell)
-        be_first(orders, network, own_id)
+        run_init(orders, network, own_id)
     except StepError as error:
         with suppress(BrokenPipeError):  # nobody waits for it any more
             orders.send(json.dumps({"failed": error.step, "errno": error.number}).encode())

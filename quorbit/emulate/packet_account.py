@@ -16,7 +16,7 @@ from quorbit.network.arrays import FloatArray, IntArray
 STEP_NS: Final = 2_000
 """Bin width of the lateness histogram."""
 _CLASSES: Final = 100_000
-BY_CHANCE: Final = 3
+TOLERATED_OUTLIERS: Final = 3
 """Number of late packets that are always tolerated as random outliers, even in a run with few packets."""
 
 
@@ -90,10 +90,10 @@ class PacketAccount:
         return self._lateness_of(ceil(share * (self.total + self._missed)))
 
     def judged_ns(self) -> float:
-        """Return the lateness that decides a run's validity: the 99th percentile, ignoring at least `BY_CHANCE`
+        """Return the lateness that decides a run's validity: its p99, ignoring at least `TOLERATED_OUTLIERS`
         packets."""
         packets = self.total + self._missed
-        return self._lateness_of(min(ceil(0.99 * packets), packets - BY_CHANCE))
+        return self._lateness_of(min(ceil(0.99 * packets), packets - TOLERATED_OUTLIERS))
 
     def _lateness_of(self, wanted: int) -> float:
         """Return the lateness of the packet with the rank `wanted`, counting from the most punctual."""

@@ -42,7 +42,7 @@ def places_in(world: World, folder: Path) -> list[Place]:
     return [Place(number, place, files / str(number)) for number, place in enumerate(world.plan.endpoints)]
 
 
-def filled(text: str, own: Place, places: Sequence[Place], start_s: int) -> str:
+def expand_placeholders(text: str, own: Place, places: Sequence[Place], start_s: int) -> str:
     """Expand the placeholders in `text` for the member `own`. `start_s` is the Unix time that replaces `{start}`.
 
     `{all:TEXT}` and `{peers:TEXT}` repeat TEXT for every member, or every other member. Unknown braces and shell
@@ -51,13 +51,15 @@ def filled(text: str, own: Place, places: Sequence[Place], start_s: int) -> str:
 
     def listed(found: re.Match[str]) -> str:
         each = found[2] or "{address}"
-        return ",".join(_of_one(each, place, places) for place in places if found[1] == "all" or place is not own)
+        return ",".join(
+            _expand_for_member(each, place, places) for place in places if found[1] == "all" or place is not own
+        )
 
     text = _START.sub(lambda found: str(start_s + int(found[1] or 0)), text)
-    return _of_one(_OF_SEVERAL.sub(listed, text), own, places)
+    return _expand_for_member(_OF_SEVERAL.sub(listed, text), own, places)
 
 
-def _of_one(text: str, own: Place, places: Sequence[Place]) -> str:
+def _expand_for_member(text: str, own: Place, places: Sequence[Place]) -> str:
     """Expand the number, address, place and folder placeholders, for `own` or for the member whose number they give."""
     return OF_ONE.sub(lambda found: str(getattr(places[int(found[2])] if found[2] else own, found[1])), text)
 
@@ -72,8 +74,11 @@ def started_at(
             member,
             StartedProgram(
                 name=program.title,
-                command=[filled(word, own, places, start_s) for word in program.command],
-                environment={name: filled(value, own, places, start_s) for name, value in program.environment.items()},
+                command=[expand_placeholders(word, own, places, start_s) for word in program.command],
+                environment={
+                    name: expand_placeholders(value, own, places, start_s)
+                    for name, value in program.environment.items()
+                },
                 folder=str(own.folder),
                 log=str(logs.absolute() / f"{member}-{program.title}.log"),
             ),

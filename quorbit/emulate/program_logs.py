@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from quorbit.emulate.isolation import IsolationError
 from quorbit.emulate.log_clock import LogClock, LogGrowth
-from quorbit.emulate.log_events import Began, LogPattern, ToldEvent, needs_clock, told_in
+from quorbit.emulate.log_events import LoggedEvent, LogPattern, RunStart, needs_clock, read_log_events
 from quorbit.emulate.log_text import last_line, without_colours
 
 if TYPE_CHECKING:
@@ -80,16 +80,16 @@ class ProgramLogs:
         """Return the last non-empty line that the program `name` printed at `member`."""
         return last_line(self.file(member, name))
 
-    def events(self, ran: Sequence[tuple[int, str]], began: Began) -> tuple[list[ToldEvent], list[str]]:
+    def events(self, ran: Sequence[tuple[int, str]], began: RunStart) -> tuple[list[LoggedEvent], list[str]]:
         """Read the events of the members and programs in `ran`; return them, and warnings about their patterns."""
-        told: list[tuple[LogPattern, ToldEvent]] = []
+        told: list[tuple[LogPattern, LoggedEvent]] = []
         doubts: list[str] = []
         for name, program in self._programs.items():
             patterns = [LogPattern(event, began) for event in program.event]
             files = [(member, self.file(member, name)) for member, title in ran if title == name and patterns]
             for member, file in files:
                 if file.exists():
-                    told += told_in(file, member, patterns, self._growth.get(file))
+                    told += read_log_events(file, member, patterns, self._growth.get(file))
             doubts += [f"{name}: {warning}" for pattern in patterns if files for warning in pattern.warnings()]
         # What a pattern found before it was stopped covers only some members and times.
         return [event for pattern, event in told if not pattern.stopped_at], doubts

@@ -23,7 +23,7 @@ REPLACED: Final = ("files", "logs")
 """The subfolders of an emulation that are deleted when another one uses the same folder."""
 
 
-class TakenError(Exception):
+class FolderError(Exception):
     """An emulation's output folder is in use or cannot be cleared. The message gives the remedy."""
 
 
@@ -48,32 +48,32 @@ def running_here() -> list[Path]:
 
 
 def check_folder(folder: Path) -> None:
-    """Raise `TakenError` if an emulation is running in `folder`, or if starting one would delete unrelated files."""
+    """Raise `FolderError` if an emulation is running in `folder`, or if starting one would delete unrelated files."""
     if runs_in(folder):
         raise _taken(folder)
     if any((folder / name).is_file() for name in (EMULATION_FILE, RUNNING_FILE)):
         return
     for place in (folder / name for name in REPLACED):
         if place.exists() and not (place.is_dir() and not any(place.iterdir())):
-            raise TakenError(
+            raise FolderError(
                 f"{place}: is not from an emulation, and would be deleted; choose another folder with --out"
             )
 
 
 def delete_earlier(folder: Path) -> None:
-    """Delete the files and logs that an earlier emulation left in `folder`. Raises `TakenError` on failure."""
+    """Delete the files and logs that an earlier emulation left in `folder`. Raises `FolderError` on failure."""
     for place in (folder / name for name in REPLACED):
         try:
             if place.exists():
                 shutil.rmtree(place)
         except OSError as error:
             why = f"{place}: cannot be deleted: {error.strerror or error}"
-            raise TakenError(f"{why}; if root has run an emulation there, choose another folder with --out") from None
+            raise FolderError(f"{why}; if root has run an emulation there, choose another folder with --out") from None
 
 
 @contextmanager
 def claimed(folder: Path) -> Iterator[None]:
-    """Lock `folder` for an emulation for the duration of the context. Raises `TakenError` if it is unavailable."""
+    """Lock `folder` for an emulation for the duration of the context. Raises `FolderError` if it is unavailable."""
     check_folder(folder)
     with (folder / RUNNING_FILE).open("a", encoding="utf-8") as file:
         if not _lock(file):  # another one has just begun
@@ -83,9 +83,9 @@ def claimed(folder: Path) -> Iterator[None]:
         yield
 
 
-def _taken(folder: Path) -> TakenError:
+def _taken(folder: Path) -> FolderError:
     enter_it = command_line("quorbit", "emulate", "--enter", 0, "--out", folder)
-    return TakenError(
+    return FolderError(
         f"{folder}: an emulation runs there already; {enter_it} gives a shell at its member 0, and --out DIR gives "
         "another emulation a folder of its own"
     )

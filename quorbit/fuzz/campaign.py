@@ -23,7 +23,7 @@ from quorbit.fuzz.twins.arena import Arena
 from quorbit.fuzz.twins.checks import Outcome
 from quorbit.fuzz.twins.enumeration import AIMED_STRETCH, STRETCH, Enumeration, play_aimed, play_stretch, space_of
 from quorbit.fuzz.twins.to_scenario import schedule_tables
-from quorbit.launch.worker_process import begin_worker, deaf_from_birth, pool_size
+from quorbit.launch.worker_process import begin_worker, pool_size, shield_children_from_ctrl_c
 from quorbit.node.contract import ProtocolError
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.scenario import ScenarioError
@@ -134,7 +134,7 @@ def run_campaign(
                 over = campaign.failed or (deadline_s is not None and time.monotonic() >= deadline_s)
                 while not over and len(pending) < 2 * processes and (numbered := next(tasks, None)) is not None:
                     do, arguments = numbered[1].do, numbered[1].arguments
-                    with deaf_from_birth():
+                    with shield_children_from_ctrl_c():
                         pending[pool.submit(do, *arguments)] = numbered
                 if not pending:
                     return campaign

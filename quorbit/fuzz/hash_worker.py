@@ -14,7 +14,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 
 from quorbit.fuzz.draw import Tables
 from quorbit.fuzz.trial import Trial, attempt
-from quorbit.launch.worker_process import deaf_from_birth, leave_ctrl_c_to_parent
+from quorbit.launch.worker_process import leave_ctrl_c_to_parent, shield_children_from_ctrl_c
 
 GONE = Trial(("error: process",), ("error: the process that ran it has ended, or was out of memory",))
 
@@ -44,7 +44,7 @@ class HashWorker:
             "PYTHONSAFEPATH": "1",  # the path above is all of it
         }
         command = [sys.executable, "-c", f"from {__name__} import main; main()"]
-        with deaf_from_birth():
+        with shield_children_from_ctrl_c():
             return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env={**os.environ, **here})
 
     def _run(self, tables: Tables) -> Trial:

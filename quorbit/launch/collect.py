@@ -34,16 +34,16 @@ MOST_BYTES = 1 << 30
 _decode = msgspec.msgpack.Decoder(NodeReport).decode
 
 
-class Collection:
+class ReportAssembler:
     """Reassembles one node's report from the pieces in which it is sent."""
 
     def __init__(self) -> None:
         self._pieces: dict[int, bytes] = {}
-        self.hand_in: NodeReport | None = None
+        self.node_report: NodeReport | None = None
 
     def add(self, piece: Piece) -> bool:
         """Add a piece of the report, and return whether it completes the report. Duplicates are harmless."""
-        if self.hand_in is not None or not 0 <= piece.index < piece.count:
+        if self.node_report is not None or not 0 <= piece.index < piece.count:
             return False
         # A restarted node may send its report in fewer pieces.
         self._pieces = {index: data for index, data in self._pieces.items() if index < piece.count}
@@ -53,7 +53,7 @@ class Collection:
         data = b"".join(self._pieces[index] for index in range(piece.count))
         self._pieces.clear()
         try:
-            self.hand_in = _decode(zlib.decompressobj().decompress(data, MOST_BYTES))
+            self.node_report = _decode(zlib.decompressobj().decompress(data, MOST_BYTES))
         except (zlib.error, *UNDECODABLE):
             # The node may send it again.
             return False
@@ -61,14 +61,18 @@ class Collection:
 
     def accounts(self) -> list[NodeCounters]:
         """Return the node's counters, one entry for each time that it was started."""
-        return [decode_counters(counters) for counters in self.hand_in.counters] if self.hand_in is not None else []
+        return (
+            [decode_counters(counters) for counters in self.node_report.counters]
+            if self.node_report is not None
+            else []
+        )
 
     def records(self, decode: Callable[[bytes], TraceRecord]) -> list[TraceRecord]:
         """Decode the node's trace, clamping timestamps so that they never decrease. Raises what `decode` raises."""
-        if self.hand_in is None:
+        if self.node_report is None:
             return []
         records, latest_ns = [], 0
-        for record in map(decode, self.hand_in.records):
+        for record in map(decode, self.node_report.records):
             if not isinstance(record, DeliveredRecord):
                 # Delivery records have wall-clock times, which may be ahead of a late node's other events.
                 latest_ns = max(latest_ns, record.now_ns)
@@ -132,7 +136,7 @@ def undelivered(traces: Mapping[ReplicaId, Sequence[TraceRecord]], end_ns: int) 
         for stopped_ns, began_ns in _windows_down(records, end_ns):
             down += int(((stopped_ns <= dues) & (dues < began_ns)).sum())
         delivered = sum(
-            len(record.lateness_us) for record in _last_life(records) if isinstance(record, DeliveredRecord)
+            len(record.lateness_us) for record in _records_since_restart(records) if isinstance(record, DeliveredRecord)
         )
         missing += max(0, int((dues >= began_ns).sum()) - delivered)
     return Undelivered(missing, down)
@@ -151,7 +155,7 @@ def _windows_down(records: Sequence[TraceRecord], end_ns: int) -> Iterator[tuple
         yield stopped_ns, end_ns + 1
 
 
-def _last_life(records: Sequence[TraceRecord]) -> Iterator[TraceRecord]:
+def _records_since_restart(records: Sequence[TraceRecord]) -> Iterator[TraceRecord]:
     """Yield a node's records since its last stop or restart, latest first."""
     return takewhile(lambda record: not isinstance(record, StoppedRecord | RestartedRecord), reversed(records))
 

@@ -124,8 +124,8 @@ def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None 
         except* (ProtocolError, BrokerError, NodeFailedError, LaunchError) as errors:
             by_protocol = errors.subgroup(ProtocolError)
             if by_protocol is not None:
-                raise ProtocolError(_first_sentence(by_protocol)) from None
-            raise LaunchError(_first_sentence(errors)) from None
+                raise ProtocolError(_first_error_message(by_protocol)) from None
+            raise LaunchError(_first_error_message(errors)) from None
         if gathered is None:
             raise KeyboardInterrupt
         try:
@@ -336,7 +336,7 @@ async def _crash_at(unix_ns: int, supervisor: NodeSupervisor, planned_ns: int) -
     supervisor.crash(planned_ns)
 
 
-def _first_sentence(errors: BaseExceptionGroup[BaseException]) -> str:
+def _first_error_message(errors: BaseExceptionGroup[BaseException]) -> str:
     error: BaseException = errors
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 
 import msgspec
 
-from quorbit.launch.collect import Collection
+from quorbit.launch.collect import ReportAssembler
 from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.network.mqtt.connection import MqttLink
 from quorbit.node.process import topics
@@ -76,7 +76,7 @@ class LauncherChannel:
         """Prepare the channel of the run named `run`. `configs` holds each node's configuration, in replica order."""
         self.run = run
         self.nodes = [NodeStatus(replica, config.endpoint) for replica, config in enumerate(configs)]
-        self.collections = [Collection() for _ in configs]
+        self.collections = [ReportAssembler() for _ in configs]
         self.blocks: list[list[bytes]] = [[] for _ in configs]
         """The block records that each node has sent with its heartbeats. Empty unless the run is watched live."""
         self.refused: Counter[str] = Counter()
@@ -112,11 +112,11 @@ class LauncherChannel:
 
     def has_report(self, replica: int) -> bool:
         """Return whether the complete report of `replica` has arrived."""
-        return self.collections[replica].hand_in is not None
+        return self.collections[replica].node_report is not None
 
     def add_report(self, replica: int, report: NodeReport) -> None:
         """Add the report of a node that cannot send it, read from the node's store."""
-        self.collections[replica].hand_in = report
+        self.collections[replica].node_report = report
         self._confirm_report(replica)
 
     def start(self, start_unix_ns: int) -> None:

@@ -13,7 +13,7 @@ import msgspec
 from quorbit.checks.observers import watch_run
 from quorbit.consensus.types import ReplicaId
 from quorbit.launch import LaunchError
-from quorbit.launch.collect import Collection, replay, undelivered, with_stops
+from quorbit.launch.collect import ReportAssembler, replay, undelivered, with_stops
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import Directions
 from quorbit.network.delivery.stack import channels
@@ -49,7 +49,7 @@ class Gathered:
     start_unix_ns: int
     partial: bool
     wall_s: float
-    collections: Sequence[Collection]
+    collections: Sequence[ReportAssembler]
     deaths_ns: Sequence[Sequence[int]]
     """Unix times at which each node was found dead."""
     executed_ns: Sequence[Sequence[int]]
@@ -124,7 +124,7 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
             receiver_down=missed.down,
             carried=replace(counter.usage(), transport=config.conditions.transport and account.transport),
             effects=fault_effects(setup.world, account.affected, gathered.executed_ns),
-            more={"name": "nodes", **_engine(mqtt, gathered, account, outages, lateness, missed.missing)},
+            more={"name": "nodes", **_engine_report(mqtt, gathered, account, outages, lateness, missed.missing)},
             warnings=list(_late_starts(traces, gathered.windows_down)),
             records=list(_kept_records(traces)),
         ),
@@ -175,7 +175,7 @@ def _late_starts(
                 )
 
 
-def _engine(
+def _engine_report(
     mqtt: Mqtt,
     gathered: Gathered,
     account: NodeCounters,

@@ -38,27 +38,27 @@ def leave_ctrl_c_to_parent() -> None:
 
 
 @contextmanager
-def deaf_from_birth() -> Iterator[None]:
+def shield_children_from_ctrl_c() -> Iterator[None]:
     """Block Ctrl-C in processes started within this context, so that it cannot reach them before `begin_worker`.
 
     This process receives any Ctrl-C on leaving the context. Without signal masks, workers are exposed until
     `begin_worker`.
     """
     if not can_block_signals():
-        with _heard_later():
+        with _defer_sigint():
             yield
         return
     resource_tracker.ensure_running()  # starting the tracker later would unblock SIGINT
     before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
     try:
-        with _heard_later():
+        with _defer_sigint():
             yield
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
 
 @contextmanager
-def _heard_later() -> Iterator[None]:
+def _defer_sigint() -> Iterator[None]:
     """Defer SIGINT until the context exits. A signal mask is not enough, because another thread can receive
     the signal."""
     if current_thread() is not main_thread():

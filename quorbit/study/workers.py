@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from multiprocessing.context import BaseContext
 from pathlib import Path
 
-from quorbit.launch.worker_process import begin_worker, can_block_signals, deaf_from_birth, pool_size
+from quorbit.launch.worker_process import begin_worker, can_block_signals, pool_size, shield_children_from_ctrl_c
 from quorbit.study.row import GONE, Job, Row, append_rows, failed, rows_of
 
 
@@ -24,7 +24,7 @@ def on_all_cores(groups: Sequence[Sequence[Job]], file: Path, workers: int | Non
     suspects: list[Sequence[Job]] = []
     count = min(pool_size(workers), len(groups) or 1)
     with _pool(count) as pool:
-        with deaf_from_birth():
+        with shield_children_from_ctrl_c():
             groups_of = {pool.submit(rows_of, group, file): group for group in groups}
         waiting = set(groups_of)
         while waiting:
@@ -33,7 +33,7 @@ def on_all_cores(groups: Sequence[Sequence[Job]], file: Path, workers: int | Non
             yield
     for job in (job for group in suspects for job in group):  # one of them ended the process, and took others with it
         with _pool(1) as pool:
-            with deaf_from_birth():
+            with shield_children_from_ctrl_c():
                 alone = pool.submit(rows_of, [job], file)
             if _has_ended(alone):
                 append_rows(file, [failed(job, GONE, outside=True)])
@@ -48,7 +48,7 @@ def _start_context() -> BaseContext:
 
     context = multiprocessing.get_context("forkserver")
     context.set_forkserver_preload(["quorbit.study.row"])
-    with deaf_from_birth():
+    with shield_children_from_ctrl_c():
         forkserver.ensure_running()
     first = context.Process(target=int)  # does nothing; once it runs, workers start in no time, and in one piece
     first.start()

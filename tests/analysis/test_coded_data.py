@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from quorbit import make_scenario
-from quorbit.analysis.coded_data import Coding, client_rows, holders, sample_rows
+from quorbit.analysis.coded_data import Coding, client_rows, column_holders, sample_rows
 from quorbit.world.build import build_world
 
 FIRST_SHELL = {"planes": 72, "satellites_per_plane": 22, "phasing": 1, "altitude_km": 550, "inclination_deg": 53}
@@ -23,11 +23,11 @@ def built():
 
 
 def test_any_32_of_72_planes_may_vanish(built):
-    satellites = holders(built.constellation, 128)
+    satellites = column_holders(built.constellation, 128)
     assert len(set(satellites.tolist())) == 128
     held = np.bincount(built.constellation.plane_of[satellites], minlength=72)
     assert sorted(set(held.tolist())) == [1, 2]
-    assert Coding().to_spare(held, 128) == 32
+    assert Coding().tolerated_failures(held, 128) == 32
     # Together the 32 fullest hold 64 of 128 columns; one plane more, and fewer than 64 are left.
     assert np.sort(held)[::-1][:32].sum() == 64
 
@@ -39,7 +39,7 @@ def test_a_client_is_fooled_as_often_as_it_is_by_chance():
     assert rows[8]["bytes"] == 8 * 15_625
     dice = np.random.default_rng(1)
     drawn = np.argpartition(dice.random((20_000, 128)), 8, axis=1)[:, :8]
-    assert (drawn < 63).all(axis=1).mean() == pytest.approx(coding.fooled(8), abs=1.2e-3)
+    assert (drawn < 63).all(axis=1).mean() == pytest.approx(coding.false_accept_probability(8), abs=1.2e-3)
 
 
 def test_eight_samples_come_within_a_fifth_of_a_second(built):

@@ -7,7 +7,7 @@ import pytest
 
 from quorbit import make_scenario
 from quorbit.analysis.coded_data import Coding
-from quorbit.analysis.cuts import Cut, VotingGraph, fullest, smallest_cut
+from quorbit.analysis.cuts import Cut, VotingGraph, fewest_with_votes, smallest_cut
 from quorbit.analysis.domains import domain_rows, voting_graph
 from quorbit.consensus.types import Committee
 from quorbit.network.arrays import NOWHERE
@@ -61,7 +61,9 @@ def test_two_planes_halt_starlinks_first_shell(first_shell):
 def test_planes_0_and_k_halt_it_for_25_of_71_choices_of_k(first_shell):
     graph = voting_graph(first_shell.network, np.ones(1584, int), Committee.of(1584).quorum, 0.0)
     plane_of = first_shell.constellation.plane_of
-    halting = [k for k in range(1, 72) if graph.votes[graph.together(np.isin(plane_of, [0, k]))].sum() < graph.quorum]
+    halting = [
+        k for k in range(1, 72) if graph.votes[graph.largest_group(np.isin(plane_of, [0, k]))].sum() < graph.quorum
+    ]
     assert halting == list(range(24, 49))
 
 
@@ -117,10 +119,10 @@ def test_a_city_that_hears_two_parts_leads_both():
         number
         for number in range(10)
         for some in combinations(range(10), number)
-        if graph.votes[graph.together(np.isin(planes, some))].sum() < 5
+        if graph.votes[graph.largest_group(np.isin(planes, some))].sum() < 5
     )
     assert cut.at_least <= fewest <= len(cut.domains) < 10
-    assert graph.votes[graph.together(np.isin(planes, cut.domains))].sum() < 5
+    assert graph.votes[graph.largest_group(np.isin(planes, cut.domains))].sum() < 5
 
 
 def test_clients_have_no_votes():
@@ -168,7 +170,7 @@ def test_the_smallest_cut_is_what_trying_all_of_them_finds():
             size
             for size in range(count + 1)
             for gone in combinations(range(count), size)
-            if graph.votes[graph.together(np.isin(np.arange(count), gone))].sum() < graph.quorum
+            if graph.votes[graph.largest_group(np.isin(np.arange(count), gone))].sum() < graph.quorum
         )
         cut = smallest_cut(graph, np.arange(count), count)
         assert (len(cut.domains), cut.at_least) == (tried, tried)
@@ -204,14 +206,14 @@ def test_who_passes_on_nothing_joins_no_parts_but_can_lead_all_that_it_hears():
     # Three satellites without lasers; one city sees the first two, another one the last two.
     relays = np.array([True, True, True, False, False])
     graph = VotingGraph(np.array([[0, 3], [1, 3], [1, 4], [2, 4]]), relays, np.array([2, 3, 4, 1, 1]), 9)
-    assert graph.together(np.zeros(5, bool)).tolist() == [False, True, True, True, True]
-    without_the_second_city = graph.together(np.array([False] * 4 + [True]))
+    assert graph.largest_group(np.zeros(5, bool)).tolist() == [False, True, True, True, True]
+    without_the_second_city = graph.largest_group(np.array([False] * 4 + [True]))
     assert without_the_second_city.tolist() == [True, True, False, True, False]
 
 
 def test_the_fullest_domains_hold_a_third_first():
-    assert fullest(np.array([1, 5, 2, 5]), 10) == (1, 3)
-    assert fullest(np.array([1, 5, 2, 5]), 14) is None
+    assert fewest_with_votes(np.array([1, 5, 2, 5]), 10) == (1, 3)
+    assert fewest_with_votes(np.array([1, 5, 2, 5]), 14) is None
 
 
 @pytest.mark.parametrize(

@@ -229,7 +229,7 @@ def test_stations_are_told_what_they_see_before_any_run() -> None:
 
 def test_members_are_counted_every_minute_however_large_the_constellation(monkeypatch) -> None:
     """All satellites are counted at the start and the end only, and the members' extremes lie in between."""
-    monkeypatch.setattr(condition_counts, "MOST_LOOKS", 1)
+    monkeypatch.setattr(condition_counts, "MAX_SATELLITE_SAMPLES", 1)
     monkeypatch.setattr(condition_counts, "ENOUGH_TIMES", 2)
     world = build_world(scenario(duration_s=3600))
     members = np.array([world.constellation.endpoints.find(endpoint) for endpoint in world.plan.endpoints])

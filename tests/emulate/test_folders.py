@@ -15,7 +15,7 @@ from quorbit.cli import main
 from quorbit.emulate.emulation_result import ProgramReport
 from quorbit.emulate.isolation import environment_inside
 from quorbit.emulate.log_text import MOST_PRINTED, last_line
-from quorbit.emulate.running import TakenError, check_folder, claimed, delete_earlier
+from quorbit.emulate.running import FolderError, check_folder, claimed, delete_earlier
 from quorbit.report.page.emulation_page import printed_answer, program_rows
 from quorbit.scenario import make_scenario
 from tests.realtime.emulations import in_orbit
@@ -51,7 +51,7 @@ def test_what_root_has_left_is_no_reason_to_fail_without_a_word(tmp_path: Path) 
     if user == 0:  # whom no permission stops
         os.seteuid(65_534)
     try:
-        with pytest.raises(TakenError, match="cannot be deleted: Permission denied; if root"):
+        with pytest.raises(FolderError, match="cannot be deleted: Permission denied; if root"):
             delete_earlier(tmp_path)
     finally:
         os.seteuid(user)
@@ -64,7 +64,7 @@ def test_a_second_start_leaves_the_first_alone(tmp_path: Path, capsys: pytest.Ca
         (tmp_path / "logs").mkdir()
         (tmp_path / "logs" / "0-sleep.log").touch()
         assert main(["emulate", "smoke", "--out", str(tmp_path), *SLEEP]) == 2
-        with pytest.raises(TakenError):
+        with pytest.raises(FolderError):
             check_folder(tmp_path)
     said = capsys.readouterr().err
     assert len(said.splitlines()) == 1
@@ -76,7 +76,7 @@ def test_a_second_start_leaves_the_first_alone(tmp_path: Path, capsys: pytest.Ca
 @needs_locks
 def test_of_two_that_start_at_once_one_has_the_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("quorbit.emulate.running.check_folder", lambda folder: None)  # both have looked
-    with claimed(tmp_path), pytest.raises(TakenError, match="runs there already"), claimed(tmp_path):
+    with claimed(tmp_path), pytest.raises(FolderError, match="runs there already"), claimed(tmp_path):
         pass
 
 

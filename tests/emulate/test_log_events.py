@@ -15,7 +15,7 @@ import pytest
 
 from quorbit.emulate.event_times import EventRow, event_rows, event_times, event_ways, log_events_table
 from quorbit.emulate.log_clock import LogClock
-from quorbit.emulate.log_events import Began, LogPattern, ToldEvent, told_in
+from quorbit.emulate.log_events import LoggedEvent, LogPattern, RunStart, read_log_events
 from quorbit.network.delay_map import MatrixDelays
 from quorbit.report.figures.event_timeline import event_durations, event_summary, event_timeline
 from quorbit.report.page.emulation_page import told_answer, way_header, way_rows
@@ -24,13 +24,13 @@ from quorbit.scenario.formulas import Formula
 from quorbit.scenario.programs import LogEvent
 from tests.realtime.emulations import in_orbit
 
-BEGAN = Began(start_s=1000, unix_s=1000.25, monotonic_ns=7_000_000_000)
+BEGAN = RunStart(start_s=1000, unix_s=1000.25, monotonic_ns=7_000_000_000)
 MS = 1_000_000
 
 
 def told(
     line: str, pattern: str, key: str, time_s: str | None = None, printed_ns: int | None = None
-) -> ToldEvent | None:
+) -> LoggedEvent | None:
     event = LogEvent(name="block", pattern=pattern, key=key, **({"time_s": time_s} if time_s else {}))
     match = re.search(pattern, line)
     return match and LogPattern(event, BEGAN).told(match, 3, printed_ns)
@@ -94,14 +94,14 @@ def test_lines_have_the_time_at_which_they_were_printed(tmp_path: Path) -> None:
     clock.look()  # there is nothing new
     clock.close()
     pattern = LogPattern(LogEvent(name="block", pattern=r"^block (?P<h>\d+)$", key="h"), BEGAN)
-    found = [(each.key, each.at_ns + BEGAN.monotonic_ns) for _, each in told_in(log, 0, [pattern], growth)]
+    found = [(each.key, each.at_ns + BEGAN.monotonic_ns) for _, each in read_log_events(log, 0, [pattern], growth)]
     assert found == [*zip((1, 2, 3), seen_ns, strict=True)]
     assert growth.reached_ns(os.stat(log).st_size + 1) is None
 
 
 def rows_of(*each: tuple[str, str | float, int, float] | tuple[str, str | float, int, float, bool]) -> list[EventRow]:
     """Rows for events given by name, key, member, ms and whether they are about everything before, too."""
-    told = [ToldEvent(name, key, member, round(at_ms * MS), bool(up_to)) for name, key, member, at_ms, *up_to in each]
+    told = [LoggedEvent(name, key, member, round(at_ms * MS), bool(up_to)) for name, key, member, at_ms, *up_to in each]
     return event_rows(told, until_ns=1000 * MS)
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from quorbit.emulate import log_events
 from quorbit.emulate.event_times import event_rows, event_times, unmatched_events
-from quorbit.emulate.log_events import Began
+from quorbit.emulate.log_events import RunStart
 from quorbit.emulate.log_values import read_value
 from quorbit.emulate.program_logs import ProgramLogs
 from quorbit.scenario.programs import LogEvent, Program
@@ -90,7 +90,7 @@ def read_logs(folder, logs, *events):
     reader = ProgramLogs(folder, [Program(command=("node",), event=events)], watch=None)
     for member, lines in enumerate(logs):
         reader.file(member, "node").write_text("\n".join(lines))
-    told, warnings = reader.events([(member, "node") for member in range(len(logs))], Began(START_S, START_S, 0))
+    told, warnings = reader.events([(member, "node") for member in range(len(logs))], RunStart(START_S, START_S, 0))
     rows = event_rows(told, until_ns=10**10)
     times = {each.event: (each.after_ms.count, round(each.after_ms.p50)) for each in event_times(rows) if each.after_ms}
     return times, [*warnings, *unmatched_events(told, rows)]

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from quorbit.emulate.placeholders import Place, filled
+from quorbit.emulate.placeholders import Place, expand_placeholders
 
 PLACES = [Place(number, place, Path(f"/run/files/{number}")) for number, place in enumerate(("gs/a", "gs/b", "gs/c"))]
 
@@ -28,7 +28,7 @@ PLACES = [Place(number, place, Path(f"/run/files/{number}")) for number, place i
     ],
 )
 def test_placeholders(text: str, at_second: str) -> None:
-    assert filled(text, PLACES[1], PLACES, start_s=1000) == at_second
+    assert expand_placeholders(text, PLACES[1], PLACES, start_s=1000) == at_second
 
 
 def test_members_beyond_the_first_255_have_addresses_too() -> None:

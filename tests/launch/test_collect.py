@@ -13,7 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorbit.launch import collect
-from quorbit.launch.collect import Collection, Undelivered, ledger_so_far, replay, undelivered, with_stops
+from quorbit.launch.collect import ReportAssembler, Undelivered, ledger_so_far, replay, undelivered, with_stops
 from quorbit.measure.ledger import NOT_YET, Ledger
 from quorbit.node.process.framing import Piece
 from quorbit.node.process.lifecycle import NodeReport
@@ -60,8 +60,8 @@ def pieces(hand_in: NodeReport, size: int) -> list[Piece]:
     return [Piece(index, count, data[index * size : (index + 1) * size]) for index in range(count)]
 
 
-def collected(hand_in: NodeReport) -> Collection:
-    collection = Collection()
+def collected(hand_in: NodeReport) -> ReportAssembler:
+    collection = ReportAssembler()
     (whole,) = pieces(hand_in, 1 << 30)
     assert collection.add(whole)
     return collection
@@ -76,29 +76,29 @@ def test_pieces_may_come_in_any_order_and_more_than_once(size: int, seed: int) -
     rng, all_pieces = random.Random(seed), pieces(HAND_IN, size)
     coming = all_pieces + rng.choices(all_pieces, k=5)
     rng.shuffle(coming)
-    collection, had = Collection(), set[int]()
+    collection, had = ReportAssembler(), set[int]()
     for piece in coming:
         news = piece.index not in had and had | {piece.index} == set(range(len(all_pieces)))
         had.add(piece.index)
         assert collection.add(piece) == news
-        assert collection.hand_in == (HAND_IN if len(had) == len(all_pieces) else None)
+        assert collection.node_report == (HAND_IN if len(had) == len(all_pieces) else None)
 
 
 @pytest.mark.parametrize(("index", "count"), [(-1, 2), (2, 2), (3, 2), (0, 0), (0, -1), (10**9, 2)])
 def test_a_piece_that_is_none_is_passed_over(index: int, count: int) -> None:
-    collection = Collection()
+    collection = ReportAssembler()
     one, *others = pieces(HAND_IN, 30)
     assert not collection.add(one)
     assert not collection.add(Piece(index, count, b"junk"))
     assert [collection.add(piece) for piece in others] == [False] * (len(others) - 1) + [True]
-    assert collection.hand_in == HAND_IN
+    assert collection.node_report == HAND_IN
 
 
 def test_what_comes_after_the_last_piece_changes_nothing() -> None:
     collection = collected(HAND_IN)
     (another,) = pieces(NodeReport([b"another"], []), 1 << 30)
     assert not collection.add(another)
-    assert collection.hand_in == HAND_IN
+    assert collection.node_report == HAND_IN
 
 
 @pytest.mark.parametrize(
@@ -113,20 +113,20 @@ def test_what_comes_after_the_last_piece_changes_nothing() -> None:
     ],
 )
 def test_what_cannot_be_read_is_dropped_and_may_be_handed_in_again(junk: list[Piece]) -> None:
-    collection = Collection()
+    collection = ReportAssembler()
     assert [collection.add(piece) for piece in junk] == [False] * len(junk)
-    assert collection.hand_in is None
+    assert collection.node_report is None
     good = pieces(HAND_IN, 30)
     assert [collection.add(piece) for piece in good] == [False] * (len(good) - 1) + [True]
-    assert collection.hand_in == HAND_IN
+    assert collection.node_report == HAND_IN
 
 
 def test_more_than_any_node_has_to_say_is_not_unpacked(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(collect, "MOST_BYTES", len(msgspec.msgpack.encode(HAND_IN)) - 1)
-    collection = Collection()
+    collection = ReportAssembler()
     for piece in pieces(HAND_IN, 30):
         assert not collection.add(piece)
-    assert collection.hand_in is None
+    assert collection.node_report is None
 
 
 @given(old=st.sets(st.integers(0, 20)), more=st.booleans(), size=st.integers(5, 40))
@@ -135,7 +135,7 @@ def test_pieces_of_two_incarnations_do_not_stay_mixed_up(old: set[int], more: bo
     """Killed while it handed in, and started again: what it hands in then is longer, or, packed, shorter."""
     one, other = NodeReport([b"1" * 40, b"two"], []), NodeReport([b"1" * 40, b"two", b"three", bytes(range(60))], [])
     before, after = (one, other) if more else (other, one)
-    collection, early = Collection(), pieces(before, size)
+    collection, early = ReportAssembler(), pieces(before, size)
     for index in sorted(old)[: len(early) - 1]:
         if index < len(early):
             collection.add(early[index])
@@ -143,11 +143,11 @@ def test_pieces_of_two_incarnations_do_not_stay_mixed_up(old: set[int], more: bo
     for _ in range(2):
         if any(collection.add(piece) for piece in pieces(after, size)):
             break
-    assert collection.hand_in == after
+    assert collection.node_report == after
 
 
 def test_a_node_that_has_not_handed_in_has_no_trace_and_no_accounts() -> None:
-    collection = Collection()
+    collection = ReportAssembler()
     assert (collection.accounts(), collection.records(record_decoder([Vote]))) == ([], [])
 
 

@@ -13,7 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorbit.launch import LaunchError
-from quorbit.launch.collect import Collection
+from quorbit.launch.collect import ReportAssembler
 from quorbit.launch.nodes_result import Gathered, fold_nodes, too_late, united
 from quorbit.node.cpu import Work
 from quorbit.node.process.lifecycle import NodeReport
@@ -88,8 +88,8 @@ def unix_ns(emulated_ns: int) -> int:
 def gathered(result: Result, logs: Logs, **changes: Any) -> Gathered:
     collections = []
     for replica in range(4):
-        collection = Collection()
-        collection.hand_in = NodeReport(records(replica, logs), [encode_counters(account(replica, result))])
+        collection = ReportAssembler()
+        collection.node_report = NodeReport(records(replica, logs), [encode_counters(account(replica, result))])
         collections.append(collection)
     whole = Gathered(
         broker="mosquitto",
@@ -187,9 +187,9 @@ def test_what_nodes_computed_is_told_replica_by_replica(honest: Run) -> None:
     again = Work(execute_ns=50 * MS, messages=1, queued_max_ns=2 * MS)
     for replica, works in enumerate(([again], [first, again], [Work()], [])):
         collection = everything.collections[replica]
-        assert collection.hand_in is not None
+        assert collection.node_report is not None
         accounts = [encode_counters(NodeCounters(work=work)) for work in works]
-        collection.hand_in = NodeReport(collection.hand_in.records, accounts)
+        collection.node_report = NodeReport(collection.node_report.records, accounts)
     report = folded(logs, everything).to_dict()
     duration_ms = DURATION_S * 1e3
     assert report["compute"]["busiest"] == {"replica": 1, "utilisation": round(120 / duration_ms, 6)}
@@ -206,8 +206,8 @@ def test_the_engine_says_what_the_nodes_counted(honest: Run) -> None:
     accounts[2].refused = {"replayed": 3}
     accounts[3].refused, accounts[3].resent = {"malformed": 1, "replayed": 1}, 7
     for collection, one in zip(everything.collections, accounts, strict=True):
-        assert collection.hand_in is not None
-        collection.hand_in = NodeReport(collection.hand_in.records, [encode_counters(one)])
+        assert collection.node_report is not None
+        collection.node_report = NodeReport(collection.node_report.records, [encode_counters(one)])
     engine = folded(logs, everything).to_dict()["engine"]
     deliveries = virtual.to_dict()["engine"]["deliveries"]
     assert engine.pop("peak_rss_mb") == 0.0
@@ -235,7 +235,7 @@ def test_the_engine_says_what_the_nodes_counted(honest: Run) -> None:
 def test_a_run_that_was_too_late_says_so(honest: Run) -> None:
     virtual, logs = honest
     everything = gathered(virtual, logs)
-    everything.collections[0].hand_in = NodeReport(records(0, logs, lateness_us=5_012), [])
+    everything.collections[0].node_report = NodeReport(records(0, logs, lateness_us=5_012), [])
     engine = folded(logs, everything).to_dict()["engine"]
     # A quarter of all deliveries was late, to three digits.
     assert engine["lateness_ms"] == {"p50": 0.007, "p99": 5.01, "max": 5.01}
@@ -245,7 +245,7 @@ def test_a_run_that_was_too_late_says_so(honest: Run) -> None:
 def test_what_was_due_and_never_came_is_later_than_anything(honest: Run) -> None:
     virtual, logs = honest
     everything = gathered(virtual, logs)
-    everything.collections[1].hand_in = NodeReport(logs.records[1], [])
+    everything.collections[1].node_report = NodeReport(logs.records[1], [])
     engine = folded(logs, everything).to_dict()["engine"]
     assert engine["undelivered"] > 10
     # JSON knows no infinity.
@@ -269,7 +269,7 @@ def test_a_node_that_was_back_later_than_planned_is_named(honest: Run) -> None:
 def test_what_cannot_be_read_is_one_sentence_that_names_the_node(record: bytes, honest: Run) -> None:
     virtual, logs = honest
     everything = gathered(virtual, logs)
-    everything.collections[2].hand_in = NodeReport([*logs.records[2], record], [])
+    everything.collections[2].node_report = NodeReport([*logs.records[2], record], [])
     with pytest.raises(LaunchError, match=r"^what node 2 handed in cannot be read: .+$"):
         folded(logs, everything)
 
@@ -281,7 +281,7 @@ def test_a_run_that_was_interrupted_came_as_far_as_its_last_event(honest: Run) -
     assert last_ns < DURATION_S * 1e9
     assert (result["partial"], result["engine"]["virtual_s"]) == (True, last_ns / 1e9)
     # Nobody has handed anything in, and nothing has happened.
-    nothing = gathered(virtual, logs, partial=True, collections=[Collection() for _ in range(4)])
+    nothing = gathered(virtual, logs, partial=True, collections=[ReportAssembler() for _ in range(4)])
     none: list[Any] = [[], [], [], []]
     result = folded(logs, replace(nothing, deaths_ns=none, executed_ns=none, windows_down=none)).to_dict()
     assert result["engine"]["virtual_s"] == 0.0

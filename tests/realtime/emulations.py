@@ -27,7 +27,7 @@ def need_isolation() -> None:
     member = None
     try:
         member = IsolatedMember(MemberNetwork("10.0.0.1", 16, 1500, 100, offload=True))
-        member.hear()
+        member.receive()
     except IsolationError as why:
         pytest.skip(str(why))
     finally:

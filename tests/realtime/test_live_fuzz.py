@@ -269,7 +269,7 @@ async def _stop(stage: Stage) -> None:
     """End the run; the node sends its report, and exits."""
     live = stage.mill.live
     stage.channel.stop()
-    await stage.until("reporting", lambda: stage.channel.collections[live].hand_in is not None)
+    await stage.until("reporting", lambda: stage.channel.collections[live].node_report is not None)
     async with asyncio.timeout(PATIENCE_S):
         assert await stage.process.wait() == 0
     (counters,) = stage.channel.collections[live].accounts()
