@@ -18,7 +18,7 @@ import numpy as np
 
 from benchmarks.sky import costs
 from quorbit import simulate
-from quorbit.analysis.reach import SHARES, arrivals, plan_from, times_ms
+from quorbit.analysis.block_propagation import SHARES, arrivals, plan_from, times_ms
 from quorbit.network.arrays import FloatArray
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.scenario import load_scenario

@@ -42,7 +42,7 @@ def costs(scenario: str) -> dict[str, float]:
 
 
 def _costs(name: str) -> dict[str, float]:
-    from quorbit.analysis.reach import plan_from
+    from quorbit.analysis.block_propagation import plan_from
     from quorbit.world.build import build_world
 
     scenario = load_scenario(name).model_copy(update={"committee": ()})

@@ -36,9 +36,16 @@ from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.routes.timetable import Timetable
 from quorbit.network.space.constants import DAY_S, SECOND_NS
 from quorbit.network.space.terrestrial import MILLISECOND_NS
+from quorbit.network.traffic_statistics import (
+    ContactCounter,
+    CopyCounts,
+    NetworkUsage,
+    RouteCounter,
+    fabric_usage,
+    transport_usage,
+)
 from quorbit.network.transport.connections import Connections
 from quorbit.network.transport.over_links import LinkTransport, Lost
-from quorbit.network.usage import ContactCounter, CopyCounts, NetworkUsage, RouteCounter, fabric_usage, transport_usage
 
 DAY_NS: Final = round(DAY_S) * SECOND_NS
 AHEAD_NS: Final = 10 * DAY_NS

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from itertools import takewhile
 from typing import Any, Final, TypeAlias
 
-from quorbit.network.nested_text import NestingError, parse_json
+from quorbit.network.json_and_toml import NestingError, parse_json
 
 Row: TypeAlias = tuple[int, list[str]]
 """A line number, from 1, and the cells on that line without surrounding spaces."""

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Final
 
-from quorbit.network.nested_text import NestingError, parse_json
+from quorbit.network.json_and_toml import NestingError, parse_json
 from quorbit.network.space.omm import NUMBERS, ORBIT, TEXTS, Record
 from quorbit.network.table_columns import DEGREES, Column, name_key
 from quorbit.network.table_files import TableFile

@@ -18,7 +18,7 @@ from quorbit.consensus.types import BlockId, Committee, ReplicaId, View
 from quorbit.measure.report_part import ReportPart, Unit
 from quorbit.network.arrays import IntArray
 from quorbit.network.cache import Cache
-from quorbit.network.usage import CopyCounts
+from quorbit.network.traffic_statistics import CopyCounts
 from quorbit.node.keys import Notary
 from quorbit.node.mempool import Pool
 from quorbit.node.trace import Observer

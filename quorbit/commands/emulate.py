@@ -82,7 +82,7 @@ def _emulate_programs(
     from quorbit.emulate.emulation import Emulation
     from quorbit.emulate.isolation import IsolationError
     from quorbit.emulate.requirements import check_for_emulation
-    from quorbit.emulate.running import FolderError, check_folder
+    from quorbit.emulate.running_emulations import FolderError, check_folder
     from quorbit.launch.launcher import Interruption
     from quorbit.world.build import build_world
 
@@ -145,7 +145,7 @@ def _print_result(result: "EmulationResult", folder: Path, as_json: bool) -> int
 
 def _enter_member(name: str, command: Sequence[str], out: Path | None) -> int:
     """Run a shell or a command at a member of an emulation that runs; returns its exit code."""
-    from quorbit.emulate.running import enter, running_member
+    from quorbit.emulate.running_emulations import enter, running_member
 
     try:
         return enter(running_member(out or _running_emulation(), name), command)
@@ -158,7 +158,7 @@ def _enter_member(name: str, command: Sequence[str], out: Path | None) -> int:
 def _running_emulation() -> Path:
     """Return the folder of the emulation that was started here and is running. Raises ValueError unless there is one
     only."""
-    from quorbit.emulate.running import running_here
+    from quorbit.emulate.running_emulations import running_here
 
     running = [str(folder) for folder in running_here()]
     if not running:

@@ -230,7 +230,7 @@ def _histories(plan: "DelayMap", until_s: float, line: ProgressLine) -> list[dic
 
 def _show_arrivals(scenario: "Scenario", at_s: Sequence[float], places: Sequence[str], as_json: bool) -> None:
     """Print how long a block from each endpoint in `places` takes to reach all satellites."""
-    from quorbit.analysis.reach import arrival_rows
+    from quorbit.analysis.block_propagation import arrival_rows
     from quorbit.world.build import build_world
     from quorbit.world.storing import without_waiting
 

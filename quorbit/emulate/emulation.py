@@ -18,20 +18,20 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from quorbit.emulate.carrier import PacketForwarder
 from quorbit.emulate.emulation_result import RUNNING_FILE, EmulationResult, PairTraffic, ProgramReport
 from quorbit.emulate.event_times import event_rows, event_times, event_ways, log_events_table, unmatched_events
 from quorbit.emulate.isolation import IsolatedMember, MemberNetwork, StartedProgram
 from quorbit.emulate.log_events import RunStart
 from quorbit.emulate.packet_account import PacketAccount
+from quorbit.emulate.packet_forwarder import PacketForwarder
 from quorbit.emulate.packet_network import packet_network_of, still_transport_of
 from quorbit.emulate.placeholders import PREFIX_BITS, places_in, started_at
 from quorbit.emulate.program_logs import ProgramLogs
 from quorbit.emulate.requirements import check_members_run, unused_keys
-from quorbit.emulate.running import claimed, delete_earlier
+from quorbit.emulate.running_emulations import claimed, delete_earlier
 from quorbit.network.clock import VirtualClock
 from quorbit.network.space.constants import SECOND_NS
-from quorbit.network.usage import NetworkUsage, RouteCounter, fabric_usage
+from quorbit.network.traffic_statistics import NetworkUsage, RouteCounter, fabric_usage
 from quorbit.result.columns import links_table, loads_table
 from quorbit.result.fold import fault_report
 from quorbit.result.model import LatenessPercentiles

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
-from quorbit.emulate.carrier import InOrder
+from quorbit.emulate.packet_forwarder import InOrder
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.faults import Chancy, NetworkFault, doubled
 from quorbit.network.delivery.forwarding import Direct, Forwarding

@@ -17,7 +17,7 @@ from quorbit.launch.collect import ReportAssembler, replay, undelivered, with_st
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import Directions
 from quorbit.network.delivery.stack import channels
-from quorbit.network.usage import RouteCounter
+from quorbit.network.traffic_statistics import RouteCounter
 from quorbit.node.keys import Ed25519, Modelled, Notary, SignatureScheme
 from quorbit.node.process.framing import UNDECODABLE
 from quorbit.node.process.node_counters import Lateness, NodeCounters, total

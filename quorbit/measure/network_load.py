@@ -18,7 +18,7 @@ from quorbit.network.delivery.relay_buffers import Waiting
 from quorbit.network.routes.handover import ReconfigurationCounts
 from quorbit.network.routes.mesh import LinkClass
 from quorbit.network.spreading.gossip import GossipAccount
-from quorbit.network.usage import LinkUse, NetworkUsage
+from quorbit.network.traffic_statistics import LinkUse, NetworkUsage
 from quorbit.scenario.places import ORBIT, place_of
 
 _BUSIEST = 10

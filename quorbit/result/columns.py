@@ -17,7 +17,7 @@ from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.recorder import Disturbance
 from quorbit.network.arrays import IntArray
 from quorbit.network.routes.handover import ReconfigurationCounts
-from quorbit.network.usage import NetworkUsage
+from quorbit.network.traffic_statistics import NetworkUsage
 from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:

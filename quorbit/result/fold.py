@@ -10,8 +10,8 @@ import msgspec
 import numpy as np
 from msgspec.structs import replace
 
+from quorbit.analysis.block_propagation import everywhere_ms
 from quorbit.analysis.handover_counts import lasers_at_start, turns_until
-from quorbit.analysis.reach import everywhere_ms
 from quorbit.bounds.compare import BoundComparison, compare
 from quorbit.bounds.ignored_faults import ignored_faults
 from quorbit.bounds.reorg_theory import add_reversals
@@ -38,7 +38,7 @@ from quorbit.measure.pauses import standstill_warning
 from quorbit.measure.recovery import FaultRecovery, recovery
 from quorbit.measure.throughput import WorkloadMetrics, workload_metrics
 from quorbit.network.arrays import BoolArray
-from quorbit.network.usage import NetworkUsage
+from quorbit.network.traffic_statistics import NetworkUsage
 from quorbit.node.cpu import Work
 from quorbit.node.mempool import Pool
 from quorbit.result.columns import (

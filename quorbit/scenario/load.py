@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TypeGuard
 
 from quorbit.example_menu import Example, example_names, shipped_study
-from quorbit.network.nested_text import NestingError, parse_toml
+from quorbit.network.json_and_toml import NestingError, parse_toml
 from quorbit.network.table_files import TableError
 from quorbit.network.text_files import read_text
 from quorbit.scenario.access_presets import fill_in_access

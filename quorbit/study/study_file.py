@@ -10,7 +10,7 @@ from typing import Annotated, Any
 import msgspec
 
 from quorbit.example_menu import shipped_study
-from quorbit.network.nested_text import parse_toml
+from quorbit.network.json_and_toml import parse_toml
 from quorbit.network.text_files import read_text
 from quorbit.study.design import VARIANT
 from quorbit.study.findings import AxisScale

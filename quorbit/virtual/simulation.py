@@ -19,7 +19,7 @@ import numpy as np
 from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.network.spreading.gossip import Gossip
-from quorbit.network.usage import NetworkUsage
+from quorbit.network.traffic_statistics import NetworkUsage
 from quorbit.node.watchdog import PATIENCE_S, watched
 from quorbit.result.fold import EngineReport, fold
 from quorbit.result.model import Result

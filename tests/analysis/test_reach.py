@@ -7,8 +7,15 @@ import networkx as nx
 import numpy as np
 import pytest
 
+from quorbit.analysis.block_propagation import (
+    arrival_rows,
+    arrivals,
+    everywhere_ms,
+    plan_from,
+    round_the_earth_km,
+    times_ms,
+)
 from quorbit.analysis.link_graph import link_graph
-from quorbit.analysis.reach import arrival_rows, arrivals, everywhere_ms, plan_from, round_the_earth_km, times_ms
 from quorbit.network.arrays import UNREACHABLE
 from quorbit.scenario import Scenario, make_scenario
 from quorbit.world.build import World, build_world

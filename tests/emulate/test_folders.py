@@ -15,7 +15,7 @@ from quorbit.cli import main
 from quorbit.emulate.emulation_result import ProgramReport
 from quorbit.emulate.isolation import environment_inside
 from quorbit.emulate.log_text import MOST_PRINTED, last_line
-from quorbit.emulate.running import FolderError, check_folder, claimed, delete_earlier
+from quorbit.emulate.running_emulations import FolderError, check_folder, claimed, delete_earlier
 from quorbit.report.page.emulation_page import printed_answer, program_rows
 from quorbit.scenario import make_scenario
 from tests.realtime.emulations import in_orbit
@@ -75,7 +75,7 @@ def test_a_second_start_leaves_the_first_alone(tmp_path: Path, capsys: pytest.Ca
 
 @needs_locks
 def test_of_two_that_start_at_once_one_has_the_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorbit.emulate.running.check_folder", lambda folder: None)  # both have looked
+    monkeypatch.setattr("quorbit.emulate.running_emulations.check_folder", lambda folder: None)  # both have looked
     with claimed(tmp_path), pytest.raises(FolderError, match="runs there already"), claimed(tmp_path):
         pass
 

@@ -10,7 +10,7 @@ from quorbit.measure.ledger import Ledger
 from quorbit.measure.network_load import network_metrics
 from quorbit.network.delivery.in_flight import Delays
 from quorbit.network.spreading.gossip import GossipAccount
-from quorbit.network.usage import CopyCounts, LinkUse, NetworkUsage
+from quorbit.network.traffic_statistics import CopyCounts, LinkUse, NetworkUsage
 
 
 def report_of(lasers: int | None = None, **carried: Any) -> dict[str, Any]:

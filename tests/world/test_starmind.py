@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorbit.analysis.reach import arrivals, plan_from, times_ms
+from quorbit.analysis.block_propagation import arrivals, plan_from, times_ms
 from quorbit.scenario import load_scenario
 from quorbit.scenario.places import Places
 from quorbit.world.build import build_world

@@ -9,9 +9,9 @@ from math import inf
 import numpy as np
 import pytest
 
-from quorbit.emulate.carrier import InOrder, packets_in
 from quorbit.emulate.emulation import invalid_because
 from quorbit.emulate.packet_account import STEP_NS, PacketAccount
+from quorbit.emulate.packet_forwarder import InOrder, packets_in
 from quorbit.network.arrays import IntArray
 from quorbit.network.delivery.channel import Channel, Drop
 
