@@ -20,6 +20,8 @@ Deviations:
   before others have precommitted, and a replica that left then would withhold the deciding vote.
 - A block names its parent, so the proof of a block decides all its ancestors too.
 - Timeouts: propose 4Δ, prevote and precommit 2Δ, all Δ longer with every round, as lemma 5 asks from round 1 on.
+- `timeout_commit_ms` is CometBFT's, not the paper's. As there (`handleCompleteProposal` in its state.go), a replica
+  prevotes for a proposal that arrives before its own wait is over, and it also waits after a start or restart.
 
 Faults: n > 3f. Constant delay δ: decided at 3δ, the next height follows at once, so the period is 3δ; n-1 proposals
 and n(n-1) prevotes and precommits per block. A crashed proposer of round r costs propose(r) + precommit(r) + 2δ.
@@ -136,14 +138,18 @@ class TendermintParameters(BftParameters, frozen=True, forbid_unknown_fields=Tru
     `timeout_ms`."""
     timeout_growth_ms: float | None = None
     """Time by which each of these timeouts grows with every round; when left out, a quarter of `timeout_ms`."""
+    timeout_commit_ms: float = 0
+    """Time from a replica's own commit until it proposes the next block or starts to time out the proposal. CometBFT's
+    default is 1,000. `block_interval_ms` counts from the previous proposal instead."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
         for name in ("timeout_propose_ms", "timeout_prevote_ms", "timeout_precommit_ms"):
             if (value := getattr(self, name)) is not None and value <= 0:
                 raise ValueError(f"`{name}` must be greater than 0")
-        if self.timeout_growth_ms is not None and self.timeout_growth_ms < 0:
-            raise ValueError("`timeout_growth_ms` must not be negative")
+        for name in ("timeout_growth_ms", "timeout_commit_ms"):
+            if (getattr(self, name) or 0) < 0:
+                raise ValueError(f"`{name}` must not be negative")
 
 
 class Tendermint(ChainReplica):
@@ -307,8 +313,9 @@ class Tendermint(ChainReplica):
             self._start_step_timer(PROPOSE)
             parent = self.tree.final
             payload = self.payload_for(parent)
-            wait_ns = self._pace.wait_ns(self.now_ns, self._turn_began_ns, self._seen_ns, payload.count > 0)
-            if wait_ns:
+            ready_ns = self._turn_began_ns + self._timeouts.commit_wait_ns(self.round_of(self.view))
+            pace_ns = self._pace.wait_ns(self.now_ns, ready_ns, self._seen_ns, payload.count > 0)
+            if wait_ns := max(pace_ns, ready_ns - self.now_ns):
                 self.emit(SetTimer(_PACE, wait_ns))
                 return
             message = TendermintProposal(self.view, Block(parent.id, self.height, self.view, self.me, payload))
@@ -600,6 +607,7 @@ class Timeouts:
             return default_ns if value_ms is None else round(value_ms * 1e6)
 
         self.propose_ns = chosen(own.timeout_propose_ms, first_ns)
+        self._commit_ns = round(own.timeout_commit_ms * 1e6)
         self._growth_ns = chosen(own.timeout_growth_ms, first_ns // 4)
         self._first_ns = {
             # A proposer that must let the block interval pass is not late.
@@ -611,6 +619,11 @@ class Timeouts:
 
     def of(self, timer: str, round_number: int) -> int:
         """Return the duration of `timer` in a round, in ns. The resend interval exceeds all step timeouts together."""
+        wait_ns = self.commit_wait_ns(round_number) if timer in (REPEAT, PROPOSE) else 0
         if timer == REPEAT:
-            return self._repeat_ns + len(STEPS) * self._growth_ns * round_number
-        return self._first_ns[timer] + self._growth_ns * round_number
+            return wait_ns + self._repeat_ns + len(STEPS) * self._growth_ns * round_number
+        return wait_ns + self._first_ns[timer] + self._growth_ns * round_number
+
+    def commit_wait_ns(self, round_number: int) -> int:
+        """Return the time from the start of a round until its proposal is due: `timeout_commit_ms` in round 0."""
+        return 0 if round_number else self._commit_ns

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import random
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import lru_cache, partial
 from typing import Annotated
@@ -52,6 +52,13 @@ class GossipRules:
     """Number of times that a member pushes each message, each time to peers drawn anew."""
     round_ns: Annotated[TimeNs, "Gossip round interval"] = 0
     """Time in ms between two of these pushes."""
+    sleep_ns: Annotated[TimeNs, "Gossip sleep"] = 0
+    """Time in ms for which the loop that serves a peer sleeps when it is idle, as CometBFT's peer_gossip_sleep_duration
+    (100). Each push and announcement waits a uniformly random part of it, and is not sent if the peer has received the
+    message meanwhile."""
+    flush_ns: Annotated[TimeNs, "Gossip flush interval"] = 0
+    """Interval in ms at which a connection's write buffer is flushed, as CometBFT's flush_throttle_timeout (100). Each
+    push and announcement waits a uniformly random part of it, in addition to sleep_ms."""
 
     def mistakes(self) -> dict[str, str]:
         """Reasons why rules that are each fine alone cannot be followed together, by key."""
@@ -134,6 +141,10 @@ class Rumour:
         """Time at which each member gets the first announcement; see `Forwarding.announce`."""
 
 
+SendTo = Callable[[int, Rumour, Sequence[int], int], None]
+"""`send(sender, rumour, peers, now_ns)` pushes or announces a message."""
+
+
 @dataclass
 class GossipAccount:
     """Messages that gossip has taken so far, by kind."""
@@ -163,6 +174,7 @@ class Gossip(Dissemination):
         self._bodies = medium.bodies
         self._receivers = medium.receivers
         self._rules = rules
+        self._waits = bool(rules.sleep_ns or rules.flush_ns)
         self._rng = rng
         self._validation_ns = medium.validation_ns
         self._up = medium.up
@@ -214,10 +226,15 @@ class Gossip(Dissemination):
 
     def _push(self, me: int, rumour: Rumour, peers: Sequence[int], now_ns: int) -> Sequence[int]:
         chosen = self._some(peers, self._rules.push)
-        if chosen:
-            self.account.bodies += len(chosen)
-            self._bodies.carry_few(me, chosen, rumour.size_bytes, (rumour, me), self._take_body, now_ns)
+        if self._waits:
+            self._send_after_waits(self._send_bodies, me, rumour, chosen, now_ns)
+        elif chosen:
+            self._send_bodies(me, rumour, chosen, now_ns)
         return chosen
+
+    def _send_bodies(self, me: int, rumour: Rumour, peers: Sequence[int], now_ns: int) -> None:
+        self.account.bodies += len(peers)
+        self._bodies.carry_few(me, peers, rumour.size_bytes, (rumour, me), self._take_body, now_ns)
 
     def _push_again(self, push: tuple[int, Rumour, int], now_ns: int) -> None:
         me, rumour, rounds = push
@@ -232,6 +249,12 @@ class Gossip(Dissemination):
             self._announce(me, rumour, peers, now_ns)
 
     def _announce(self, me: int, rumour: Rumour, peers: Sequence[int], now_ns: int) -> None:
+        if self._waits:
+            self._send_after_waits(self._send_announcements, me, rumour, peers, now_ns)
+        else:
+            self._send_announcements(me, rumour, peers, now_ns)
+
+    def _send_announcements(self, me: int, rumour: Rumour, peers: Sequence[int], now_ns: int) -> None:
         self.account.announcements += len(peers)
         rules = self._rules
         # With retries an announcement matters until the message is there; without them only the first one ever does.
@@ -242,6 +265,34 @@ class Gossip(Dissemination):
 
     def _some(self, peers: Sequence[int], count: int) -> Sequence[int]:
         return peers if count >= len(peers) else sorted(self._rng.sample(peers, count))
+
+    # Waits for the sleep of a peer's loop and for the flush of its connection
+
+    def _send_after_waits(self, send: SendTo, me: int, rumour: Rumour, peers: Sequence[int], now_ns: int) -> None:
+        """Draw the wait for each peer, and set an alarm for the first that ends."""
+        sleep_ns, flush_ns, draw, have = self._rules.sleep_ns, self._rules.flush_ns, self._rng.random, rumour.have
+        waiting = [
+            (now_ns + int(sleep_ns * draw() + flush_ns * draw()), peer)
+            for peer in peers
+            if not (sleep_ns and have[peer])
+        ]
+        if waiting:
+            waiting.sort(reverse=True)
+            self._clock.at(waiting[-1][0], self._on_wait_over, (send, me, rumour, waiting))
+
+    def _on_wait_over(self, pending: tuple[SendTo, int, Rumour, list[tuple[int, int]]], now_ns: int) -> None:
+        """Send to the peer whose wait is over, and set the next alarm. A sender that is down loses all that waits."""
+        send, me, rumour, waiting = pending
+        if not self._up(me):
+            return
+        skips, have = self._rules.sleep_ns > 0, rumour.have
+        _, peer = waiting.pop()
+        if not (skips and have[peer]):
+            send(me, rumour, (peer,), now_ns)
+        while skips and waiting and have[waiting[-1][1]]:
+            waiting.pop()
+        if waiting:
+            self._clock.at(waiting[-1][0], self._on_wait_over, pending)
 
     # What arrives
 

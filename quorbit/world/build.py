@@ -21,6 +21,7 @@ from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.isl import pairs_in, read_pairs
 from quorbit.network.space.links import Links, Topology
 from quorbit.network.spreading import delays_needed
+from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.network.spreading.dissemination import Flood
 from quorbit.node.random_streams import sample_indices
 from quorbit.scenario import CommitteeTable, Fault, GroundStationTable, Network, Scenario, ScenarioError
@@ -429,11 +430,14 @@ def short_delta(scenario: Scenario, plan: DelayMap) -> Iterator[str]:
     delays, delta_ms = _delays(scenario.network), scenario.consensus.delta_ms
     start = plan.at(0)
     slowest_ms = start.delay_ns.max(initial=0, where=start.reachable) / 1e6
-    if delta_ms < delays * slowest_ms:
+    gossip = scenario.network.rules(GossipRules)
+    waits_ms = (gossip.sleep_ns + gossip.flush_ns) / 1e6 if scenario.network.dissemination == Gossip.name else 0
+    if delta_ms < delays * slowest_ms + waits_ms:
         why = f", and a broadcast may take {delays} such delays" if delays > 1 else ""
+        why += f" and wait {waits_ms:g} ms for gossip's sleep and flush" if waits_ms else ""
         yield (
             f"consensus.delta_ms = {delta_ms:g} is too short for this network: the slowest route takes"
-            f" {slowest_ms:.4g} ms{why}; use more than {ceil(delays * slowest_ms)}"
+            f" {slowest_ms:.4g} ms{why}; use more than {ceil(delays * slowest_ms + waits_ms)}"
         )
 
 

@@ -42,7 +42,7 @@ class Feature(Enum):
     FLOODING = "flooding"
     GOSSIP = "gossip"
     GOSSIP_PUSH = "gossip that pushes messages"
-    GOSSIP_TIMERS = "gossip with retries, heartbeats or rounds"
+    GOSSIP_TIMERS = "gossip with retries, heartbeats, waits or rounds"
     SHREDS = "shreds"
     COMPACT_BLOCKS = "compact blocks"
 
@@ -96,6 +96,8 @@ SWITCHES: Final[Mapping[str, Switch | Choices]] = {
     "network.gossip.push": Switch(Feature.GOSSIP_PUSH, within=Feature.GOSSIP),
     "network.gossip.retry_ms": Switch(Feature.GOSSIP_TIMERS, within=Feature.GOSSIP),
     "network.gossip.heartbeat_ms": Switch(Feature.GOSSIP_TIMERS, within=Feature.GOSSIP),
+    "network.gossip.sleep_ms": Switch(Feature.GOSSIP_TIMERS, within=Feature.GOSSIP),
+    "network.gossip.flush_ms": Switch(Feature.GOSSIP_TIMERS, within=Feature.GOSSIP),
     "network.gossip.rounds": Switch(Feature.GOSSIP_TIMERS, off=1, within=Feature.GOSSIP),
     "network.compact.enabled": Switch(Feature.COMPACT_BLOCKS),
     "network.access_jitter_ms": Switch(Feature.ACCESS_JITTER),

@@ -315,13 +315,15 @@ def _window_needs(scenario: Scenario, parameters: object) -> Iterator[Need]:
 
 
 def _block_interval_s(parameters: object) -> float:
-    return float(getattr(parameters, "block_interval_s", 0) or getattr(parameters, "block_interval_ms", 0) / 1e3)
+    wait_ms = max(getattr(parameters, name, 0) for name in ("block_interval_ms", "timeout_commit_ms"))
+    return float(getattr(parameters, "block_interval_s", 0) or wait_ms / 1e3)
 
 
 def _is_unpaced(parameters: object) -> bool:
     """Return True if leaders wait neither for an interval nor for transactions."""
     intervals_ms = (getattr(parameters, f"{name}_interval_ms", 0) for name in ("block", "round", "batch"))
-    return max(intervals_ms) < 0.001 and getattr(parameters, "propose_empty", True)
+    commit_ms = getattr(parameters, "timeout_commit_ms", 0)
+    return max(commit_ms, *intervals_ms) < 0.001 and getattr(parameters, "propose_empty", True)
 
 
 def _delay_s(scenario: Scenario) -> float:

@@ -197,6 +197,7 @@ def test_timeout_ms_stretches_all_timeouts() -> None:
         ({"timeout_propose_ms": 0.0}, "`timeout_propose_ms` must be greater than 0"),
         ({"timeout_precommit_ms": -1.0}, "`timeout_precommit_ms` must be greater than 0"),
         ({"timeout_growth_ms": -0.5}, "`timeout_growth_ms` must not be negative"),
+        ({"timeout_commit_ms": -0.5}, "`timeout_commit_ms` must not be negative"),
         ({"block_interval_ms": -1.0}, "`block_interval_ms` must not be negative"),
     ],
 )
@@ -213,6 +214,24 @@ def test_a_block_interval_holds_the_proposer_back_and_gives_it_the_time() -> Non
         SetTimer("pace", 1_000_000),
     ]
     assert Broadcast(proposal(FIRST)) in replica.fire("pace", 1_000_000)
+
+
+def test_timeout_commit_counts_from_the_proposers_own_commit() -> None:
+    replica = Tendermint(seat(2, TendermintParameters(timeout_commit_ms=1)))
+    assert SetTimer("propose", PROPOSE_NS + 1_000_000) in replica.start({}, 0)
+    assert Broadcast(ballot(PREVOTE, 0, FIRST)) in tell(replica, 1, proposal(FIRST)), "a prevote does not wait"
+    hear(replica, ballot(PRECOMMIT, 0, FIRST), 0, 1)
+    last_precommit = ballot(PRECOMMIT, 0, FIRST)
+    effects = replica.receive(ReplicaId(3), last_precommit, 700_000)
+    assert Committed(FIRST) in effects
+    assert SetTimer("pace", 1_000_000) in effects
+    assert Broadcast(proposal(block(2, 0, FIRST))) in replica.fire("pace", 1_700_000)
+
+
+def test_timeout_commit_does_not_delay_later_rounds() -> None:
+    replica = Tendermint(seat(3, TendermintParameters(timeout_commit_ms=1)))
+    replica.start({}, 0)
+    assert Broadcast(proposal(block(1, 2), 2)) in hear(replica, ballot(PREVOTE, 2, None), 0, 1)
 
 
 # Lines 22 to 33: prevotes

@@ -84,6 +84,39 @@ def test_who_goes_down_before_the_heartbeat_announces_nothing() -> None:
     assert gossip.account.announcements == 1
 
 
+@pytest.mark.parametrize(("push", "delays"), [(ALL, 1), (0, 3)])
+@pytest.mark.parametrize(("sleep_ms", "flush_ms"), [(100, 0), (0, 60), (100, 60)])
+def test_sleep_and_flush_each_add_a_uniform_wait_to_a_hop(sleep_ms, flush_ms, push, delays) -> None:
+    party = Party(400, steady(10 * MS))
+    party.spread(party.gossip(line_graph(400), rules(push=push, sleep_ns=sleep_ms * MS, flush_ns=flush_ms * MS)))
+    party.run()
+    waits_ms = np.diff(party.got_ns) / MS - 10 * delays
+    assert 0 <= waits_ms.min() < waits_ms.max() < sleep_ms + flush_ms
+    deviation_ms = np.hypot(sleep_ms, flush_ms) / 12**0.5
+    assert waits_ms.mean() == pytest.approx((sleep_ms + flush_ms) / 2, abs=3 * deviation_ms / 399**0.5)
+    assert waits_ms.std() == pytest.approx(deviation_ms, rel=0.1)
+
+
+def test_a_sleeping_loop_skips_peers_that_have_the_message_but_a_flush_does_not() -> None:
+    copies = {}
+    for wait in ("sleep_ns", "flush_ns"):
+        party = Party(12, steady(0))
+        gossip = party.gossip(everybody(12), rules(push=ALL, lazy=0, **{wait: 100 * MS}))
+        party.spread(gossip)
+        party.run()
+        assert NEVER not in party.got_ns
+        copies[wait] = gossip.account.bodies
+    assert copies == {"sleep_ns": 11, "flush_ns": 11 + 11 * 10}
+
+
+def test_a_crash_loses_the_copies_that_wait() -> None:
+    party = Party(3, steady(10 * MS))
+    up = lambda member: member != 1 or party.got_ns[1] in (NEVER, party.clock.now_ns)  # noqa: E731
+    party.spread(party.gossip(line_graph(3), rules(push=ALL, flush_ns=100 * MS), up=up))
+    party.run()
+    assert party.got_ns[1] != NEVER == party.got_ns[2]
+
+
 def test_a_heartbeat_that_is_ignored_is_seen() -> None:
     party = Party(4, steady(10 * MS))
     party.spread(party.gossip(line_graph(4), LAZY))
