@@ -27,7 +27,9 @@ Stream = Iterator[tuple[int, int]]
 ChooseReplica = Callable[[int], int]
 """`aim(now_ns)` chooses the replica to which a client sends."""
 
-KINDS = TRANSACTION, BATCH, REQUEST = "transaction", "batch", "batch_request"
+TRANSACTION, BATCH, REQUEST = "transaction", "batch", "batch_request"
+ACKNOWLEDGEMENT, REMINDER = "batch_acknowledgement", "batch_reminder"
+KINDS = TRANSACTION, BATCH, REQUEST, ACKNOWLEDGEMENT, REMINDER
 """Kinds of messages that are counted beside those of consensus."""
 _REASONS = {int(drop): drop.name.lower() for drop in Drop}
 BATCH_BYTES = 16
@@ -89,7 +91,7 @@ class Intake:
         self._hosts = hosts
         self._clock = clock
         self._trace = trace
-        self._bus: Bus[Parcel] | None = None
+        self._bus: Bus[object] | None = None
         self._share_interval_ns = share_interval_ns
         self._retry_timeout_ns = retry_timeout_ns
         self._singled_out = singled_out
@@ -97,7 +99,7 @@ class Intake:
         """For each lane, the number of the first transaction that has not been shared yet."""
         self._share_scheduled = [False] * len(hosts)
 
-    def open(self, bus: Bus[Parcel], clients: Sequence[tuple[Stream, ChooseReplica]]) -> None:
+    def open(self, bus: Bus[object], clients: Sequence[tuple[Stream, ChooseReplica]]) -> None:
         """Connect to the bus, and start the clients, which are numbered after the replicas."""
         self._bus = bus
         for number, (stream, choose_replica) in enumerate(clients, start=len(self._hosts)):
@@ -185,7 +187,7 @@ class Intake:
         return parcel.size_bytes if isinstance(parcel, Transaction) else REQUEST_BYTES
 
     def _transmit(
-        self, source: int, target: int | None, kind: str, size_bytes: int, parcel: Parcel, now_ns: int
+        self, source: int, target: int | None, kind: str, size_bytes: int, parcel: object, now_ns: int
     ) -> IntArray:
         assert self._bus is not None, "open() comes first"
         if target is None:

@@ -44,6 +44,17 @@ class Lane:
         self.entered_ns.append(entered_ns)
         self._end_bytes.append(self._end_bytes[-1] + size_bytes)
 
+    def extend(self, arrivals_ns: list[int], size_bytes: int) -> None:
+        """Add transactions of one size that enter as soon as they are submitted."""
+        self.submitted_ns.extend(arrivals_ns)
+        self.entered_ns.extend(arrivals_ns)
+        first_bytes = self._end_bytes[-1] + size_bytes
+        self._end_bytes.extend(range(first_bytes, first_bytes + len(arrivals_ns) * size_bytes, size_bytes))
+
+    def end_within(self, first: int, max_bytes: int) -> int:
+        """Return the end of the longest run of transactions from `first` on that fits into `max_bytes`."""
+        return bisect_right(self._end_bytes, self._end_bytes[first] + max_bytes) - 1
+
     def entered_by(self, now_ns: int) -> int:
         """The number of transactions that entered by `now_ns`; a host's own clock runs ahead, so there may be more."""
         return bisect_right(self.entered_ns, now_ns)

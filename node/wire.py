@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence, Set
+from collections.abc import Iterable, Iterator, Sequence, Set
 from dataclasses import fields, is_dataclass
 from typing import Final
 
@@ -40,19 +40,24 @@ def signed_bytes(statement: Message, domain: bytes) -> bytes:
 
 def aggregates_in(value: object) -> Iterator[Aggregate]:
     """Yield the signatures of each struct with `signers` and `signatures` in a message, however deeply it is nested."""
-    parts: Sequence[object] = ()
-    if isinstance(value, msgspec.Struct):
+    if isinstance(value, msgspec.Struct) and _AGGREGATE_FIELDS.issubset(value.__struct_fields__):
         named = msgspec.structs.asdict(value)
-        if named.keys() >= _AGGREGATE_FIELDS and named["signers"]:
-            yield tuple(named.pop("signers")), tuple(named.pop("signatures"))
-        parts = list(named.values())
+        if named["signers"]:
+            yield tuple(named["signers"]), tuple(named["signatures"])
+    for part in parts_of(value):
+        yield from aggregates_in(part)
+
+
+def parts_of(value: object) -> list[object]:
+    """List the fields of a struct or dataclass, or the items of a collection, without integers, bytes and text."""
+    parts: Iterable[object] = ()
+    if isinstance(value, msgspec.Struct):
+        parts = msgspec.structs.astuple(value)
     elif isinstance(value, tuple | list | frozenset | dict):
-        parts = list(value.values() if isinstance(value, dict) else value)
+        parts = value.values() if isinstance(value, dict) else value
     elif is_dataclass(value):
-        parts = [getattr(value, field.name) for field in fields(value)]
-    for part in parts:
-        if not isinstance(part, int | bytes | str):
-            yield from aggregates_in(part)
+        parts = (getattr(value, field.name) for field in fields(value))
+    return [part for part in parts if not isinstance(part, int | bytes | str)]
 
 
 def can_aggregate(messages: Sequence[type[Message]]) -> bool:

@@ -95,7 +95,7 @@ def backlog_cause(setup: Setup, lanes: Lanes, metrics: BlockMetrics, backlog: in
     in_transit = sum(len(each.submitted_ns) - each.arrived - each.lost.total() for each in lanes.clients.values())
     if 2 * in_transit > backlog:
         return f"{in_transit:,} of them have not reached a replica"
-    waiting = Counter({number: len(lane) for number, lane in lanes.lanes.items()})
+    waiting = Counter({number: lane.entered_by(metrics.duration_ns) for number, lane in lanes.lanes.items()})
     served: set[int] = set()
     for block, _, final_ns in metrics.blocks(*metrics.final_ns):
         for lane, _, count in block.payload.lanes:

@@ -25,6 +25,7 @@ from quorbit.measure.digest import Digest
 from quorbit.measure.ledger import Ledger
 from quorbit.measure.one_order import OneOrder
 from quorbit.measure.recorder import ListeningRecorder, Recorder
+from quorbit.node.batches import BatchedLanes
 from quorbit.node.keys import Notary
 from quorbit.node.mempool import Pool
 from quorbit.node.trace import Observer
@@ -61,6 +62,8 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
     n = committee.n
     order: list[Check] = [Agreement(setup.config.faulty), CommitOrder(n)]
     ledger, mined = Ledger(n), isinstance(facts.shape, Lottery)
+    if isinstance(mempool, BatchedLanes):
+        ledger.transaction_bytes = mempool.transaction_bytes
     if mined:
         parameters = protocol_parameters(setup.scenario, setup.protocol)
         order = [Confirmations(n, getattr(parameters, "confirmations", 1))]

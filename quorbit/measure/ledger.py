@@ -7,11 +7,13 @@ from __future__ import annotations
 
 from array import array
 from collections import Counter
+from collections.abc import Callable
+from operator import attrgetter
 from typing import Final
 
 import numpy as np
 
-from quorbit.consensus.messages import GENESIS, Block, Fetch, Message
+from quorbit.consensus.messages import GENESIS, AnyPayload, Block, Fetch, Message
 from quorbit.consensus.types import BlockId, ReplicaId, View
 from quorbit.network.arrays import BoolArray, IntArray
 from quorbit.node.contract import BreachError
@@ -30,6 +32,8 @@ class Ledger(Observer):
 
     def __init__(self, n: int) -> None:
         self.n = n
+        self.transaction_bytes: Callable[[AnyPayload], int] = attrgetter("size_bytes")
+        """Returns the size of a payload's transactions. A run whose blocks only name batches replaces it."""
         self.blocks: list[Block] = []
         self.messages: Counter[str] = Counter()
         self.bytes: Counter[str] = Counter()

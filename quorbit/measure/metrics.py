@@ -291,7 +291,7 @@ class BlockMetrics:
     @property
     def payload_bytes(self) -> int:
         """Bytes of transactions on the final chain."""
-        return sum(self.ledger.blocks[row].payload.size_bytes for row in self.chain.rows.tolist())
+        return sum(self.ledger.transaction_bytes(self.ledger.blocks[row].payload) for row in self.chain.rows.tolist())
 
     def blocks(self, rows: IntArray, times_ns: IntArray) -> Iterator[tuple[Block, int, int]]:
         """Each block with when it was proposed and its own of the times given."""
@@ -372,7 +372,7 @@ class BlockMetrics:
         base = self._base
         reached = base & (held != NOT_YET)
         times = np.where(reached, held - ledger.proposed_ns[:, None], NEVER_NS)
-        sizes = np.array([block.payload.size_bytes for block in ledger.blocks], dtype=np.int64)
+        sizes = np.array([ledger.transaction_bytes(block.payload) for block in ledger.blocks], dtype=np.int64)
         t50, t90, t99, t100 = _coverage(times, base, (0.5, 0.9, 0.99, 1.0))
         return PropagationMetrics(
             t50_ms=_reached_ms(t50),

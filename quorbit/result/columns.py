@@ -121,7 +121,7 @@ def blocks_table(metrics: BlockMetrics, bounds: BlockBounds, recorded: IntArray)
         pa.array([block.view for block in blocks], pa.int64()),
         pa.array([block.proposer for block in blocks], pa.int32()),
         pa.array([block.payload.count for block in blocks], pa.int64()),
-        pa.array([block.payload.size_bytes for block in blocks], pa.int64()),
+        pa.array([ledger.transaction_bytes(block.payload) for block in blocks], pa.int64()),
         pa.array(ledger.proposed_ns.copy()),
         pa.array([row in final for row in every], pa.bool_()),
         pa.array([finality.get(row) for row in every], pa.int64()),

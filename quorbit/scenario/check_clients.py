@@ -3,8 +3,12 @@
 from collections.abc import Iterator
 from pathlib import Path
 
+from quorbit.consensus.byzantine.censoring import Censor
+from quorbit.consensus.replica import Dag, Lottery
 from quorbit.network.table_files import TableError
+from quorbit.node.batches import DIGEST_BYTES
 from quorbit.scenario.base import UnreadableError
+from quorbit.scenario.check_protocol import facts_of
 from quorbit.scenario.lines import KeyPath
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.places import Places
@@ -39,7 +43,7 @@ def check_workload(places: Places) -> Iterator[Mistake]:
     if rate is not None:
         text = "must be left out beside [[client]], each of which has its own"
         yield Mistake(("workload", "transactions_per_s"), text, rate)
-    if workload.block_max_bytes < workload.transaction_bytes:
+    if workload.batches is None and workload.block_max_bytes < workload.transaction_bytes:
         text = f"must be at least transaction_bytes = {workload.transaction_bytes}, or clients wait for ever"
         yield Mistake(("workload", "block_max_bytes"), text, workload.block_max_bytes)
 
@@ -53,6 +57,35 @@ def _exact_size(workload: Workload, has_clients: bool) -> Iterator[Mistake]:
         yield Mistake(path, "takes the place of transactions_per_s; give one", size)
     elif workload.block_max_bytes != size:
         yield Mistake(path, "takes the place of block_max_bytes; give one", size)
+
+
+def check_batches(places: Places) -> Iterator[Mistake]:
+    """Check that the protocol, the other keys and the faults can be combined with `[workload.batches]`."""
+    draft, path = places.draft, ("workload", "batches")
+    workload, name = draft.workload, draft.consensus.protocol
+    if workload.batches is None:
+        return
+    facts = facts_of(name)
+    if facts is not None and isinstance(facts.shape, Dag):
+        yield Mistake(path, f"means nothing in {name}, where each replica already broadcasts its own; remove it")
+    if facts is not None and isinstance(facts.shape, Lottery):
+        yield Mistake(path, f"needs a protocol with a quorum, which {name} is not; use [network.compact] instead")
+    for key in ("share", "share_interval_ms"):
+        if draft.client and (value := getattr(workload, key)) != Workload.model_fields[key].default:
+            yield Mistake(("workload", key), "means nothing beside [workload.batches]; remove one", value)
+    if workload.block_max_bytes < DIGEST_BYTES:
+        text = f"must be at least {DIGEST_BYTES} beside [workload.batches], so that a block can name one batch"
+        yield Mistake(("workload", "block_max_bytes"), text, workload.block_max_bytes)
+    if workload.block_bytes is not None:
+        text = "leaves no transactions for [workload.batches]; use transactions_per_s"
+        yield Mistake(("workload", "block_bytes"), text, workload.block_bytes)
+    if draft.network.compact.enabled:
+        text = "means nothing beside [workload.batches], whose blocks carry no transactions; remove one"
+        yield Mistake(("network", "compact", "enabled"), text, True)
+    for number, fault in enumerate(draft.fault):
+        if fault.behaviour == Censor.name:
+            text = "cannot leave single clients out of a batch; remove this fault or [workload.batches]"
+            yield Mistake(("fault", number, "behaviour"), text, fault.behaviour)
 
 
 def _place(places: Places, client: Client, path: KeyPath) -> Iterator[Mistake]:
@@ -109,6 +142,6 @@ def _stream(places: Places, client: Client, path: KeyPath) -> Iterator[Mistake]:
 
 def _too_long(read: Transactions, workload: Workload, path: KeyPath, file: Path) -> Iterator[Mistake]:
     longest = int(read.size_bytes.max())
-    if longest > workload.block_max_bytes:
+    if workload.batches is None and longest > workload.block_max_bytes:
         text = f"has a transaction of {longest} bytes, but block_max_bytes = {workload.block_max_bytes}"
         yield Mistake(path, text, file.name)

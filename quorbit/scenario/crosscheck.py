@@ -19,7 +19,7 @@ from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.table_files import TableError
 from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.broadcast_keys import WHOLE
-from quorbit.scenario.check_clients import check_client, check_workload
+from quorbit.scenario.check_clients import check_batches, check_client, check_workload
 from quorbit.scenario.check_committee import check_block, check_matrix_size
 from quorbit.scenario.check_faults import check_fault
 from quorbit.scenario.check_programs import check_program
@@ -60,6 +60,7 @@ def cross_check(draft: Scenario) -> Iterator[Mistake]:
         check_verification,
         check_mqtt,
         check_workload,
+        check_batches,
     )
     for check in whole:
         yield from readable(check(places))

@@ -4,7 +4,34 @@ from typing import Annotated, Literal
 
 from quorbit.scenario.base import Table
 from quorbit.scenario.labels import Label
-from quorbit.scenario.quantities import Choice, Count, DataFile, Milliseconds, PerSecond, Positive, Text, WholeOrZero
+from quorbit.scenario.quantities import (
+    Choice,
+    Count,
+    DataFile,
+    Milliseconds,
+    Patience,
+    PerSecond,
+    Positive,
+    Text,
+    WholeOrZero,
+)
+
+
+class Batches(Table):
+    """With this table, replicas broadcast transactions in batches, and blocks only name the batches.
+
+    A replica handles a block once it has all of its batches, and fetches those that it lacks. Without clients,
+    transactions enter in turn at the replicas that are up. `block_max_bytes` then limits the names, 32 bytes each.
+    """
+
+    max_bytes: Annotated[Count, Label("Batch size limit")] = 500_000
+    """Greatest size in bytes of a batch's transactions. A full batch is sent at once. A larger transaction is sent
+    alone."""
+    max_delay_ms: Annotated[Patience, Label("Batch delay limit")] = 100.0
+    """Time in ms after its previous batch at which a replica sends one that is not full."""
+    acknowledged_by: Annotated[Literal["quorum", "none"], Choice(), Label("Batch acknowledgements")] = "quorum"
+    """Acknowledgements that a replica needs before it uses its own batch. quorum: those of a quorum, itself included.
+    none: it uses the batch at once. Other replicas always use a batch as soon as they receive it."""
 
 
 class Workload(Table):
@@ -31,6 +58,8 @@ class Workload(Table):
     share_interval_ms: Annotated[Milliseconds, Label("Sharing interval")] = 50.0
     """share = "all": Time in ms for which a replica collects transactions before it passes them on together. The
     default is that of Diem's shared mempool."""
+    batches: Batches | None = None
+    """Batches that travel beside consensus. When left out, blocks carry their transactions."""
 
 
 class Client(Table):

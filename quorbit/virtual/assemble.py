@@ -100,9 +100,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
         )
         for i in range(n)
     ]
-    intake = None
-    if lanes is not None and submissions is not None:
-        intake = intake_of(submissions, lanes, hosts, clock, trace)
+    intake = None if lanes is None else intake_of(setup, lanes, hosts, clock, trace)
     messaging = messaging_of(setup.messaging, world.network, config.seed, clock, stack, hosts, intake, ballots)
     for host in hosts:
         host.attach(messaging.bus)

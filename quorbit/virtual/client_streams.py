@@ -9,12 +9,15 @@ import numpy as np
 from quorbit.network.arrays import AFTER_ANY_RUN_NS, NEVER_NS, UNREACHABLE
 from quorbit.network.clock import Clock
 from quorbit.network.delay_map import DelayMap, Snapshot
+from quorbit.node.batch_exchange import BatchExchange, Dealer
+from quorbit.node.batches import BatchedLanes
 from quorbit.node.client_intake import ChooseReplica, Intake, Stream
 from quorbit.node.host import Host
 from quorbit.node.lanes import Lanes
-from quorbit.node.random_streams import numpy_random
+from quorbit.node.random_streams import numpy_random, python_random
 from quorbit.node.trace import Trace
 from quorbit.scenario.tables import Transactions
+from quorbit.world.run_settings import Setup
 from quorbit.world.submissions import Submission, SubmissionRules
 
 _CHUNK = 1024
@@ -24,11 +27,31 @@ _FIRST_CHUNK = 8
 
 def lanes_of(rules: SubmissionRules, n: int) -> Lanes:
     """The mempools of n replicas."""
+    if rules.batches is not None:
+        return BatchedLanes(n, rules.mempool_max_bytes)
     return Lanes(n, rules.mempool_max_bytes, side_by_side=rules.side_by_side)
 
 
-def intake_of(rules: SubmissionRules, lanes: Lanes, hosts: Sequence[Host], clock: Clock, trace: Trace) -> Intake:
-    """Make the intake, which takes transactions in and passes them on."""
+def intake_of(setup: Setup, lanes: Lanes, hosts: Sequence[Host], clock: Clock, trace: Trace) -> Intake:
+    """Make the intake, which takes transactions in and passes them on. The run must have clients or batches."""
+    rules, config = setup.submissions, setup.config
+    assert rules is not None, "lanes exist only with clients or batches"
+    if isinstance(lanes, BatchedLanes) and rules.batches is not None:
+        exchange = BatchExchange(
+            lanes,
+            hosts,
+            clock,
+            trace,
+            rules=rules.batches,
+            committee=setup.committee,
+            timeout_ns=rules.patience_ns,
+            rng=python_random(config.seed, "batches"),
+        )
+        if rate := config.transactions_per_s:
+            source = config.mempool(setup.facts)
+            dealer = Dealer(exchange, clock, source, rate, config.transaction_bytes, setup.down, config.duration_ns)
+            clock.at(0, dealer.deal, 0)
+        return exchange
     return Intake(
         lanes,
         hosts,

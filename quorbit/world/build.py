@@ -21,8 +21,8 @@ from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.isl import pairs_in, read_pairs
 from quorbit.network.space.links import Links, Topology
 from quorbit.network.spreading import delays_needed
-from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.network.spreading.dissemination import Flood
+from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.node.random_streams import sample_indices
 from quorbit.scenario import CommitteeTable, Fault, GroundStationTable, Network, Scenario, ScenarioError
 from quorbit.scenario.check_protocol import load_scenario_protocol

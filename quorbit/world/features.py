@@ -47,6 +47,7 @@ class Feature(Enum):
     COMPACT_BLOCKS = "compact blocks"
 
     CLIENTS = "clients"
+    BATCHES = "transaction batches"
     SIGNATURE_TIME = "CPU time for signatures"
     PAYLOAD_TIME = "CPU time for transactions"
     RECENT_VOTERS = "leaders drawn from recent voters"
@@ -78,6 +79,7 @@ _SIGNATURE_COSTS = ("sign_us", "verify_us", "batch_base_us", "batch_us", "aggreg
 
 SWITCHES: Final[Mapping[str, Switch | Choices]] = {
     "client": Switch(Feature.CLIENTS, off=()),
+    "workload.batches": Switch(Feature.BATCHES),
     "network.model": {
         "latency": Feature.ROUTED_DELAYS,
         "links": Feature.QUEUED_LINKS,
@@ -129,6 +131,7 @@ def _keys(table: str, names: str) -> frozenset[str]:
 DETAILS: Final = (
     _keys("client", "at to transactions_per_s trace")
     | _keys("workload", "mempool_max_bytes share share_interval_ms")
+    | _keys("workload.batches", "max_bytes max_delay_ms acknowledged_by")
     | _keys("committee", "region receiver")
     | _keys("network", "delay_mean_ms delay_std_ms validation_us message_lifetime_s")
     | _keys("network", "mtu_bytes isl_buffer_mb gsl_buffer_mb vanished_links")
@@ -186,7 +189,7 @@ class FeatureUse:
 
     def refusal(self, text: str) -> Mistake:
         """Make the mistake with which an engine refuses this use."""
-        return Mistake(self.key, text, ABSENT if isinstance(self.value, tuple) else self.value)
+        return Mistake(self.key, text, ABSENT if isinstance(self.value, tuple | BaseModel) else self.value)
 
     def __str__(self) -> str:
         return f"{self.feature.value} ({key_text(self.key)})"

@@ -30,6 +30,7 @@ NO_TRAFFIC_TO_COUNT: Final = frozenset(
     {
         *(Feature.RANDOM_DELAYS, Feature.INTERNET),
         *(Feature.GOSSIP, Feature.GOSSIP_PUSH, Feature.GOSSIP_TIMERS, Feature.SHREDS, Feature.COMPACT_BLOCKS),
+        Feature.BATCHES,
         *(Feature.CLIENTS, Feature.SIGNATURE_TIME, Feature.PAYLOAD_TIME, Feature.RECENT_VOTERS),
         *(Feature.BYZANTINE, Feature.TWINS_SCHEDULE),
     }

@@ -156,6 +156,7 @@ def needs_of(scenario: Scenario, on_nodes: bool = False) -> Iterator[Need]:
     yield from _network_needs(scenario, places, on_nodes)
     yield from change_needs(scenario, scenario.duration_s)
     yield from _load_needs(scenario)
+    yield from _batch_needs(scenario, places.replicas)
     if on_nodes and (scale := scenario.mqtt.time_scale) > 1:
         what = f"{scenario.duration_s:g} emulated seconds"
         yield Need(("mqtt", "time_scale"), scale, what, cpu_s=scenario.duration_s * scale)
@@ -251,6 +252,22 @@ def _load_needs(scenario: Scenario) -> Iterator[Need]:
         what, extreme = f"{_many(count)} transactions", (rate or 0.0) > _EXTREME_RATE_PER_S
         cpu_s = count * (_TRANSACTION_S if path == ("workload",) else _SUBMISSION_S)
         yield Need((*path, "transactions_per_s"), rate, what, count * _TRANSACTION_BYTES, cpu_s, extreme)
+
+
+def _batch_needs(scenario: Scenario, replicas: int) -> Iterator[Need]:
+    """Estimate the batches of `[workload.batches]`, each of which every replica receives and acknowledges."""
+    workload, batches = scenario.workload, scenario.workload.batches
+    if batches is None:
+        return
+    rate = sum(each.transactions_per_s or 0.0 for each in (workload, *scenario.client))
+    per_s = {
+        "max_delay_ms": replicas * 1e3 / batches.max_delay_ms,
+        "max_bytes": rate * workload.transaction_bytes / batches.max_bytes,
+    }
+    key = max(per_s, key=per_s.__getitem__)
+    count = min(rate, per_s[key]) * scenario.duration_s
+    path, what = ("workload", "batches", key), f"{_many(count)} batches, each for {replicas:,} replicas,"
+    yield Need(path, getattr(batches, key), what, count * _TRANSACTION_BYTES, count * 2 * replicas * _SUBMISSION_S)
 
 
 def _message_needs(scenario: Scenario, parameters: object, replicas: int) -> Iterator[Need]:

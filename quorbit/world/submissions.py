@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from quorbit.consensus.replica import Dag, ProtocolFacts
+from quorbit.node.batch_exchange import BatchRules
 from quorbit.scenario.quantities import milliseconds
 from quorbit.scenario.tables import Transactions, read_transactions
 
@@ -40,13 +41,16 @@ class SubmissionRules:
     """Time between two requests for the same missing batch, as for a missing block."""
     singled_out: tuple[int, ...]
     """Clients at whom a censor is aimed, numbered after the replicas."""
+    batches: BatchRules | None
+    """The rules of `[workload.batches]`; None if blocks carry their transactions."""
 
 
 def submission_rules_of(
     scenario: Scenario, facts: ProtocolFacts, singled_out: tuple[int, ...]
 ) -> SubmissionRules | None:
-    """The rules by which clients submit under a protocol with these facts; None without clients."""
-    if not scenario.client:
+    """The rules by which clients submit under a protocol with these facts; None without clients and batches."""
+    batches = scenario.workload.batches
+    if not scenario.client and batches is None:
         return None
     workload, side_by_side = scenario.workload, isinstance(facts.shape, Dag)
     return SubmissionRules(
@@ -66,4 +70,7 @@ def submission_rules_of(
         ),
         patience_ns=2 * milliseconds(scenario.consensus.delta_ms),
         singled_out=singled_out,
+        batches=None
+        if batches is None
+        else BatchRules(batches.max_bytes, milliseconds(batches.max_delay_ms), batches.acknowledged_by == "quorum"),
     )

@@ -1,0 +1,391 @@
+"""The exchange of transaction batches between replicas, beside consensus: `[workload.batches]`.
+
+It follows the mempool of github.com/asonnino/hotstuff (`mempool/src` and `consensus/src/mempool.rs` at 2c7a402).
+
+Rules of this file:
+
+- A replica seals a batch when it is full or when the batch timer fires, and broadcasts it. The timer runs periodically
+  from a random phase, and starts anew with each batch.
+- A receiver stores the batch and acknowledges it. The author stores its own batch once enough have acknowledged it.
+- A leader proposes all batches that it has stored. A message with a block reaches the replica only when it has stored
+  all batches of that block and its ancestors, so no protocol votes for a block without having its transactions.
+- A missing batch is requested at once, and again from another peer if no batch comes within the timeout.
+- An author reminds peers that have not acknowledged a batch within the timeout, so the last batch is not lost either.
+- A crash loses the messages that wait for batches. Transactions and stored batches are durable.
+
+Byzantine replicas follow these rules too: they misbehave in consensus only.
+"""
+
+from __future__ import annotations
+
+import random
+from bisect import bisect_right
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from functools import lru_cache
+from typing import Final, NamedTuple
+
+from quorbit.consensus.messages import Block, Payload
+from quorbit.consensus.types import Committee
+from quorbit.network.clock import Clock
+from quorbit.node.batches import DIGEST_BYTES, BatchedLanes
+from quorbit.node.client_intake import ACKNOWLEDGEMENT, BATCH, BATCH_BYTES, REMINDER, REQUEST, Intake, Parcel
+from quorbit.node.host import Host
+from quorbit.node.mempool import Mempool
+from quorbit.node.trace import Trace
+from quorbit.node.wire import Envelope, parts_of
+
+FETCH_WINDOW: Final = 64
+"""Largest number of batches of one lane that a replica requests ahead of those that it has stored."""
+MAX_BACKOFF: Final = 8
+"""Largest factor by which the timeout of a repeated request grows."""
+_DEALT_AT_ONCE: Final = 4096
+"""Mean number of transactions without a client that are given to the replicas in one step."""
+
+
+@dataclass(frozen=True)
+class BatchRules:
+    """When a batch is sealed, and when its author stores it."""
+
+    max_bytes: int
+    max_delay_ns: int
+    needs_quorum: bool
+    """True if the author waits for a quorum's acknowledgements, its own included."""
+
+
+class SealedBatch(NamedTuple):
+    """One batch on its way to a replica."""
+
+    lane: int
+    number: int
+
+
+class Acknowledgement(NamedTuple):
+    """Tells an author that `sender` has stored its first `batches`."""
+
+    sender: int
+    batches: int
+
+
+class Reminder(NamedTuple):
+    """Tells a peer that it should have the first `batches` of a lane by now."""
+
+    lane: int
+    batches: int
+
+
+class BatchRequest(NamedTuple):
+    """Asks a peer for some batches of a lane."""
+
+    sender: int
+    lane: int
+    numbers: tuple[int, ...]
+
+
+BatchMessage = SealedBatch | Acknowledgement | Reminder | BatchRequest
+
+
+@dataclass(slots=True)
+class _Author:
+    """The state of a replica as the author of its lane."""
+
+    timer_ns: int
+    """A time from which the batch timer counts its periods."""
+    acknowledged: list[int]
+    """By peer: the number of batches that it has acknowledged."""
+    votes: list[int] = field(default_factory=list)
+    """By batch: the votes of the replicas that have acknowledged it."""
+    seal_ns: int | None = None
+    """The time at which the next batch is to be sealed; None if no transaction waits."""
+    reminds: bool = False
+    """True while the alarm for reminders is set."""
+
+
+@dataclass(slots=True)
+class _Blocked:
+    """A consensus message that waits for batches of so many `lanes`. It is lost if the replica crashes again."""
+
+    envelope: Envelope
+    lanes: int
+    crashes: int
+
+
+@dataclass(slots=True)
+class _Fetch:
+    """The batches of one lane that a replica is fetching."""
+
+    holders: list[int]
+    """The peers that should have them. The first is asked."""
+    wanted: int = 0
+    requested: int = 0
+    """The batches below these numbers are needed, and have been requested."""
+    backoff: int = 1
+    early: set[int] = field(default_factory=set)
+    """Batches that arrived after a gap."""
+    blocked: list[tuple[int, _Blocked]] = field(default_factory=list)
+    """The messages that wait, each with the number of batches that it needs."""
+
+
+class BatchExchange(Intake):
+    """An `Intake` that passes transactions on in acknowledged batches, and holds blocks back until these are there."""
+
+    def __init__(
+        self,
+        lanes: BatchedLanes,
+        hosts: Sequence[Host],
+        clock: Clock,
+        trace: Trace,
+        *,
+        rules: BatchRules,
+        committee: Committee,
+        timeout_ns: int,
+        rng: random.Random,
+    ) -> None:
+        super().__init__(lanes, hosts, clock, trace, share_interval_ns=None, retry_timeout_ns=timeout_ns)
+        self._batches = lanes
+        self._rules = rules
+        self._timeout_ns = max(timeout_ns, rules.max_delay_ns)
+        self._stakes = committee.stakes or [1] * len(hosts)
+        self._votes_needed = committee.quorum if rules.needs_quorum else 0
+        self._authors = [_Author(-rng.randrange(rules.max_delay_ns), [0] * len(hosts)) for _ in hosts]
+        self._fetches: dict[tuple[int, int], _Fetch] = {}
+        """By (replica, lane), while batches are missing."""
+        self._needs_of = lru_cache(maxsize=64)(self._find_needs)  # all receivers share one envelope
+
+    def add_transactions(self, arrivals_ns: list[int], size_bytes: int, replicas: Sequence[int]) -> None:
+        """Give transactions that arrive now or later to `replicas` in turn."""
+        self._batches.deal(arrivals_ns, size_bytes, replicas)
+        for replica in replicas:
+            self._schedule_seal(replica)
+
+    def _deliver(self, replica: int, parcel: Envelope | Parcel | BatchMessage, due_ns: int) -> int | None:
+        if type(parcel) is Envelope and parcel.message.payload_bytes and self._block(replica, parcel, due_ns):
+            return due_ns
+        if not isinstance(parcel, BatchMessage):
+            return super()._deliver(replica, parcel, due_ns)
+        hashed_bytes = self._batches.batch_bytes(*parcel) if isinstance(parcel, SealedBatch) else 0
+        now_ns = self._hosts[replica].admit(hashed_bytes, due_ns)
+        if now_ns is None:
+            return None
+        if isinstance(parcel, SealedBatch):
+            self._on_batch(replica, parcel, now_ns)
+        elif isinstance(parcel, Acknowledgement):
+            self._on_acknowledgement(replica, parcel, now_ns)
+        elif isinstance(parcel, Reminder):
+            self._acknowledge(replica, parcel.lane, now_ns)
+            self._want(replica, parcel.lane, parcel.batches, parcel.lane, now_ns)
+        else:
+            self._on_request(replica, parcel, now_ns)
+        return now_ns
+
+    # Authors
+
+    def _share_soon(self, replica: int, now_ns: int) -> None:
+        self._schedule_seal(replica)
+
+    def _schedule_seal(self, me: int) -> None:
+        """Set the alarm for the next batch, unless it is set early enough or no transaction waits."""
+        author, lane, first = self._authors[me], self._batches.lanes[me], self._batches.bounds[me][-1]
+        if first == len(lane):
+            return
+        period_ns = self._rules.max_delay_ns
+        due_ns = author.timer_ns + period_ns * max(1, -((author.timer_ns - lane.entered_ns[first]) // period_ns))
+        filling = lane.end_within(first, self._rules.max_bytes - 1)
+        if filling < len(lane):
+            due_ns = min(due_ns, lane.entered_ns[filling])
+        if author.seal_ns is None or due_ns < author.seal_ns:
+            author.seal_ns = max(due_ns, self._clock.now_ns)
+            self._clock.at(author.seal_ns, self._seal, me)
+
+    def _seal(self, me: int, now_ns: int) -> None:
+        author = self._authors[me]
+        if author.seal_ns != now_ns:
+            return
+        if not self._hosts[me].up:
+            author.seal_ns = now_ns + self._timeout_ns
+            self._clock.at(author.seal_ns, self._seal, me)
+            return
+        author.timer_ns, author.seal_ns = now_ns, None
+        number = self._batches.seal(me, now_ns, self._rules.max_bytes)
+        author.votes.append(self._stakes[me])
+        author.acknowledged[me] = number + 1
+        if len(self._hosts) > 1:
+            self._send_batch(me, None, SealedBatch(me, number), now_ns)
+        self._store_acknowledged(me, now_ns)
+        if not author.reminds:
+            author.reminds = True
+            self._clock.at(now_ns + self._timeout_ns, self._remind, me)
+        self._schedule_seal(me)
+
+    def _on_acknowledgement(self, me: int, acknowledgement: Acknowledgement, now_ns: int) -> None:
+        author, (sender, batches) = self._authors[me], acknowledgement
+        for number in range(author.acknowledged[sender], batches):
+            author.votes[number] += self._stakes[sender]
+            author.acknowledged[sender] = number + 1
+        self._store_acknowledged(me, now_ns)
+
+    def _store_acknowledged(self, me: int, now_ns: int) -> None:
+        votes, stored = self._authors[me].votes, self._batches.stored[me]
+        while stored[me] < len(votes) and votes[stored[me]] >= self._votes_needed:
+            self._store_next(me, me, now_ns)
+
+    def _remind(self, me: int, now_ns: int) -> None:
+        """Remind the peers whose acknowledgements are overdue, and again later until all have acknowledged."""
+        author, sealed_ns = self._authors[me], self._batches.sealed_ns[me]
+        overdue = bisect_right(sealed_ns, now_ns - self._timeout_ns)
+        for peer, batches in enumerate(author.acknowledged):
+            if batches < overdue and self._hosts[me].up:
+                self._transmit(me, peer, REMINDER, BATCH_BYTES, Reminder(me, overdue), now_ns)
+        author.reminds = min(author.acknowledged) < len(sealed_ns)
+        if author.reminds:
+            self._clock.at(now_ns + self._timeout_ns, self._remind, me)
+
+    # Receivers
+
+    def _on_batch(self, me: int, batch: SealedBatch, now_ns: int) -> None:
+        lane, number = batch
+        stored = self._batches.stored[me][lane]
+        if number == stored:
+            self._store_next(me, lane, now_ns)
+            if me == lane:
+                self._store_acknowledged(me, now_ns)
+            else:
+                self._acknowledge(me, lane, now_ns)
+        elif number > stored and me != lane:
+            self._want(me, lane, number, lane, now_ns)
+            self._fetches[me, lane].early.add(number)
+
+    def _acknowledge(self, me: int, lane: int, now_ns: int) -> None:
+        acknowledgement = Acknowledgement(me, self._batches.stored[me][lane])
+        self._transmit(me, lane, ACKNOWLEDGEMENT, BATCH_BYTES, acknowledgement, now_ns)
+
+    def _store_next(self, me: int, lane: int, now_ns: int) -> None:
+        """Store the next batch of a lane and those that arrived early, and deliver the messages that waited."""
+        stored = self._batches.stored[me]
+        stored[lane] += 1
+        fetch = self._fetches.get((me, lane))
+        if fetch is None:
+            return
+        while stored[lane] in fetch.early:
+            fetch.early.remove(stored[lane])
+            stored[lane] += 1
+        if stored[lane] >= fetch.wanted:
+            del self._fetches[me, lane]
+        elif fetch.requested - stored[lane] <= FETCH_WINDOW // 2:
+            self._request(me, lane, fetch, now_ns)
+        ready = [message for needed, message in fetch.blocked if needed <= stored[lane]]
+        fetch.blocked = [(needed, message) for needed, message in fetch.blocked if needed > stored[lane]]
+        host = self._hosts[me]
+        for message in ready:
+            message.lanes -= 1
+            if not message.lanes and message.crashes == len(host.crashes_ns):
+                host.deliver(message.envelope, self._clock.now_ns)
+
+    def _block(self, me: int, envelope: Envelope, now_ns: int) -> bool:
+        """Hold a message back if the replica lacks batches of its blocks, and request these. Returns True if so."""
+        host, stored = self._hosts[me], self._batches.stored[me]
+        missing = [(lane, first, end) for lane, first, end in self._needs_of(envelope) if stored[lane] < end]
+        if not missing or not host.up:
+            return False
+        message = _Blocked(envelope, len(missing), len(host.crashes_ns))
+        for lane, first, end in missing:
+            # A replica that also lacks older batches asks their authors, so that the leader's link stays free.
+            self._want(me, lane, end, envelope.sender, now_ns, author_first=stored[lane] < first)
+            self._fetches[me, lane].blocked.append((end, message))
+        return True
+
+    def _find_needs(self, envelope: Envelope) -> list[tuple[int, int, int]]:
+        """List (lane, first, end) for the blocks of a message: they name the batches from `first` to `end - 1`."""
+        before = self._batches.batches_before
+        return [
+            (lane, before(lane, first), before(lane, first + count))
+            for block in _blocks_in(envelope.message)
+            for lane, first, count in block.payload.lanes
+        ]
+
+    # Fetching
+
+    def _want(self, me: int, lane: int, batches: int, holder: int, now_ns: int, *, author_first: bool = False) -> None:
+        """Fetch those of the first `batches` of a lane that are missing; `holder` has them."""
+        stored = self._batches.stored[me][lane]
+        if batches <= stored:
+            return
+        fetch = self._fetches.get((me, lane))
+        if fetch is None:
+            holders = dict.fromkeys((lane, holder) if author_first else (holder, lane))
+            fetch = self._fetches[me, lane] = _Fetch([peer for peer in holders if peer != me])
+            self._clock.at(now_ns + self._timeout_ns, self._retry, (me, lane, fetch, stored))
+        elif holder not in fetch.holders:
+            fetch.holders.insert(1, holder)
+        fetch.wanted = max(fetch.wanted, batches)
+        self._request(me, lane, fetch, now_ns)
+
+    def _request(self, me: int, lane: int, fetch: _Fetch, now_ns: int) -> None:
+        """Request the wanted batches within the window that have not been requested yet."""
+        stored = self._batches.stored[me][lane]
+        first, end = max(stored, fetch.requested), min(fetch.wanted, stored + FETCH_WINDOW)
+        fetch.requested = max(first, end)
+        if numbers := tuple(number for number in range(first, end) if number not in fetch.early):
+            size_bytes = BATCH_BYTES + DIGEST_BYTES * len(numbers)
+            self._transmit(me, fetch.holders[0], REQUEST, size_bytes, BatchRequest(me, lane, numbers), now_ns)
+
+    def _retry(self, alarm: tuple[int, int, _Fetch, int], now_ns: int) -> None:
+        """Ask the next holder if no batch was stored since the alarm was set, and double the timeout."""
+        me, lane, fetch, stored_before = alarm
+        if self._fetches.get((me, lane)) is not fetch:
+            return
+        stored = self._batches.stored[me][lane]
+        if stored > stored_before or not self._hosts[me].up:
+            fetch.backoff = 1
+        else:
+            fetch.backoff, fetch.requested = min(2 * fetch.backoff, MAX_BACKOFF), stored
+            fetch.holders.append(fetch.holders.pop(0))
+            self._request(me, lane, fetch, now_ns)
+        self._clock.at(now_ns + fetch.backoff * self._timeout_ns, self._retry, (me, lane, fetch, stored))
+
+    def _on_request(self, me: int, request: BatchRequest, now_ns: int) -> None:
+        for number in request.numbers:
+            if me == request.lane or number < self._batches.stored[me][request.lane]:
+                self._send_batch(me, request.sender, SealedBatch(request.lane, number), now_ns)
+
+    def _send_batch(self, me: int, target: int | None, batch: SealedBatch, now_ns: int) -> None:
+        self._transmit(me, target, BATCH, BATCH_BYTES + self._batches.batch_bytes(*batch), batch, now_ns)
+
+
+def _blocks_in(value: object) -> Iterator[Block]:
+    """Yield each block in a message, however deeply it is nested."""
+    if isinstance(value, Block):
+        yield value
+    else:
+        for part in parts_of(value):
+            yield from _blocks_in(part)
+
+
+@dataclass(frozen=True)
+class Dealer:
+    """Gives the transactions of `workload.transactions_per_s` in turn to the replicas that are up when they arrive."""
+
+    exchange: BatchExchange
+    clock: Clock
+    source: Mempool
+    rate_per_s: float
+    transaction_bytes: int
+    windows_down: Sequence[Sequence[tuple[int, int | None]]]
+    end_ns: int
+
+    def deal(self, dealt: int, now_ns: int) -> None:
+        """Deal the transactions after the first `dealt`, some thousand or until the next crash or restart."""
+        until_ns = now_ns + 1 + int(min(_DEALT_AT_ONCE * 1e9 / self.rate_per_s, self.end_ns - now_ns))
+        up = []
+        for replica, windows in enumerate(self.windows_down):
+            past = bisect_right(windows, now_ns, key=lambda window: window[0])
+            restart_ns = windows[past - 1][1] if past else now_ns
+            if restart_ns is not None and restart_ns <= now_ns:
+                up.append(replica)
+                until_ns = min(until_ns, windows[past][0]) if past < len(windows) else until_ns
+            elif restart_ns is not None:
+                until_ns = min(until_ns, restart_ns)
+        arrived = self.source.arrived(until_ns - 1)
+        arrivals_ns = self.source.arrivals_ns(Payload(dealt, arrived - dealt, 0))
+        self.exchange.add_transactions(arrivals_ns, self.transaction_bytes, up or range(len(self.windows_down)))
+        self.clock.at(until_ns, self.deal, arrived)
