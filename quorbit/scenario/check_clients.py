@@ -76,6 +76,9 @@ def check_batches(places: Places) -> Iterator[Mistake]:
     if workload.block_max_bytes < DIGEST_BYTES:
         text = f"must be at least {DIGEST_BYTES} beside [workload.batches], so that a block can name one batch"
         yield Mistake(("workload", "block_max_bytes"), text, workload.block_max_bytes)
+    if workload.block_bytes is not None:
+        text = "leaves no transactions for [workload.batches]; use transactions_per_s"
+        yield Mistake(("workload", "block_bytes"), text, workload.block_bytes)
     if draft.network.compact.enabled:
         text = "means nothing beside [workload.batches], whose blocks carry no transactions; remove one"
         yield Mistake(("network", "compact", "enabled"), text, True)

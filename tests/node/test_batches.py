@@ -197,6 +197,7 @@ def test_all_checks_hold_beside_other_features(setting):
     [
         ("consensus.protocol=mysticeti", "workload.batches: means nothing in mysticeti"),
         ("consensus.protocol=longest_chain", "workload.batches: needs a protocol with a quorum"),
+        ("workload={block_bytes=1000,batches={}}", "leaves no transactions"),
         ("network.compact.enabled=true", "network.compact.enabled"),
         ("workload.block_max_bytes=31", "must be at least 32"),
         ('fault=[{kind="byzantine",behaviour="censor",target="replica/1"}]', "cannot leave single clients out"),
