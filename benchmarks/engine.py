@@ -34,6 +34,8 @@ verify_us = {verify_us}
 """
 _FIXED = 'model = "fixed"\ndelay_ms = 100'
 _DRAWN = 'model = "normal"\ndelay_mean_ms = 250\ndelay_std_ms = 50'
+_OVER_TCP = _FIXED + '\ntransport = { kind = "tcp", handshake_trips = 0 }'
+"""Without handshakes, so that the run sends the same messages as on the ideal network."""
 _VIEWS = 7
 
 
@@ -62,6 +64,7 @@ def measure() -> dict[str, float]:
     decisions, decisions_s = run_command(_laboratory("pbft", 128, 15))
     # Long enough for one decision, which takes longer than three delays because each verifies all votes in turn.
     thousand, _ = run_command(_laboratory("pbft", 1_000, 0.5, verify_us=130))
+    over_tcp, _ = run_command(_laboratory("pbft", 1_000, 0.5, verify_us=130, delays=_OVER_TCP))
     ten_thousand, ten_thousand_s = run_command(_laboratory("pbft", 10_000, 2.6, verify_us=130))
     views, _ = run_command(_laboratory("hotstuff", 10_000, _VIEWS * 0.2))
     _, drawn_s = run_command(_laboratory("pbft", 256, 3, delays=_DRAWN))
@@ -74,6 +77,8 @@ def measure() -> dict[str, float]:
         "pbft-128": decisions["deliveries"] / decisions_s,
         "pbft-1000": thousand["cpu_s"],
         "pbft-1000-memory": _peak_mib(thousand),
+        "pbft-1000-tcp": over_tcp["cpu_s"] / thousand["cpu_s"],
+        "pbft-1000-tcp-memory": _peak_mib(over_tcp),
         "pbft-10000": ten_thousand_s,
         "pbft-10000-memory": _peak_mib(ten_thousand),
         "hotstuff-10000": views["cpu_s"] / _VIEWS,

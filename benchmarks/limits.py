@@ -42,6 +42,8 @@ LIMITS: Final = {
     "pbft-128": Limit("PBFT, n = 128, checks and metrics on: deliveries per CPU-second", "1/s", 250_000, 250_000),
     "pbft-1000": Limit("PBFT, n = 1,000, costs of signatures modelled, one decision: CPU", "s", 0.9, 1.2),
     "pbft-1000-memory": Limit("the same: peak memory", "MiB", 512, 220),
+    "pbft-1000-tcp": Limit("the same over TCP: CPU, as a multiple of that on the ideal network", "x", 2, 2),
+    "pbft-1000-tcp-memory": Limit("the same: peak memory", "MiB", 953, 300),
     "pbft-10000": Limit("PBFT, n = 10,000, the same, the whole command: CPU", "s", 50, 70),
     "pbft-10000-memory": Limit("the same: peak memory", "MiB", 5_120, 4_600),
     "hotstuff-10000": Limit("HotStuff, n = 10,000, one view: CPU", "s", 1, 1),
