@@ -122,7 +122,7 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
             verifications=account.verifications,
             work=[each.work for each in accounts],
             receiver_down=missed.down,
-            carried=replace(counter.usage(), transport=config.conditions.transport and account.transport),
+            carried=replace(counter.usage(), transport=account.transport if config.conditions.transport else None),
             effects=fault_effects(setup.world, account.affected, gathered.executed_ns),
             more={"name": "nodes", **_engine_report(mqtt, gathered, account, outages, lateness, missed.missing)},
             warnings=list(_late_starts(traces, gathered.windows_down)),
