@@ -9,6 +9,7 @@ from quorbit import load_scenario
 from quorbit.example_menu import STUDIES
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
 from quorbit.protocol import Committee, Lottery
+from quorbit.report.digits import number
 from quorbit.study.comparison import Comparison
 from quorbit.study.row import rows_of
 from quorbit.study.study_file import read_study
@@ -58,8 +59,10 @@ def test_a_cell_is_what_its_runs_give() -> None:
     (variant,) = [one for one in variants_of(study.vary) if one.name == "pbft"]
     scenario = load_scenario(study.scenario, (*study.settings, *variant.settings))
     sweep = Sweep.of({"pbft": scenario}, study.over, {"pbft": worlds_of(scenario)[world]})
-    rows = [row for number in range(1, study.repeat + 1) for row in rows_of(sweep.jobs(number))]
-    measured = Comparison.of(rows, "consensus.finality_ms.p50", sweep.over, columns=study.columns).cells()[0][1:]
+    rows = [row for each in range(1, study.repeat + 1) for row in rows_of(sweep.jobs(each))]
     header, _, *found = table("protocols")
     cells, place = next(row for row in found if row[0] == "pbft")[1:], header[0].split(" / ").index(world)
-    assert [cell.split(" / ")[place] for cell in cells] == measured
+    for cell, metric in zip(cells, study.columns.values(), strict=True):
+        (measured,) = Comparison.of(rows, metric, sweep.over).estimates.values()
+        printed = cell.split(" / ")[place]
+        assert number(measured.mean, measured.high - measured.low).removesuffix(".0") == printed

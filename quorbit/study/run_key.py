@@ -9,7 +9,6 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Final
 
-import quorbit
 from quorbit.node.protocol_menu import files_of
 from quorbit.scenario import Scenario
 
@@ -30,7 +29,7 @@ def run_key(scenario: Scenario) -> str:
 @cache
 def _source() -> bytes:
     whole = blake2b("/".join(version(package) for package in _DECIDE).encode())
-    folders = os.walk(Path(quorbit.__file__).parent, followlinks=True)
+    folders = os.walk(Path(__file__).parents[1], followlinks=True)
     for file in sorted(Path(folder, name) for folder, _, names in folders for name in names if name.endswith(".py")):
         whole.update(file.read_bytes())
     return whole.digest()

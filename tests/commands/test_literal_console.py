@@ -37,5 +37,5 @@ def test_a_study_whose_variants_have_markup_in_their_names(tmp_path, monkeypatch
     monkeypatch.chdir(tmp_path)
     vary, brief = ["--vary", 'title="[/b]","b"'], ["--set", "duration_s=0.5", "--repeat", "1", "--workers", "1"]
     assert main(["sweep", "smoke", *vary, *brief]) == 0
-    assert 'title "[/b]" ' in capsys.readouterr().out
+    assert "[/b] " in capsys.readouterr().out
     assert main(["report", "studies/smoke"]) == 0

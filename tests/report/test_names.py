@@ -19,7 +19,7 @@ from quorbit.cli import main
 from quorbit.report.exports.perfetto import trace_of
 from quorbit.report.figures.gallery import figure_svg
 from quorbit.report.page.run_page import report_page
-from quorbit.study.comparison import Comparison
+from quorbit.study.analysis import analyse
 from quorbit.study.row import Row
 from quorbit.study.study_page import study_page
 
@@ -57,10 +57,7 @@ def study_of(names, question=""):
         for name in names
         for one in range(3)
     ]
-    found = Comparison.of(rows, "consensus.finality_ms.p50", ("start",))
-    variants = [{**variant, "at": None, "line": ""} for variant in found.to_dict()["variants"]]
-    texts = {"question": question, "name": "names", "command": "quorbit sweep", "varied": ""}
-    return {**found.to_dict(), "variants": variants, "header": found.header, "cells": found.cells(), **texts}
+    return msgspec.structs.replace(analyse(rows, "consensus.finality_ms.p50", ("start",)), question=question)
 
 
 @pytest.mark.validate
@@ -75,13 +72,13 @@ def test_a_studys_page_and_its_chart(names):
 
 
 def test_the_first_sentence_of_a_verdict_is_whole():
-    (title,) = Page(study_page(study_of(["St. Louis (a) b", "c"]))).of("h1")
+    title, *_ = Page(study_page(study_of(["St. Louis (a) b", "c"]))).of("p")
     assert title.startswith("St. Louis (a) b and c tie in median finality at 10")
     assert title.endswith("ms.")
 
 
 def test_a_number_and_its_interval_stand_on_one_line():
-    assert re.search(r"<h1>.*\d\xa0±\xa0[\d.]+\xa0ms.*</h1>", study_page(study_of(["fast", "slow"])))
+    assert re.search(r"answer.>.*\d\xa0±\xa0[\d.]+\xa0ms.*</p>", study_page(study_of(["fast", "slow"])))
 
 
 @pytest.fixture(scope="module")

@@ -1,66 +1,180 @@
-"""The chart of a study: every variant is in it, and none hides another."""
-
-from __future__ import annotations
+"""Curves: trends in words, scales, series that hide nothing, and caveats in every output."""
 
 from itertools import combinations, pairwise
-from typing import Any
+from pathlib import Path
 
+import pyarrow as pa
 import pytest
-from matplotlib.axes import Axes
-from matplotlib.container import ErrorbarContainer
 
-from quorbit.report.figures.canvas import FULL_IN
+from quorbit import load_study, run_study
+from quorbit.cli import main
+from quorbit.report.figures.canvas import FULL_IN, PAPER
+from quorbit.study.analysis import analyse
 from quorbit.study.chart import PHONE_IN, chart
+from quorbit.study.metric import Metric, _known
+from quorbit.study.row import Row
+from quorbit.study.tables import make_tables
+from quorbit.study.variants import design_of, variants_of
 
-LABEL = "finality p50, ms"
-
-
-def grid_of(columns: int) -> dict[str, Any]:
-    """A study whose variants have the same value, in two rows."""
-    places = [(row, f"column {number}") for row in ("pbft", "raft") for number in range(columns)]
-    same = {"mean": 20.0, "from": 10.0, "to": 30.0, "at": None, "line": "", "predicted": None, "unranked": ""}
-    variants = [same | {"name": f"{row} {column}", "row": row, "column": column} for row, column in places]
-    return {"metric": "consensus.finality_ms.p50", "label": LABEL, "varied": "", "variants": variants}
+FINALITY, THROUGHPUT = "consensus.finality_ms.p50", "consensus.transactions_per_s"
+LATENCY = "consensus.transaction_latency_ms.p50"
 
 
-def dots_of(axes: Axes) -> list[ErrorbarContainer]:
-    return [drawn for drawn in axes.containers if isinstance(drawn, ErrorbarContainer)]
+def study_of(vary, values, more=lambda value: {}, fields=lambda value: {}, **options):
+    """Analyse three repetitions of variants that have these finalities, within 1 %."""
+    variants = variants_of(vary)
+    rows = [
+        Row(
+            key="",
+            variant=one.name,
+            repetition=i,
+            ok=True,
+            numbers={FINALITY: value * noise, **more(value)},
+            **fields(value),
+        )
+        for one, value in zip(variants, values, strict=True)
+        for i, noise in enumerate((0.99, 1, 1.01))
+    ]
+    return analyse(rows, FINALITY, ("start",), design_of(variants), **options)
 
 
-@pytest.mark.parametrize("columns", [2, 3, 7])
-def test_each_variant_of_a_grid_has_its_own_place_and_looks(columns: int) -> None:
-    drawn = dots_of(chart(grid_of(columns)).axes[0])
-    heights = sorted(float(height) for dots in drawn for height in dots.lines[0].get_ydata())
-    assert len(heights) == 2 * columns
-    assert min(high - low for low, high in pairwise(heights)) > 0.05
-    assert len({(dots.lines[0].get_color(), dots.lines[0].get_marker()) for dots in drawn}) == columns
+def markers(axes, study):
+    return {line.get_label(): line for line in axes.get_lines() if line.get_label() in study.design.variants}
 
 
-def test_a_column_looks_the_same_in_all_panels() -> None:
-    """Each number has an order of its own, the best variant first."""
-    study = grid_of(2)
-    turned = {**study, "variants": [variant | {"mean": 25.0} for variant in reversed(study["variants"])]}
-    panels = chart({**study, "columns": {"finality": study, "messages": turned}}).axes
-    colours = [{dots.get_label(): dots.lines[0].get_color() for dots in dots_of(axes)} for axes in panels]
-    assert colours[0] == colours[1]
-    assert len(colours[0]) == 2
+@pytest.mark.parametrize(
+    ("values", "trend"),
+    [
+        ((400, 100, 200), "rises from 100 ms to 400 ms as"),
+        ((100, 400, 200), "falls from 400 ms to 100 ms as"),
+        ((200, 100, 400), "rises from 100 ms to 400 ms at 16 replicas, then falls to 200 ms, as"),
+        ((200, 200, 200), "stays at 200 ms as"),
+    ],
+)
+def test_a_numeric_key_has_a_trend_and_rows_in_its_order(values, trend):
+    study = study_of(["committee.count=64,4,16"], values)
+    assert study.answer == f"Median finality {trend} the committee size grows from 4 to 64."
+    assert [row[0] for row in make_tables(study)[0].texts] == ["4", "16", "64"]
 
 
-@pytest.mark.parametrize("width_in", [PHONE_IN, FULL_IN])
-def test_the_names_of_columns_cover_nothing(width_in: float) -> None:
-    figure = chart(grid_of(3), width_in)
+def test_categories_are_compared_at_each_point():
+    study = study_of(["consensus.protocol=pbft,hotstuff", "committee.count=4,16,64"], (100, 150, 200, 210, 330, 500))
+    assert (
+        "PBFT is ahead in median finality at every point; HotStuff takes 2.1 to 2.5 times as long." in study.sentences
+    )
+    crossing = study_of(["consensus.protocol=pbft,hotstuff", "committee.count=4,16,64"], (100, 150, 900, 200, 300, 450))
+    assert "64 replicas: HotStuff is ahead in median finality; PBFT takes 2 times as long." in crossing.sentences
+
+
+@pytest.mark.parametrize(("counts", "scale"), [("4,16,64", "log"), ("10,20,30", "linear")])
+def test_values_that_span_decades_get_a_logarithmic_axis(counts, scale):
+    study = study_of([f"committee.count={counts}"], (100, 200, 300), lambda value: {"bound.finality_ms": value / 2})
+    figure = chart(study)
+    assert (figure.axes[0].get_xscale(), figure.axes[0].get_yscale()) == (scale, "linear")
+    assert [text.get_text() for text in figure.legends[0].texts] == ["Measured", "Lower bound"]
+
+
+def test_a_metric_can_be_the_x_axis():
+    study = study_of(
+        ["workload.transactions_per_s=1,2"], (100, 300), lambda value: {THROUGHPUT: 2 * value}, x=THROUGHPUT
+    )
+    (axes,) = chart(study).axes
+    assert axes.get_xlabel() == "Throughput (tx/s)"
+    assert list(axes.get_lines()[0].get_xdata()) == pytest.approx([200, 600])
+
+
+@pytest.mark.parametrize(("series", "width_in"), [(3, PHONE_IN), (7, FULL_IN)])
+def test_each_series_has_its_own_place_and_look_and_the_legend_covers_nothing(series, width_in):
+    titles = ",".join("abcdefg"[:series])
+    study = study_of(["consensus.protocol=pbft,raft", f"title={titles}"], [20] * 2 * series)
+    figure = chart(study, width_in)
     figure.draw_without_rendering()
     (axes,) = figure.axes
-    legend = axes.get_legend()
-    assert legend is not None
-    boxes = [each.get_window_extent().padded(-1) for each in (legend, axes.patch, axes.xaxis.label)]
+    drawn = markers(axes, study).values()
+    assert len(drawn) == 2 * series
+    assert min(high - low for low, high in pairwise(sorted(each.get_ydata()[0] for each in drawn))) > 0.05
+    assert len({each.get_marker() for each in drawn}) == series
+    boxes = [each.get_window_extent().padded(-1) for each in (*figure.legends, axes.patch, axes.xaxis.label)]
     assert not any(one.overlaps(other) for one, other in combinations(boxes, 2))
 
 
-def test_a_curve_alone_is_what_was_measured() -> None:
-    points = [
-        {"name": f"count {at}", "mean": at, "from": at, "to": at, "at": at, "line": "as written", "predicted": at}
-        for at in (1.0, 4.0, 7.0)
-    ]
-    axes = chart({**grid_of(1), "varied": "committee.0.count", "variants": points}).axes[0]
-    assert axes.get_legend_handles_labels()[1] == ["measured", "expected"]
+def test_every_metric_has_a_label_without_underscores():
+    assert [key for key in _known() if "_" in Metric(key).label.text] == []
+
+
+def test_transactions_under_way_at_the_end_are_not_lost():
+    def numbers(finality_ms):
+        return {"engine.virtual_s": 2.0, "workload.submitted": 2000.0, "workload.final": 2000.0 - finality_ms}
+
+    assert study_of(["consensus.protocol=pbft,hotstuff"], (100, 800), numbers).caveats == []
+
+
+def test_a_partition_is_not_an_ordinary_fork_rate():
+    def numbers(value):
+        return {"network.messages": 1000.0, "network.drops.no_route": value - 100}
+
+    study = study_of(["shell.0.isl=plus_grid,none"], (100, 900), numbers, lambda _: {"mined": True})
+    assert [(each.kind, each.variants) for each in study.caveats] == [("partitioned", ["none"])]
+    assert "No ISLs: the network is partitioned." in study.sentences
+
+
+def test_warnings_that_differ_in_numbers_are_one():
+    def fields(value):
+        return {"warnings": [f"{value} routes do not exist: gs/a to gs/b{value}"] * (value > 100)}
+
+    (warning,) = study_of(["committee.count=4,8,16"], (100, 200, 300), fields=fields).describe_warnings()
+    assert warning == "8 and 16 replicas, in 6 runs, for example: 200 routes do not exist: gs/a to gs/b200"
+
+
+STUDY = """
+[study]
+scenario = "lab.toml"
+vary = [["workload.block_max_bytes=1000000,10000000", "consensus.timeout_ms=900,1000"]]
+repeat = 1
+[study.variants]
+"<b>$near$" = []
+"_far" = ["network.delay_ms=20", "consensus.delta_ms=100"]
+"""
+
+
+@pytest.fixture
+def lab(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("lab.toml").write_text("""
+        duration_s = 0.5
+        committee = [{ on = "laboratory", count = 4 }]
+        network = { model = "fixed", delay_ms = 10 }
+        consensus = { protocol = "tendermint" }
+        compute = { signatures = "modelled" }
+    """)
+    return "lab.toml"
+
+
+def test_named_variants_typed_columns_and_a_key_without_effect(lab):
+    Path("mine.toml").write_text(STUDY)
+    study = run_study("mine.toml")
+    assert study.runs.schema.field("workload.block_max_bytes").type == pa.int64()
+    assert study.runs["network.delay_ms"].to_pylist() == [None, 20, None, 20]
+    assert study.table(THROUGHPUT)["Variant"].to_pylist() == ["<b>$near$"] * 2 + ["_far"] * 2
+    assert "Block size limit has no effect: 1 and 10 MB give identical runs." in study.warnings
+    assert "because the load did not fill them" in study.warnings[0]
+    assert r"| Block size limit | \<b>\$near\$ | \_far |" in study.markdown()
+
+
+@pytest.mark.validate
+def test_an_overloaded_point_is_marked_in_every_output_of_the_stored_study(lab, capsys):
+    settings = {"compute.execute_us": 2000, "workload.block_max_bytes": 100_000, "duration_s": 3}
+    run_study(lab, vary={"workload.transactions_per_s": [50, 200, 5000]}, set=settings, metrics=[LATENCY], repeat=2)
+    Path(lab).unlink()
+    study = load_study("studies/lab")
+    assert "from 50 to 200 tx/s" in study.answer
+    drawn = {line.get_label(): line.get_markerfacecolor() for line in study.plot().axes[0].get_lines()}
+    assert [name for name, face in drawn.items() if face == PAPER] == ["transactions_per_s 5000"]
+    for form in ("table", "markdown", "latex", "csv", "json"):
+        assert main(["report", "studies/lab", "--format", form]) == 0
+        assert "cover only the" in capsys.readouterr().out
+    assert main(["report", "studies/lab"]) == 0
+    assert Path("studies/lab/report.html").read_text().count("† ") >= 4
+    assert main(["plot", "studies/lab", "--x", THROUGHPUT, "--y-scale", "log"]) == 0
+    assert b"/MediaBox [ 0 0 252 " in Path("lab.pdf").read_bytes()  # 88.9 mm
+    assert main(["plot", "studies/lab", "--x", "luck"]) == 2

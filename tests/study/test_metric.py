@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorbit.study.comparison import Comparison
+from quorbit.study.analysis import analyse
 from quorbit.study.metric import Metric, _known
 from quorbit.study.row import Row
 
@@ -17,7 +17,7 @@ def verdict(metric: str, runs: dict[str, list[dict[str, float]]]) -> str:
         for name, some in runs.items()
         for number, numbers in enumerate(some)
     ]
-    return Comparison.of(rows, metric, ("start",)).verdict()
+    return analyse(rows, metric, ("start",)).verdict
 
 
 def test_every_number_of_a_result_says_what_is_better() -> None:
@@ -49,7 +49,7 @@ def test_who_is_ahead_follows_from_the_definition(metric: str, better: bool) -> 
     ("metric", "what"),
     [
         ("consensus.finality_ms.p50", "median finality"),
-        ("consensus.finality_ms.p99", "finality p99"),
+        ("consensus.finality_ms.p99", "p99 finality"),
         ("consensus.block_interval_ms.mean", "mean block interval"),
         ("consensus.view_changes", "view changes"),
         ("consensus.stale_blocks", "stale blocks"),
@@ -68,7 +68,7 @@ def test_a_verdict_says_what_it_is_about(metric: str, what: str, repetitions: in
 def test_nobody_is_ahead_by_a_number_that_cannot_be_better() -> None:
     runs = {"few": [{"consensus.proposed_blocks": 5.0}] * 3, "many": [{"consensus.proposed_blocks": 9.0}] * 3}
     assert verdict("consensus.proposed_blocks", runs).startswith(
-        "few has the least value of proposed blocks, 5 blocks. many has 1.8 times that"
+        "few has the lowest proposed blocks, with 5. many has 1.8 times as much"
     )
 
 
@@ -82,7 +82,7 @@ def test_no_interval_reaches_beyond_what_is_possible() -> None:
     text = verdict("consensus.transactions_per_s", runs)
     assert "(" in text
     rows = [Row(key="", variant="a", repetition=i, ok=True, numbers=each) for i, each in enumerate(runs["shaky"])]
-    (variant,) = Comparison.of(rows, "consensus.transactions_per_s", ("start",)).to_dict()["variants"]
+    (variant,) = analyse(rows, "consensus.transactions_per_s", ("start",)).to_dict()["variants"]
     assert 0 < variant["from"] < variant["mean"] < variant["to"] == 1000.0
 
 
@@ -96,9 +96,7 @@ def test_what_survivors_leave_out_stands_beside_the_verdict() -> None:
     runs = {"all": [run(980, 100 + i) for i in range(4)], "fewer": [run(540, 100 + i) for i in range(4)]}
     text = verdict("consensus.transaction_latency_ms.p50", runs)
     assert "all and fewer tie" in text
-    assert (
-        "Only 54 % of the transactions got through in fewer, and 98 % in all; these times leave out the rest." in text
-    )
+    assert "fewer: only 54 % of the transactions finish." in text
 
 
 def test_who_never_committed_is_named() -> None:
@@ -107,13 +105,13 @@ def test_who_never_committed_is_named() -> None:
         Row(key="", variant="pbft", repetition=i, ok=True, numbers={key: 100.0 + i}, never_committed=(6,) if i else ())
         for i in range(3)
     ]
-    text = Comparison.of(rows, key, ("start",)).verdict()
-    assert "Replica 6 committed nothing in 2 of 3 repetitions of pbft" in text
+    text = analyse(rows, key, ("start",)).verdict
+    assert "Replica 6 committed nothing in 2 of 3 runs" in text
 
 
 def test_a_number_that_runs_do_not_have_is_no_failure_to_commit() -> None:
     text = verdict("consensus.speculative_finality_ms.p50", {"pbft": [{}, {}]})
-    assert "pbft has no value in 2 of 2 repetitions (the run has no speculative finality p50)." in text
+    assert "No value in 2 of 2 repetitions (the run has no median speculative finality)." in text
 
 
 def test_the_verdict_on_blocks_says_where_transactions_are_final_sooner() -> None:
@@ -129,8 +127,8 @@ def test_the_verdict_on_blocks_says_where_transactions_are_final_sooner() -> Non
     text = verdict("consensus.finality_ms.p50", runs)
     assert text.startswith("rare is ahead")
     assert (
-        "But transactions also wait for a block: on average they are final after 241.5 ± 2.1 ms in steady, "
-        "and after 2,001.5 ± 2.1 ms in rare." in text
+        "But transactions also wait for a block: on average they are final after 241.5 ± 2.1 ms with steady, "
+        "and after 2,001 ± 2 ms with rare." in text
     )
     runs["rare"] = [run(100 + i, 250 + i) for i in range(4)]
     assert "But transactions" not in verdict("consensus.finality_ms.p50", runs)

@@ -9,11 +9,11 @@ import msgspec
 import pyarrow as pa
 import pytest
 
-from quorbit import load_scenario
+from quorbit import load_scenario, load_study
 from quorbit.cli import main
 from quorbit.stored_format import NewerFormatError
 from quorbit.study.row import GONE, append_rows, failed, read_row, rows_of
-from quorbit.study.stored_study import STUDY, read_stored_study, write_study
+from quorbit.study.stored_study import read_stored_study, write_study
 from quorbit.study.sweep import Rows, Sweep
 
 STORED = Path(__file__).with_name("stored")
@@ -60,13 +60,13 @@ def test_studies_of_earlier_releases_have_a_page_and_a_chart(tmp_path, stored):
     page = (tmp_path / "study/report.html").read_text()
     assert page.count("<svg") == 2  # one of them is for phones
     assert "hotstuff" in page
+    assert "| pbft | 1" in load_study(tmp_path / "study").markdown()
 
 
 def test_intervals_of_december_have_ends():
     study = read_stored_study(DECEMBER)
-    assert study["schema"] == STUDY.name
-    pbft = study["variants"][0]
-    assert (round(pbft["from"], 1), round(pbft["to"], 1)) == (155.2, 210.9)
+    pbft = study.variants[0]
+    assert (round(pbft.start, 1), round(pbft.end, 1)) == (155.2, 210.9)
 
 
 def test_rows_of_earlier_releases_open():
@@ -139,9 +139,9 @@ def runs(digest):
 
 @pytest.mark.validate
 def test_a_table_of_other_runs_is_noticed(tmp_path, capsys):
-    study = read_stored_study(RELEASED) | {"asked": "this"}
+    study = msgspec.structs.replace(read_stored_study(RELEASED), asked="this")
     for name in ("one", "other"):
-        write_study(tmp_path / name, {key: study[key] for key in study if key != "runs"}, runs(name), {})
+        write_study(tmp_path / name, study, runs(name), {})
     assert main(["report", str(tmp_path / "one")]) == 0
     assert "warning" not in capsys.readouterr().err
     shutil.copy(tmp_path / "other/runs.parquet", tmp_path / "one")

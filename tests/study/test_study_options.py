@@ -37,7 +37,7 @@ def variants(monkeypatch):
 
     def of(command):
         sweeps = []
-        monkeypatch.setattr("quorbit.commands.study.make_study", lambda name, sweep, *_: sweeps.append(sweep))
+        monkeypatch.setattr("quorbit.commands.study.make_study", lambda plan, _: sweeps.append(plan.sweep))
         assert main(command.split()) == 0
         return sweeps[0].variants
 
@@ -130,7 +130,7 @@ def test_refusals(command, sentence, capsys):
 
 
 def test_the_verdict_says_that_programs_did_not_run(capsys):
-    caveat = "This is simulated pbft: etcd did not run (see quorbit emulate)."
+    caveat = "This is simulated PBFT: etcd did not run (see quorbit emulate)."
     assert main(["sweep", "etcd.toml", "--set", "consensus.protocol=pbft", "--repeat", "1"]) == 0
     assert capsys.readouterr().out.startswith(caveat)
     assert json.loads(Path("studies/etcd/study.json").read_text())["sentences"][0] == caveat

@@ -19,13 +19,15 @@ from pyarrow import parquet
 
 from quorbit import load_scenario, make_scenario, simulate
 from quorbit.cli import main
+from quorbit.study.analysis import analyse
 from quorbit.study.chart import chart
-from quorbit.study.comparison import Comparison, as_csv, as_latex, as_markdown
 from quorbit.study.differences import differences
+from quorbit.study.findings import Findings
 from quorbit.study.row import Job, Row, rows_of
 from quorbit.study.study_file import read_study
 from quorbit.study.sweep import Rows, Sweep, carry_out
-from quorbit.study.variants import axis_of, grid_of, variants_of
+from quorbit.study.tables import as_csv, as_latex, as_markdown, make_tables
+from quorbit.study.variants import design_of, variants_of
 from quorbit.study.workers import on_all_cores
 
 VARIANTS = {
@@ -126,7 +128,7 @@ def test_a_scenario_that_cannot_run_is_a_row_with_its_sentence() -> None:
     assert "must be at most" in row.error
 
 
-def compared(slower: float = 1.0) -> Comparison:
+def compared(slower: float = 1.0) -> Findings:
     def row(variant: str, repetition: int, value: float | None) -> Row:
         numbers = {} if value is None else {"consensus.finality_ms.p50": value}
         return Row(key="", variant=variant, repetition=repetition, ok=True, numbers=numbers)
@@ -134,16 +136,16 @@ def compared(slower: float = 1.0) -> Comparison:
     slow = 200.0 * slower, 210.0 * slower, 220.0 * slower
     values = {"slow": slow, "fast": (100.0, 104.0, 111.0), "even": (100.5, 103.0, None)}
     rows = [row(name, number, value) for name, each in values.items() for number, value in enumerate(each)]
-    return Comparison.of(rows, "consensus.finality_ms.p50", ("start", "places"))
+    return analyse(rows, "consensus.finality_ms.p50", ("start", "places"))
 
 
 def test_the_verdict_in_words() -> None:
-    text = compared().verdict()
+    text = compared().verdict
     assert text.startswith("fast and even tie in median finality at 105 ± 14 ms; they may still differ by 9.5 %.")
     assert "slow takes 2 times as long (1.95 to 2.05)." in text
-    assert "slow takes 2,000 times as long (1,950 to 2,050)." in compared(1000).verdict()
-    assert "even has no value in 1 of 3 repetitions (nothing was committed)" in text
-    assert text.endswith("Over 3 repetitions that vary start and places; ± is a 95 % interval.")
+    assert "slow takes 2,000 times as long (1,950 to 2,050)." in compared(1000).verdict
+    assert "even: no value in 1 of 3 repetitions (nothing was committed)" in text
+    assert text.endswith("Intervals are 95 %, over 3 repetitions that vary the start time and the placement.")
 
 
 def test_who_fails_more_often_is_not_called_faster() -> None:
@@ -153,9 +155,9 @@ def test_who_fails_more_often_is_not_called_faster() -> None:
 
     values = {"steady": (100.0, 101.0, 102.0, 103.0), "hasty": (50.0, 51.0, 52.0, -1.0)}
     rows = [row(name, number, value) for name, each in values.items() for number, value in enumerate(each)]
-    text = Comparison.of(rows, "consensus.finality_ms.p50", ("start",)).verdict()
+    text = analyse(rows, "consensus.finality_ms.p50", ("start",)).verdict
     assert text.startswith("steady is ahead")
-    assert "but fails more often. hasty has no value in 1 of 4 repetitions (stuck)." in text
+    assert "but fails more often. hasty: no value in 1 of 4 repetitions (stuck)." in text
 
 
 def test_a_run_with_one_block_has_no_time_between_blocks() -> None:
@@ -166,12 +168,12 @@ def test_a_run_with_one_block_has_no_time_between_blocks() -> None:
         for name, changes in (("calm", 0.0), ("stormy", 7.0))
         for number in range(3)
     ]
-    comparison = Comparison.of(rows, "consensus.view_changes", ("start",))
-    assert comparison.cells() == [
-        ["calm", "0", "1", "–", "30.00", "2"],
-        ["stormy", "7", "–", "–", "30.00", "2"],
+    comparison = analyse(rows, "consensus.view_changes", ("start",))
+    assert make_tables(comparison)[0].texts == [
+        ["calm", "0", "1.00", "30", "2"],
+        ["stormy", "7", "–", "30", "2"],
     ]
-    assert "calm is ahead in view changes with 0. stormy has 7." in comparison.verdict()
+    assert "calm is ahead in view changes, with 0. stormy has 7." in comparison.verdict
 
 
 def test_differences_of_scenarios_are_short() -> None:
@@ -200,13 +202,13 @@ def test_copies_of_a_file_are_no_difference(tmp_path: Path) -> None:
 
 def test_tables_for_other_tools() -> None:
     comparison = compared()
-    assert "| fast | 105 ± 14 | 1 |" in as_markdown(comparison)
-    assert r"fast & 105 $\pm$ 14 & 1 &" in as_latex(comparison)
+    assert "| fast | 105 ± 14 | 1.00 |" in as_markdown(comparison)
+    assert r"fast & 105 $\pm$ 14 & 1.00" in as_latex(comparison)
     assert as_csv(comparison).splitlines()[1].startswith("fast,104.9024")
 
 
 def test_a_study_shows_several_numbers_beside_each_other() -> None:
-    """The best comes first; a cell has the values without and with loss, each with the digits that are known."""
+    """The best comes first; each cell has one number."""
     variants = variants_of(["consensus.protocol=pbft,hotstuff,simplex", "network.loss=0,0.01"])
     blocks = {"pbft loss 0": (41, 43), "pbft loss 0.01": (30, 30), "hotstuff loss 0": (50, 50)}
     key, lost = "faults.0.recovery.committed_blocks", "faults.0.recovery.lost_blocks"
@@ -216,18 +218,16 @@ def test_a_study_shows_several_numbers_beside_each_other() -> None:
         for number, found in enumerate(blocks.get(one.name, (7, 7)))
     ]
     shown = {"blocks": key, "lost": lost, "level, ms": "faults.0.recovery.level_ms"}
-    comparison = Comparison.of(rows, key, ("start",), grid_of(variants), shown)
-    assert comparison.header == ["loss 0 / loss 0.01", "blocks", "lost", "level, ms"]
-    assert comparison.cells() == [
-        ["hotstuff", "50 / 7", "0.5 / 0.5", "– / –"],
-        ["pbft", "42 / 30", "0.5 / 0.5", "– / –"],
-        ["simplex", "7 / 7", "0.5 / 0.5", "– / –"],
-    ]
+    comparison = analyse(rows, key, ("start",), design_of(variants), shown)
+    (table,) = make_tables(comparison)
+    assert table.header == ["Protocol", "Message loss", "blocks", "lost", "level, ms"]
+    assert [row[:2] for row in table.texts[::2]] == [["HotStuff", "0 %"], ["PBFT", "0 %"], ["Simplex", "0 %"]]
+    assert table.texts[0][2:] == ["50", "0.500", "– †"]
     assert as_csv(comparison).splitlines()[1].startswith("blocks,hotstuff loss 0,50.0,")
 
 
 @pytest.mark.validate
-def test_a_chart_has_as_many_panels_as_there_is_room_for(
+def test_a_chart_has_a_panel_for_each_metric_at_any_width(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """An empty one, of a number that no run has, takes none away from the others."""
@@ -242,13 +242,13 @@ def test_a_chart_has_as_many_panels_as_there_is_room_for(
     Path("mine.toml").write_text(STUDY + columns)
     assert main(["sweep", "mine.toml", "--workers", "1"]) == 0
     assert main(["report", "studies/mine"]) == 0
-    for width, panels in (("page", ["blocks", "undone", "messages", "bytes"]), ("column", ["blocks"])):
+    for width in ("page", "column"):
         assert main(["plot", "studies/mine", "-o", "mine.svg", "--width", width]) == 0
         drawn = Path("mine.svg").read_text()
-        assert [name for name in ("blocks", "undone", "messages", "bytes") if f">{name}<" in drawn] == panels
+        assert [name for name in ("blocks", "undone", "messages", "bytes") if f">{name}<" not in drawn] == []
     capsys.readouterr()
     assert main(["sweep", "mine.toml", "--metric", "network.messages"]) == 0
-    assert "times the best" in capsys.readouterr().out
+    assert "Relative to best" in capsys.readouterr().out
     Path("mine.toml").write_text(STUDY + columns.replace("network.bytes", "network.bites"))
     assert main(["sweep", "mine.toml"]) == 2
     assert "[study]: network.bites: is no number of a result; did you mean network.bytes?" in capsys.readouterr().err
@@ -270,15 +270,15 @@ def test_sweep_and_compare(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caps
     assert found["verdict"].split(".")[0] in page
     assert page.count("<svg") == 2, "one for phones"
     assert main(["plot", "studies/mine", "-o", "mine.svg"]) == 0
-    assert "hotstuff" in Path("mine.svg").read_text()
+    assert "HotStuff" in Path("mine.svg").read_text()
     capsys.readouterr()
     for protocol in ("pbft", "hotstuff"):
         assert main(["run", "smoke", "--set", f"consensus.protocol={protocol}", "--out", protocol]) == 0
     capsys.readouterr()
     assert main(["compare", "pbft", "hotstuff"]) == 0
     out = capsys.readouterr().out
-    assert out.index("consensus.protocol: pbft | hotstuff") > out.index("has the best value")
-    assert "one repetition cannot tell who is ahead" in out
+    assert out.index("consensus.protocol: pbft | hotstuff") > out.index("has the lowest")
+    assert "one repetition cannot tell which is ahead" in out
 
 
 @pytest.mark.validate
@@ -289,16 +289,17 @@ def test_runs_that_fail_can_be_repeated_and_warnings_are_said(
     short = ["--set", "duration_s=0.5", "--workers", "1", "--repeat", "2"]
     assert main(["sweep", "smoke", "--vary", "network.loss=0,1", *short, "--repeat", "4", "--until", "99%"]) == 0
     found = capsys.readouterr()
-    assert found.out.startswith("loss 0 is ahead")
-    assert "loss 1 has no value in 4 of 4 repetitions" in " ".join(found.out.split())
-    command = next(line for line in found.err.splitlines() if "a failed run of loss 1" in line).partition("quorbit ")[2]
+    assert found.out.startswith("Median finality is ")
+    assert "Message loss 100 %: no value in 4 of 4 repetitions" in " ".join(found.out.split())
+    command = next(line for line in found.err.splitlines() if "run of message" in line).partition("quorbit ")[2]
     assert main(command.split()) == 1
     assert main(["report", "studies/smoke"]) == 0
     assert main(["sweep", "smoke", "--vary", "consensus.delta_ms=1,100", *short]) == 0
     assert not Path("studies/smoke/report.html").exists(), "it was another study's"
     delta, timeout = (line for line in capsys.readouterr().err.splitlines() if line.startswith("warning"))
-    assert delta.startswith("warning: delta_ms 1: consensus.delta_ms = 1 is too short")
-    assert timeout.startswith("warning: delta_ms 1: the timeout of 8 ms that follows from consensus.delta_ms = 1")
+    assert delta.startswith("warning: 1 ms")
+    assert "consensus.delta_ms = 1 is too short" in delta
+    assert "the timeout of 8 ms that follows from consensus.delta_ms = 1" in timeout
     drawn = parquet.read_table("studies/smoke/runs.parquet", columns=["seed", "start", "first_leader"]).to_pylist()
     assert drawn[0] == drawn[1] != drawn[2]
 
@@ -310,7 +311,7 @@ def test_a_study_without_any_value_says_why(
     monkeypatch.chdir(tmp_path)
     assert main(["sweep", "smoke", "--set", "network.loss=1", "duration_s=0.5", "--repeat", "2"]) == 1
     text = " ".join(capsys.readouterr().out.split())
-    assert text.startswith("No run has a value of finality p50. as written has no value in 2 of 2 repetitions")
+    assert text.startswith("No run has a value of median finality. No value in 2 of 2 repetitions")
     assert main(["report", "studies/smoke"]) == 0
     assert "<svg" not in Path("studies/smoke/report.html").read_text()
     assert main(["plot", "studies/smoke"]) == 2
@@ -363,29 +364,26 @@ def test_mistakes(capsys: pytest.CaptureFixture[str]) -> None:
 
 def test_a_number_that_varies_makes_curves() -> None:
     variants = variants_of(["consensus.protocol=pbft,hotstuff", "committee.0.count=4,7,10"])
-    axis = axis_of(variants)
-    assert axis is not None
-    assert axis.key == "committee.0.count"
-    assert axis.places["pbft count 7"] == (7.0, "pbft")
-    assert axis_of(variants_of(["committee.0.count=4,7"])) is None
-    grid = grid_of(variants)
-    assert grid is not None
-    assert grid["pbft count 7"] == ("pbft", "count 7")
+    design = design_of(variants)
+    assert design.axis.key == "committee.0.count"
+    assert (design.level("pbft count 7").number, design.label("pbft count 7")) == (7, "PBFT, 7 replicas")
+    assert design.groups()[0] == ["pbft count 4", "pbft count 7", "pbft count 10"]
+    assert design_of(variants_of(["committee.0.count=4,7", "consensus.protocol=pbft,raft,simplex"])).main == 1
 
 
 @pytest.mark.parametrize(
     ("metric", "label"),
     [
-        ("consensus.finality_ms.p50", "finality p50, ms"),
-        ("consensus.stale_rate.value", "stale rate"),
-        ("network.messages", "messages"),
-        ("consensus.stale_blocks", "stale, blocks"),
-        ("consensus.transactions_per_s", "transactions, per s"),
-        ("faults.1.recovery.level_ms", "fault 1 recovery level, ms"),
+        ("consensus.finality_ms.p50", "Median finality (ms)"),
+        ("consensus.stale_rate.value", "Stale rate (%)"),
+        ("network.messages", "Messages"),
+        ("consensus.stale_blocks", "Stale blocks"),
+        ("consensus.transactions_per_s", "Throughput (tx/s)"),
+        ("faults.1.recovery.level_ms", "Time to catch up after fault 1 (ms)"),
     ],
 )
 def test_metrics_have_names_for_people(metric: str, label: str) -> None:
-    assert Comparison.of([Row(key="", variant="a", repetition=1, ok=True)], metric, ()).label == label
+    assert analyse([Row(key="", variant="a", repetition=1, ok=True)], metric, ()).label == label
 
 
 def test_times_of_hours_are_compared_in_minutes_and_stored_in_ms() -> None:
@@ -402,16 +400,15 @@ def test_times_of_hours_are_compared_in_minutes_and_stored_in_ms() -> None:
             "network.bytes": 1000,
         }]
     ]  # fmt: skip
-    found = Comparison.of(rows, "consensus.finality_ms.p50", ("chance",))
-    assert found.verdict().startswith("delay_ms 1200000 is ahead in median finality with 60.00 min.")
-    assert (found.header[1], found.header[3]) == ("finality p50, min", "a block every, min")
-    assert [row[1] for row in found.cells()] == [row[3] for row in found.cells()] == ["60.00", "120.0", "180.0"]
-    study = found.to_dict()
-    assert [variant["mean"] for variant in study["variants"]] == pytest.approx([3.6e6, 7.2e6, 10.8e6])
-    assert study["label"] == "finality p50, ms"
-    at = [{**variant, "at": float(variant["name"].split()[1]), "line": ""} for variant in study["variants"]]
-    (axes,) = chart({**study, "varied": "network.delay_ms", "variants": at}).axes
-    assert (axes.get_title(loc="left"), axes.get_xlabel()) == ("finality p50, min", "delay min")
+    design = design_of(variants_of(["network.delay_ms=1200000,2400000,3600000"]))
+    found = analyse(rows, "consensus.finality_ms.p50", ("chance",), design)
+    assert found.answer == "Median finality rises from 60 min to 180 min as the one-way delay grows from 20 to 60 min."
+    (table,) = make_tables(found)
+    assert table.header[1:3] == ["Median finality (min)", "Block interval (min)"]
+    assert [row[1] for row in table.texts] == [row[2] for row in table.texts] == ["60", "120", "180"]
+    assert [variant["mean"] for variant in found.to_dict()["variants"]] == pytest.approx([3.6e6, 7.2e6, 10.8e6])
+    (axes,) = chart(found).axes
+    assert (axes.get_ylabel(), axes.get_xlabel()) == ("Median finality (min)", "One-way delay (min)")
     assert axes.get_lines()[0].get_xydata().tolist() == pytest.approx(np.array([[20, 60], [40, 120], [60, 180]]))
 
 

@@ -9,8 +9,11 @@ from pathlib import Path
 import pytest
 
 from quorbit.cli import main
-from quorbit.study.comparison import Comparison, as_markdown
+from quorbit.study.analysis import analyse
+from quorbit.study.design import Design
+from quorbit.study.findings import Findings
 from quorbit.study.row import Row
+from quorbit.study.tables import as_markdown, make_tables
 
 FINALITY = "consensus.finality_ms.p50"
 BLOCKS = "consensus.committed_blocks"
@@ -20,9 +23,9 @@ SENT = {"network.messages": 100.0, "network.bytes": 1e5}
 def compared(
     runs: Mapping[str, Sequence[tuple[float, float]]],
     metric: str = FINALITY,
-    grid: Mapping[str, tuple[str, str]] | None = None,
+    design: Design | None = None,
     broken: Collection[tuple[str, int]] = (),
-) -> Comparison:
+) -> Findings:
     """Variants of which each run of 6 s has a median finality, and a time at which its last block became final; a check
     failed in those that are `broken`, by variant and number."""
     rows = [
@@ -37,7 +40,7 @@ def compared(
         for name, some in runs.items()
         for number, (finality_ms, last_s) in enumerate(some)
     ]
-    return Comparison.of(rows, metric, ("start",), grid)
+    return analyse(rows, metric, ("start",), design)
 
 
 @pytest.mark.validate
@@ -51,47 +54,46 @@ def test_a_protocol_that_an_outage_stops_is_not_ahead(
     study += ["--set", "duration_s=2", "committee.0.count=10", *outage]
     assert main(study) == 0
     text = " ".join(capsys.readouterr().out.split())
-    assert text.startswith("pbft: median finality")
-    assert "minimmit stopped after 0.63 s" in text
+    assert text.startswith("PBFT: median finality")
+    assert "Minimmit: the chain stopped after 0.63 s" in text
     assert main([*study, "--format", "markdown"]) == 0
-    assert "| not ranked: stopped after 0.63 s" in capsys.readouterr().out
+    assert "† Stopped after 0.63 s" in capsys.readouterr().out
     assert main(["report", "studies/smoke"]) == 0
     page = Path("studies/smoke/report.html").read_text()
-    assert "minimmit stopped after 0.63 s" in page
-    assert ">minimmit (not ranked)<" in page, "in the chart"
+    assert "Minimmit: the chain stopped after 0.63 s" in page
+    assert ">† Stopped after 0.63 s" in page, "in the chart"
 
 
 def test_who_stopped_is_compared_with_nobody_and_stands_last() -> None:
     found = compared({"stops": [(100, 1.0)] * 3, "slow": [(300, 5.9)] * 3, "fast": [(200, 5.9)] * 3})
-    assert found.verdict().startswith(
-        "fast is ahead in median finality with 201.0 ± 2.5 ms. stops stopped after 1 s and is not ranked. slow takes"
-    )
-    assert [cells[0] for cells in found.cells()] == ["fast", "slow", "stops"]
+    assert found.verdict.startswith("fast is ahead in median finality, with 201.0 ± 2.5 ms. slow takes")
+    assert "stops: the chain stopped after 1 s (not ranked)." in found.verdict
+    assert [cells[0] for cells in make_tables(found)[0].texts] == ["fast", "slow", "stops"]
     assert [variant["unranked"] for variant in found.to_dict()["variants"]] == ["", "", "stopped after 1 s"]
 
 
 def test_a_run_that_pauses_at_its_end_has_not_stopped() -> None:
     """Leaders in turn pause while it is the turn of those that are down; not in every repetition when the run ends."""
     pauses = compared({"pauses": [(100, 3.1), (100, 4.4), (100, 5.3)], "steady": [(200, 5.9)] * 3})
-    assert pauses.verdict().startswith("pauses is ahead")
+    assert pauses.verdict.startswith("pauses is ahead")
 
 
 def test_where_everybody_stops_all_are_ranked() -> None:
     """A block that was under way when the network fell silent is no sign that its variant went on."""
-    assert compared({"fast": [(100, 4.4)] * 3, "slow": [(200, 4.6)] * 3}).verdict().startswith("fast is ahead")
+    assert compared({"fast": [(100, 4.4)] * 3, "slow": [(200, 4.6)] * 3}).verdict.startswith("fast is ahead")
 
 
 def test_a_run_whose_checks_failed_shows_nobody_what_going_on_is() -> None:
     runs = {"one": [(100, 1.0), (100, 5.9)], "other": [(200, 5.9), (200, 1.0)]}
     found = compared(runs, broken={("one", 1), ("other", 0)})
-    assert found.verdict().startswith("one is ahead in median finality with 100.0 ms.")
+    assert found.verdict.startswith("one is ahead in median finality, with 100 ms.")
     alone = compared({"stops": [(100, 1.0)] * 3, "fails": [(200, 5.9)] * 3}, broken={("fails", i) for i in range(3)})
-    assert alone.verdict().startswith("stops is ahead in median finality with 101.0 ± 2.5 ms.")
+    assert alone.verdict.startswith("stops is ahead in median finality, with 101.0 ± 2.5 ms.")
 
 
 def test_who_stops_is_ranked_by_what_counts_whole_runs() -> None:
     found = compared({"stops": [(100, 1.0)] * 3, "steady": [(200, 5.9)] * 3}, BLOCKS)
-    assert "steady is ahead in committed blocks with 59.00 blocks. stops has 0.169 times that" in found.verdict()
+    assert "steady is ahead in committed blocks, with 59. stops has 0.169 times as much" in found.verdict
 
 
 def test_who_gets_far_fewer_of_the_same_transactions_through_is_not_ranked() -> None:
@@ -100,18 +102,17 @@ def test_who_gets_far_fewer_of_the_same_transactions_through_is_not_ranked() -> 
         return Row(key="", variant=variant, repetition=number, ok=True, numbers=numbers)
 
     rows = [row(name, i, *each) for name, each in {"few": (240, 90), "all": (980, 100)}.items() for i in range(3)]
-    text = Comparison.of(rows, FINALITY, ("start",)).verdict()
+    text = analyse(rows, FINALITY, ("start",)).verdict
     assert text.startswith("all: median finality")
-    assert "few got only 24 % of the transactions through and is not ranked." in text
-    assert "these times leave out" not in text, "it has been said"
+    assert "few: only 24 % of the transactions finish (not ranked)." in text
 
 
 def test_a_grid_says_beside_the_value_that_it_is_not_ranked() -> None:
-    grid = {"stops": ("one", "in orbit"), "steady": ("other", "in orbit")}
-    found = compared({"stops": [(100, 1.0)] * 3, "steady": [(200, 5.9)] * 3}, grid=grid)
-    assert "| one | 101.0 ± 2.5 (not ranked: stopped after 1 s) |" in as_markdown(found)
+    design = Design.of_names(["one"]).crossed("Network", {"stops": ("one", "in orbit"), "steady": ("one", "fibre")})
+    found = compared({"stops": [(100, 1.0)] * 3, "steady": [(200, 5.9)] * 3}, design=design)
+    assert "| one | 101.0 ± 2.5 † | 201.0 ± 2.5 |\n\n† Stopped after 1 s" in as_markdown(found)
 
 
 def test_who_has_no_value_is_no_best() -> None:
     found = compared({"one": [(100, 5.9)] * 2, "other": [(200, 5.9)] * 2}, broken=[*product(("one", "other"), (0, 1))])
-    assert [cells[1:3] for cells in found.cells()] == [["–", "–"], ["–", "–"]]
+    assert [cells[1:] for cells in make_tables(found)[0].texts] == [["– †"], ["– †"]]
