@@ -3,6 +3,7 @@
 import math
 import textwrap
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -37,23 +38,27 @@ def reproduce(
     from quorbit.study.published import Experiment
 
     try:
-        experiments = [Experiment.named(name) for name in _chosen(ids or ())]
+        experiments = [Experiment.named(name) for name in _select_names(ids or ())]
     except ValueError as error:
         raise typer.BadParameter(str(error), param_hint="ID") from None
     found: list[dict[str, Any]] = []
     if not as_json:
         print_line(_line("", "published", "measured", "95 % interval", ""))
     for experiment in experiments:
-        estimate = _measure(experiment, workers)
-        found.append(_described(experiment, estimate))
+        estimate, errors = _measure(experiment, workers)
+        found.append(_as_json(experiment, estimate) | {"case_errors_percent": errors})
         if not as_json:
-            print_line(_told(experiment, estimate))
+            print_line(_format_experiment(experiment, estimate, errors))
+    targets = [each for each in found if each["target"]]
     if as_json:
         print_json(found)
+    elif len(found) > 1:
+        hits, others = sum(each["hit"] for each in targets), len(found) - len(targets)
+        print_line(f"{hits} of {len(targets)} targets are hit; {others} more cannot be targets.")
     return DONE if all((each["hit"] or each["because"]) and not each["moved"] for each in found) else FAILED
 
 
-def _chosen(ids: Sequence[str]) -> Sequence[str]:
+def _select_names(ids: Sequence[str]) -> Sequence[str]:
     """The names that were given, or all. Raises BadParameter for one that nothing has."""
     from quorbit.scenario.quantities import nothing_called
 
@@ -64,18 +69,32 @@ def _chosen(ids: Sequence[str]) -> Sequence[str]:
     return ids or known
 
 
-def _measure(experiment: "Experiment", workers: int | None) -> "Estimate":
-    """The mean over the experiment's runs, of which those that were made before are not made again."""
+def _measure(experiment: "Experiment", workers: int | None) -> tuple["Estimate", list[float | None]]:
+    """Return the mean over the experiment's runs and, for a published table, the error of each cell in percent."""
+    import numpy as np
+
     from quorbit.scenario import load_scenario
+    from quorbit.study.published_statistics import measure
     from quorbit.study.sweep import Sweep
+    from quorbit.study.verdict import estimate
+    from quorbit.study.workers import map_on_all_cores
 
-    study = experiment.study
+    study, published = experiment.study, experiment.published
+    run = partial(measure, statistic=published.statistic, metric=study.metric, window_s=published.window_s)
+    if published.cases:
+        scenarios = [load_scenario(Path(study.scenario), [*study.settings, *case.settings]) for case in published.cases]
+        values = np.array(map_on_all_cores(run, scenarios, workers))
+        errors = 100 * (values / [case.value for case in published.cases] - 1)
+        return estimate(values.mean(keepdims=True)), [None if math.isnan(each) else each for each in errors.tolist()]
     sweep = Sweep.of({experiment.name: load_scenario(Path(study.scenario), study.settings)}, study.over)
+    if published.statistic != "metric":
+        scenarios = [sweep.jobs(number)[0].scenario for number in range(study.repeat)]
+        return estimate(np.array(map_on_all_cores(run, scenarios, workers))), []
     (standing,) = compare_runs(experiment.name, sweep, study, Carrying(workers, None, None, "table")).standings
-    return standing.estimate
+    return standing.estimate, []
 
 
-def _described(experiment: "Experiment", estimate: "Estimate") -> dict[str, Any]:
+def _as_json(experiment: "Experiment", estimate: "Estimate") -> dict[str, Any]:
     """All of it, fit for JSON."""
     published = experiment.published
     ends = {"from": estimate.low, "to": estimate.high} if estimate.count > 1 else {"from": None, "to": None}
@@ -84,6 +103,8 @@ def _described(experiment: "Experiment", estimate: "Estimate") -> dict[str, Any]
         "question": experiment.study.question,
         "source": _one_line(published.source),
         "metric": experiment.study.metric,
+        "statistic": published.statistic,
+        "target": published.target,
         "published": published.value,
         "measured": estimate.mean if estimate.count else None,
         **ends,
@@ -97,7 +118,7 @@ def _described(experiment: "Experiment", estimate: "Estimate") -> dict[str, Any]
     }
 
 
-def _told(experiment: "Experiment", estimate: "Estimate") -> str:
+def _format_experiment(experiment: "Experiment", estimate: "Estimate", errors: Sequence[float | None]) -> str:
     """An experiment's line and, below, where the number is from and why ours is another."""
     from quorbit.report.digits import number
     from quorbit.study.metric import Metric
@@ -107,24 +128,29 @@ def _told(experiment: "Experiment", estimate: "Estimate") -> str:
     if estimate.count > 1:  # one run has no interval
         width = estimate.high - estimate.low
         interval = f"{number(estimate.low, width)} to {number(estimate.high, width)}{unit}"
-    hit = published.is_hit(estimate.mean)
+    verdict = "hit" if published.is_hit(estimate.mean) else "MISS"
     line = _line(
         experiment.name,
         f"{published.value:,.10g}{unit}",
         f"{number(estimate.mean, width)}{unit}" if estimate.count else "–",
         interval,
-        f"{'hit' if hit else 'MISS'}, {_apart(estimate.mean / published.value)}",
+        f"{verdict if published.target else 'no target'}, {_format_error(estimate.mean / published.value)}",
     )
-    notes = [published.source] if hit else [published.source, published.because]
+    notes = [published.source, published.because]
+    if known := [error for error in errors if error is not None]:
+        close = f"{sum(abs(error) <= published.within_percent for error in known)} of {len(errors)} cells"
+        spread = f"errors are {min(known):+.0f} to {max(known):+.0f} %"
+        notes.append(f"{close} are within {published.within_percent:g} %; {spread}.")
     if published.has_moved(estimate.mean):
         pinned = f"{published.ours:,.10g}{unit} ± {published.ours_within_percent:g} %"
         notes.insert(
-            0, f"MOVED: our own value is pinned at {pinned}; against it: {_apart(estimate.mean / published.ours)}."
+            0,
+            f"MOVED: our own value is pinned at {pinned}; against it: {_format_error(estimate.mean / published.ours)}.",
         )
-    return "\n".join([line, *(_note(text) for text in notes if text)])
+    return "\n".join([line, *(_format_note(text) for text in notes if text)])
 
 
-def _apart(ratio: float) -> str:
+def _format_error(ratio: float) -> str:
     return "no run has a value" if math.isnan(ratio) else f"{100 * (ratio - 1):+.1f} %"
 
 
@@ -133,7 +159,7 @@ def _line(name: str, published: str, measured: str, interval: str, verdict: str)
     return f"{name:<{width}}{published:>10}{measured:>12}{interval:>22}   {verdict}".rstrip()
 
 
-def _note(text: str) -> str:
+def _format_note(text: str) -> str:
     return textwrap.fill(_one_line(text), WIDE, initial_indent="    ", subsequent_indent="    ")
 
 

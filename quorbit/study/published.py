@@ -5,6 +5,7 @@ They are the files in `scenarios/papers/` that have a table `[published]` beside
 
 from __future__ import annotations
 
+import math
 import tomllib
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,9 +14,17 @@ from typing import Annotated, Self
 import msgspec
 
 from quorbit.example_menu import shipped_study
+from quorbit.study.published_statistics import Statistic
 from quorbit.study.study_file import Study, read_study
 
 Positive = Annotated[float, msgspec.Meta(gt=0)]
+
+
+class Case(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """One cell of a published table: the settings that describe it, and its value."""
+
+    settings: tuple[str, ...] = msgspec.field(name="set")
+    value: Positive
 
 
 class Published(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -29,6 +38,14 @@ class Published(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     """The most by which the mean of our runs may differ from it."""
     because: str = ""
     """Why ours is another, if it is and we know."""
+    target: bool = True
+    """False if no model could be expected to predict the number; `because` then gives the reason."""
+    statistic: Statistic = "metric"
+    """The statistic that was published, if a result does not have it."""
+    window_s: tuple[float, float] = (0.0, math.inf)
+    """The times of proposal of the blocks that such a statistic covers."""
+    cases: tuple[Case, ...] = ()
+    """The cells of a published table, each run once. `value` is then their mean."""
     ours: Positive
     """The mean that this release measures, in the same unit."""
     ours_within_percent: Positive

@@ -4,12 +4,14 @@ import json
 import re
 from pathlib import Path
 
+import numpy as np
 import pytest
 
 from quorbit import example_menu
 from quorbit.cli import main
 from quorbit.scenario import load_scenario
 from quorbit.study.published import Experiment
+from quorbit.study.published_statistics import bucket_median, measure
 from tests.papers import test_jolteon_aws as jolteon
 from tests.papers import test_orbitbft as orbitbft
 from tests.study.in_process import in_this_process
@@ -41,11 +43,14 @@ ours_within_percent = 1
 def test_their_numbers_are_those_of_the_tests_and_their_scenarios_load() -> None:
     found = {name: Experiment.named(name) for name in example_menu.published_names()}
     assert {name: each.published.value for name, each in found.items()} == {
+        "cardano_cold": pytest.approx(np.mean([case.value for case in found["cardano_cold"].published.cases])),
         "jolteon_10": jolteon.MEASURED_MS[10],
+        "jolteon_20": jolteon.MEASURED_MS[20],
         "jolteon_50": jolteon.MEASURED_MS[50],
         "jolteon_one_dead": jolteon.ONE_DEAD_MS,
         "jolteon_three_dead": jolteon.THREE_DEAD_MS[10_000],
         "mysticeti_49": 367,
+        "mysticeti_mean": 347,
         "orbitbft_decision": orbitbft.HIERARCHICAL_MS,
         "solana_live": 426,
         "tendermint_qa": 60_000 / 10,  # ms between some 10 blocks a minute
@@ -110,3 +115,15 @@ def test_a_wrong_file_is_a_sentence(papers: Path, capsys: pytest.CaptureFixture[
     (papers / "wrong.toml").write_text(f"{STUDY}value = 0")
     assert main(["reproduce"]) == 2
     assert "wrong.toml: [published]: " in capsys.readouterr().err
+
+
+def test_a_median_from_buckets_is_interpolated():
+    assert bucket_median(np.array([260.0, 260, 260, 260])) == 375
+    assert bucket_median(np.array([200.0, 300, 300, 300, 900])) == pytest.approx(250 + 250 * 1.5 / 3)
+
+
+def test_published_statistics_on_constant_delays(papers):
+    scenario = load_scenario(papers / "delta.toml", ["workload.transactions_per_s=1000"])
+    assert measure(scenario, "first_commit", "", (1, 4)) == 300
+    assert measure(scenario, "pair_mean", "", (1, 4)) == pytest.approx(300 + 150, rel=0.02)
+    assert np.isnan(measure(scenario, "first_commit", "", (1, 5))), "the last block is not committed"
