@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from quorbit.study.design import Design
+from quorbit.study.design import Design, join_words
 from quorbit.study.metric import Metric
 from quorbit.study.units import DisplayUnit
 
@@ -162,7 +162,7 @@ class Findings(Measure, frozen=True, kw_only=True):
         """The question or, without one, what is measured against what."""
         metrics = [Metric(measure.metric).label.noun for measure in self.shown.values()][:2]
         factors = [factor.label.noun for factor in self.design.factors if len(factor.levels) > 1]
-        title = " by ".join(filter(None, (" and ".join(metrics), " and ".join(factors))))
+        title = " by ".join(filter(None, (join_words(metrics), join_words(factors or [""]))))
         return self.question or title[:1].upper() + title[1:]
 
     @property
