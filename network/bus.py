@@ -11,7 +11,7 @@ from quorbit.network.arrays import IntArray
 from quorbit.network.delivery.forwarding import Forwarding
 from quorbit.network.spreading.dissemination import Dissemination, Receiver
 
-Payload = TypeVar("Spoken", contravariant=True)
+Payload = TypeVar("Payload", contravariant=True)
 """The type of the payloads (parcels) that a bus carries."""
 
 
