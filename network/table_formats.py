@@ -251,7 +251,7 @@ def _record_rows(records: Iterable[tuple[int, _Fields]], first: Iterable[str] = 
     if not filled:
         return []
     if len(filled) * len(places) > 50_000_000:
-        raise FormatError(1, f"has {len(filled):,} objects with {len(places):,} different keys, which is no table")
+        raise FormatError(1, f"has {len(filled):,} objects with {len(places):,} different keys, which is not a table")
     rows = [(line, [cells.get(place, "") for place in range(len(places))]) for line, cells in filled]
     return [(1, [_cell(name) for name, _ in places]), *rows]
 

@@ -156,9 +156,9 @@ class MqttLink:
         reason = getattr(error, "rc", None)
         code = getattr(reason, "value", reason)
         if isinstance(error, MqttConnectError) and code in _REFUSED:
-            raise BrokerError(f"the broker at {self._address.url} refuses us: {error}") from error
+            raise BrokerError(f"the broker at {self._address.url} refused the connection: {error}") from error
         if "CERTIFICATE_VERIFY_FAILED" in self.trouble:
-            raise BrokerError(f"the broker at {self._address.url} is not who it should be: {error}") from error
+            raise BrokerError(f"the broker at {self._address.url} has an untrusted certificate: {error}") from error
         if time.monotonic() - failed_since > self._timeout_s:
             raise BrokerError(
                 f"the broker at {self._address.url} has not answered for {self._timeout_s:g} s: {error}"

@@ -96,7 +96,7 @@ class RoutingNodes:
         nodes = [self._node(name) for name in endpoints]
         for name, node in zip(endpoints, nodes, strict=True):
             if node is None:
-                raise ValueError(f"{name!r} is no endpoint of this network")
+                raise ValueError(f"{name!r} is not an endpoint of this network")
         return np.array(nodes, dtype=np.int64)
 
     def _node(self, endpoint: str) -> int | None:

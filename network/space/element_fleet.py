@@ -105,7 +105,7 @@ def _reason_unusable(model: Satrec, day: float, fraction: float) -> str:
     if now_km < EARTH_EQUATORIAL_RADIUS_KM + LOWEST_ALTITUDE_KM:
         return f"with a mean altitude below {LOWEST_ALTITUDE_KM:g} km"
     if abs(now_km / once_km - 1) > MAX_AXIS_CHANGE:
-        return "whose orbit cannot be foreseen for so long"
+        return "whose orbit cannot be predicted that far"
     return ""
 
 
@@ -116,8 +116,8 @@ def _warnings(
         yield f"{file}: {len(reasons) - len(flown)} of {len(reasons)} satellites left out: {_format_reasons(reasons)}"
     if sets > len(reasons):
         yield (
-            f"{file}: {sets - len(reasons)} of {sets} element sets are not flown: of several sets of one satellite it"
-            " is the one nearest to the start"
+            f"{file}: {sets - len(reasons)} of {sets} element sets are not used: each satellite uses"
+            " its set nearest to the start"
         )
     ages = [abs((epoch_of(model) - start).total_seconds()) / DAY_S for model in flown]
     if stale := sum(age > STALE_EPOCH_DAYS for age in ages):

@@ -56,4 +56,4 @@ def theory_mistake(ephemeris_type: int) -> str:
     if ephemeris_type < OTHER_THEORIES:
         return ""
     which = "SGP4-XP" if ephemeris_type == OTHER_THEORIES else "another theory"
-    return f"has the ephemeris type {ephemeris_type}, which is {which}: such elements cannot be flown with SGP4"
+    return f"has the ephemeris type {ephemeris_type}, which is {which}: such elements cannot be used with SGP4"

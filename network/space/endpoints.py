@@ -85,7 +85,7 @@ class Endpoints(Sequence[str]):
         """Return the index of `name`, which must lie in [start, stop). Raises ValueError otherwise."""
         place = self.find(name)
         if place is None or not start <= place < (len(self) if stop is None else stop):
-            raise ValueError(f"{name!r} is no endpoint here")
+            raise ValueError(f"{name!r} is not an endpoint here")
         return place
 
     def find(self, name: str) -> int | None:

@@ -284,6 +284,6 @@ def _make_symmetric(isl: Mapping[str, IslPolicy]) -> dict[str, IslPolicy]:
 def _no_planes_warning(name: str, satellites: int, policy: IslPolicy) -> str:
     """Format the warning that no orbital planes were recognised in a shell's element file."""
     return (
-        f'shell {name}: isl = "planes" needs orbital planes, and none can be told among its {satellites:,} satellites;'
+        f'shell {name}: isl = "planes" needs orbital planes, and none was found among its {satellites:,} satellites;'
         f' each links to its {policy.isl_per_satellite} nearest instead, as with isl = "nearest"'
     )

@@ -84,7 +84,7 @@ def read_omm(records: Iterable[tuple[str, Record | None]]) -> ParsedElements:
         if any(key in record for key in ORBIT):
             model, wrong = _build_model(record)
             if model is not None and "BSTAR" not in record:
-                found.warnings.append((place, "has no BSTAR, and is flown without drag"))
+                found.warnings.append((place, "has no BSTAR, and is propagated without drag"))
         elif len(lines := [line for line in map(element_line, map(str, record.values())) if line]) == 2:
             model, mistakes = element_set(*sorted(lines))
             wrong = [what for _, what in mistakes]
@@ -111,7 +111,7 @@ def _is_there(value: object) -> bool:
 def _build_model(record: Record) -> tuple[Satrec | None, list[str]]:
     """Build the SGP4 model of an OMM record. Returns (model, []) or (None, error messages)."""
     wrong = [
-        f"has {key} = {record[key]}, where only {allowed[0]} can be flown"
+        f"has {key} = {record[key]}, where only {allowed[0]} is supported"
         for key, allowed in _REQUIRED_VALUES.items()
         if key in record and re.sub(r"[\W_]", "", str(record[key])).upper() not in allowed
     ]

@@ -37,7 +37,7 @@ class Coding:
 
     def __post_init__(self) -> None:
         if not 0 < self.needed <= self.columns:
-            raise ValueError(f"{self.needed}/{self.columns}: needs 1 column at least, and no more than there are")
+            raise ValueError(f"{self.needed}/{self.columns}: the columns needed must be from 1 to the total")
 
     @property
     def samples(self) -> tuple[int, ...]:

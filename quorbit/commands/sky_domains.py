@@ -64,11 +64,11 @@ def show_domains(
                 "\nBlocks are mined here, so there is no quorum to lose: each part goes on with a chain of its own."
             )
         elif cut is None:
-            print_line("\nNo quorum hangs together at that time, before anything more fails.")
+            print_line("\nNo quorum is connected at that time, even without further failures.")
         else:
             until = "" if cut["cut_until_s"] is None else f" until {number(cut['cut_until_s'])} s"
             print_line(
-                f"\nNo quorum hangs together without {in_short(cut['cut'])}{until}, as this run shows:\n{cut['run']}"
+                f"\nNo quorum is connected without {in_short(cut['cut'])}{until}, as this run shows:\n{cut['run']}"
             )
     if domains and data:
         print_line("")

@@ -20,7 +20,7 @@ Delays = Annotated[
 ]
 Between = Annotated[
     list[str] | None,
-    typer.Option(metavar="PLACE …", help="Show the way between these places over time, e.g. gs/tokyo gs/london."),
+    typer.Option(metavar="PLACE …", help="Show the route between these places over time, e.g. gs/tokyo gs/london."),
 ]
 SpreadFrom = Annotated[
     list[str] | None,

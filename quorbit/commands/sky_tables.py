@@ -24,7 +24,7 @@ _UNITS: Final = ("s", "ms", "km", "deg")
 MOST_STATIONS: Final = 20
 """Greatest number of stations that a table lists."""
 _IN_VIEW: Final = """\
-A satellite is in view while a link to it could stand: above the station's elevation mask or, with gsl_max_range_km,
+A satellite is in view while a link to it is possible: above the station's elevation mask or, with gsl_max_range_km,
 within that range and above the horizon. A pass is the time for which one satellite is in view, and counts when it
 begins. A gap is a time without any."""
 
@@ -57,9 +57,9 @@ def _describe_contacts(contacts: Mapping[str, Any]) -> str:
     told = ", ".join(what.format(length_text(time_s)) for what, time_s in times.items() if time_s)
     longest_s = contacts["longest_wait_s"]
     takes = (
-        "Some members never hear of others."
+        "Some members can never reach each other."
         if longest_s is None
-        else f"From member to member they take up to {length_text(longest_s)}."
+        else f"Delivery between members takes up to {length_text(longest_s)}."
     )
     come = (
         f"Messages wait for a contact, of which there are {contacts['contacts_per_day']:.0f} a day, usually for"
@@ -149,12 +149,13 @@ def _span_sentence(rows: Sequence[Mapping[str, Any]]) -> str:
     )
     found = [time_ms for time_ms in lasers if time_ms is not None]
     if not found:
-        return "There is no time at which all satellites get it."
+        return "The block never reaches all satellites at these times."
     least, mean, most = (f"{time_ms:,.1f}" for time_ms in (min(found), sum(found) / len(found), max(found)))
     missed = f", but not at {len(lasers) - len(found):,} of {len(lasers):,} times" if len(found) < len(lasers) else ""
     ratio = sum(found) / len(found) / (sum(light) / len(light))
     return (
-        f"All have it after {least} to {most} ms, {mean} on average{missed}: {ratio:.2f} times as long as light alone."
+        f"The block reaches all satellites after {least} to {most} ms, {mean} on average{missed}:"
+        f" {ratio:.2f} times as long as light alone."
     )
 
 
@@ -162,16 +163,16 @@ def domain_table(rows: Sequence[Mapping[str, Any]]) -> Table:
     """Build the table that shows, for each kind of failure domain, how many must fail to stop the chain."""
     shown = [
         {
-            "domains": row["domains"],
-            "there": row["there"],
-            "hold a third": row["hold_a_third"],
-            "smallest cut": _between(row["cut_at_least"], row["cut_at_most"]),
+            "failure domain": row["domains"],
+            "total": row["there"],
+            "fewest with ⅓ of the votes": row["hold_a_third"],
+            "fewest that stop the chain": _between(row["cut_at_least"], row["cut_at_most"]),
             "data survives": row["data_survives"],
-            "such a cut": in_short(row["cut"]),
+            "example": in_short(row["cut"]),
         }
         for row in rows
     ]
-    return _rows_table("how many must fail before no quorum hangs together", shown)
+    return _rows_table("failures that stop the chain", shown)
 
 
 def _between(least: int | None, most: int | None) -> str:
@@ -187,7 +188,7 @@ def in_short(names: Sequence[str]) -> str:
 def data_tables(found: Mapping[str, Any]) -> Group:
     """Format the data-availability results: tolerated failures, the confidence of sampling, and its latency."""
     samples = [
-        {"samples": row["samples"], "fooled": rate(row["fooled"]), "kB to a client": row["bytes"] / 1e3}
+        {"samples": row["samples"], "false acceptance": rate(row["fooled"]), "kB per client": row["bytes"] / 1e3}
         for row in found["samples"]
     ]
     parts: list[RenderableType] = [
@@ -196,7 +197,7 @@ def data_tables(found: Mapping[str, Any]) -> Group:
         _rows_table("", samples),
     ]
     if clients := found["clients"]:
-        parts += ["", _rows_table("median time until all samples are there", clients)]
+        parts += ["", _rows_table("median time to receive all samples", clients)]
     return Group(*parts)
 
 
@@ -208,9 +209,9 @@ def _survival(found: Mapping[str, Any]) -> str:
         return f"{rebuild}, and {left:,} are left: it is lost."
     there = f", and {left:,} are left" if left < columns else ""
     if not found["planes"]:
-        return f"{rebuild}{there}. Their satellites fly in no planes."
+        return f"{rebuild}{there}. Their satellites are in no recognised plane."
     planes, survives = counted(found["planes"], "plane"), found["data_survives"]
-    return f"{rebuild}{there}. They are spread over {planes}, of which any {survives:,} may vanish before it is lost."
+    return f"{rebuild}{there}. They are spread over {planes}, of which any {survives:,} can fail without data loss."
 
 
 def _is_list(value: object) -> bool:

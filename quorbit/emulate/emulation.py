@@ -410,10 +410,10 @@ def invalid_because(p99_ms: float, budget_ms: float) -> str | None:
     return None."""
     if p99_ms <= budget_ms:
         return None
-    found = "some never came in time" if isinf(p99_ms) else f"1 % were more than {p99_ms:.3g} ms late"
+    found = "packets overflowed their queues" if isinf(p99_ms) else f"packets were up to {p99_ms:.3g} ms late (p99)"
     return (
-        f"packets must be at most {budget_ms:g} ms late, and {found}: this machine is too busy. Let programs send less,"
-        " run fewer of them, or nothing else beside them; or allow more with mqtt.lateness_budget_ms"
+        f"{found}; the limit on lateness is {budget_ms:g} ms. This machine is too busy: let programs send less,"
+        " run fewer of them, stop other work, or raise mqtt.lateness_budget_ms"
     )
 
 

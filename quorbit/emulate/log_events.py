@@ -121,11 +121,11 @@ class LogPattern:
         if key == "":
             raise ValueError(f"the key {self.event.key} is empty")
         if self.event.up_to and isinstance(key, str):
-            raise ValueError(f'"{key}" is no number, which up_to needs')
+            raise ValueError(f'"{key}" is not a number, which up_to needs')
         if isinstance(unix_s, str):
-            raise ValueError(f'"{unix_s}" is no time')
+            raise ValueError(f'"{unix_s}" is not a time')
         if not self._began.start_s <= unix_s <= self._read_s:
-            raise ValueError(f"{unix_s:.15g} is no time of the run in s, such as {self._began.start_s}")
+            raise ValueError(f"{unix_s:.15g} is not a Unix time in s during the run, such as {self._began.start_s}")
         return key, unix_s
 
     def warnings(self) -> Iterator[str]:
@@ -139,9 +139,9 @@ class LogPattern:
             return
         if self.unread:
             lines = f"{self.unread:,} of {self.unread + self.found:,} matching lines"
-            yield f"{lines} do not tell when {name} was, or of what: {self.trouble}"
+            yield f"{lines} give no time or key for {name}: {self.trouble}"
         elif not self.found:
-            yield f"no line tells {name}; its pattern is {pattern}"
+            yield f"no log line matches {name}; its pattern is {pattern}"
         if self.found and self._whole_seconds:
             yield (
                 f"the times of {name} are whole seconds, so each difference may be off by up to 1 s; leave out time_s "

@@ -94,7 +94,7 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
         try:
             records = gathered.collections[i].records(decode)
         except UNDECODABLE as error:
-            raise LaunchError(f"what node {i} handed in cannot be read: {error}") from None
+            raise LaunchError(f"the report of node {i} cannot be read: {error}") from None
         traces[ReplicaId(i)] = with_stops(records, stops)
     network = setup.world.network
     counter = network.counter(channels(config.conditions, network.delays, config.rng).channel)
@@ -205,8 +205,12 @@ def too_late(p99_ms: float, budget_ms: float, broker: str) -> str | None:
     if p99_ms <= budget_ms:
         return None
     other = " a native broker (mosquitto or nats)," if broker == "amqtt" else ""
-    found = f"was {p99_ms:g} ms" if math.isfinite(p99_ms) else "never came"
+    found = (
+        f"messages were up to {p99_ms:g} ms late (p99)"
+        if math.isfinite(p99_ms)
+        else "over 1 % of messages never arrived"
+    )
     return (
-        f"99 % of deliveries should be at most {budget_ms:g} ms late (mqtt.lateness_budget_ms), but the last of them "
-        f"{found}: use fewer replicas,{other} a machine with more cores, or a larger mqtt.time_scale"
+        f"{found}; the limit on lateness is {budget_ms:g} ms (mqtt.lateness_budget_ms): "
+        f"use fewer replicas,{other} a machine with more cores, or a larger mqtt.time_scale"
     )

@@ -32,9 +32,14 @@ def missing_routes(plan: DelayMap, topology: Topology | None) -> Iterator[str]:
     sparse = topology is not None and 2 * together <= count
     blind = "" if topology is None else blind_stations(plan.endpoints, topology)
     wait = "; with network.store_and_forward = true messages wait for a contact" if sparse else ""
+    connected = (
+        f"{together:,} of {count:,} members are connected to each other"
+        if together > 1
+        else "no two members are connected"
+    )
     yield (
         f"at the start {len(missing):,} of {count * (count - 1):,} routes between members do not exist: {named}{more};"
-        f" {together:,} of {count:,} members can all talk to each other"
+        f" {connected}"
         f"{blind and f'; {blind}'}{wait}"
     )
 

@@ -109,7 +109,7 @@ def test_a_block_spreads_from_a_place_over_time(cities: str, capsys: pytest.Capt
     assert title.strip() == "a block from gs/tokyo"
     assert header.split()[:6] == ["at,", "s", "by", "t50,", "ms", "t90,"]
     assert [row.split()[:2] for row in rows[::2]] == [["0", "lasers"], ["600", "lasers"], ["1,200", "lasers"]]
-    assert sentence.startswith("All have it after ")
+    assert sentence.startswith("The block reaches all satellites after ")
     assert "times as long as light alone" in sentence
 
 
@@ -142,7 +142,7 @@ def test_a_network_of_contacts_says_what_follows_from_them(capsys: pytest.Captur
 def test_a_network_whose_members_never_meet_is_shown_all_the_same(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["sky", "five_satellites", "--set", "shell.five.inclination_deg=0"]) == 0
     out, err = (" ".join(told.split()) for told in capsys.readouterr())
-    assert "Messages wait for a contact, but no link comes or goes. Some members never hear of others." in out
+    assert "Messages wait for a contact, but no link comes or goes. Some members can never reach each other." in out
     assert "no message gets from sat/five/00/00, sat/five/00/01, sat/five/00/02 and 2 more to any other place" in err
 
 

@@ -64,8 +64,8 @@ def test_a_line_tells_what_and_when(line: str, pattern: str, key: str, time_s: s
     [
         ("block abc", "printed", '"abc" is no number'),
         ("block 5", "h / 0", "division by zero"),
-        ("block 5", "h", "5 is no time of the run in s, such as 1000"),
-        ("block 1798126269123", "h", "1798126269123 is no time of the run in s, such as 1000"),
+        ("block 5", "h", "5 is not a Unix time in s during the run, such as 1000"),
+        ("block 1798126269123", "h", "1798126269123 is not a Unix time in s during the run, such as 1000"),
     ],
 )
 def test_lines_that_cannot_be_understood_are_spoken_of(line: str, time_s: str, trouble: str) -> None:
@@ -158,5 +158,5 @@ def test_what_only_the_first_member_tells_counts_there() -> None:
         scenario=scenario, invalid=None, events=event_times(rows), event_ways=ways, log_events=log_events_table(rows)
     )
     assert told_answer(result) == "Done after 150 to 300 ms"
-    assert way_header(result) == ["first at", "then at", "network, ms", "done, ms"]
+    assert way_header(result) == ["from", "to", "network, ms", "done, ms"]
     assert way_rows(result)[1] == ["lab/1", "lab/1", "0", "300.0"]

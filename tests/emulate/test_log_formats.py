@@ -122,12 +122,12 @@ def test_heights_are_compared_as_numbers(final, tmp_path):
 @pytest.mark.parametrize(
     ("line", "up_to", "warning"),
     [
-        ("09:30:01.5 final 1c", True, '1 of 1 matching lines do not tell when "final" was, or of what: "1c" is no'),
+        ("09:30:01.5 final 1c", True, '1 of 1 matching lines give no time or key for "final": "1c" is not'),
         ("09:30:01.5 final ", False, "the key height is empty"),
-        ("9:30AM final 28", False, '"9:30AM" is no time'),
+        ("9:30AM final 28", False, '"9:30AM" is not a time'),
         ("09:30:01.5 final 1c", False, '"final" has no times: during the run, no other event or member has the same'),
         ("09:30:01.5 final 27", True, "the same key or a smaller one; one of its keys is 27"),
-        ("", False, 'no line tells "final"'),
+        ("", False, 'no log line matches "final"'),
     ],
 )
 def test_an_event_without_times_has_a_warning(line, up_to, warning, tmp_path):

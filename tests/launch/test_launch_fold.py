@@ -270,7 +270,7 @@ def test_what_cannot_be_read_is_one_sentence_that_names_the_node(record: bytes, 
     virtual, logs = honest
     everything = gathered(virtual, logs)
     everything.collections[2].node_report = NodeReport([*logs.records[2], record], [])
-    with pytest.raises(LaunchError, match=r"^what node 2 handed in cannot be read: .+$"):
+    with pytest.raises(LaunchError, match=r"^the report of node 2 cannot be read: .+$"):
         folded(logs, everything)
 
 
@@ -315,22 +315,22 @@ def test_the_same_hand_ins_make_the_same_digest_and_others_another(honest: Run) 
             5.01,
             5.0,
             "nats",
-            "99 % of deliveries should be at most 5 ms late (mqtt.lateness_budget_ms), but the last of them was "
-            "5.01 ms: use fewer replicas, a machine with more cores, or a larger mqtt.time_scale",
+            "messages were up to 5.01 ms late (p99); the limit on lateness is 5 ms (mqtt.lateness_budget_ms): "
+            "use fewer replicas, a machine with more cores, or a larger mqtt.time_scale",
         ),
         (
             math.inf,
             5.0,
             "nats",
-            "99 % of deliveries should be at most 5 ms late (mqtt.lateness_budget_ms), but the last of them never "
-            "came: use fewer replicas, a machine with more cores, or a larger mqtt.time_scale",
+            "over 1 % of messages never arrived; the limit on lateness is 5 ms (mqtt.lateness_budget_ms): "
+            "use fewer replicas, a machine with more cores, or a larger mqtt.time_scale",
         ),
         (
             12.0,
             0.5,
             "amqtt",
-            "99 % of deliveries should be at most 0.5 ms late (mqtt.lateness_budget_ms), but the last of them was "
-            "12 ms: use fewer replicas, a native broker (mosquitto or nats), a machine with more cores, or a larger "
+            "messages were up to 12 ms late (p99); the limit on lateness is 0.5 ms (mqtt.lateness_budget_ms): "
+            "use fewer replicas, a native broker (mosquitto or nats), a machine with more cores, or a larger "
             "mqtt.time_scale",
         ),
     ],

@@ -122,7 +122,7 @@ def test_what_cannot_fly_is_left_out_and_counted_once(tmp_path):
     assert constellation.index_in_plane.tolist() == [0, 3, 5]
     assert [warning.replace(str(file), "FILE") for warning in constellation.warnings] == [
         "FILE: 2 of 5 satellites left out: 1 with a mean altitude below 120 km (2), 1 refused by SGP4 (3)",
-        "FILE: 1 of 6 element sets are not flown: of several sets of one satellite it is the one nearest to the start",
+        "FILE: 1 of 6 element sets are not used: each satellite uses its set nearest to the start",
         "FILE: 1 of 3 element sets have an epoch more than 14 days from the start 2026-11-22T00:00:00Z,"
         " the farthest 20 days",
     ]
@@ -183,7 +183,7 @@ def test_an_orbit_that_cannot_be_foreseen_is_left_out(tmp_path):
     soon, late = (Constellation([ElementShell("s", file)], START + timedelta(days=days)) for days in (1, 92))
     assert tuple(soon.endpoints) == ("sat/s/1", "sat/s/2")
     assert tuple(late.endpoints) == ("sat/s/2",)
-    assert "1 of 2 satellites left out: 1 whose orbit cannot be foreseen for so long (1)" in late.warnings[0]
+    assert "1 of 2 satellites left out: 1 whose orbit cannot be predicted that far (1)" in late.warnings[0]
 
 
 def test_nothing_left(tmp_path):

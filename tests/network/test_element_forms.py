@@ -212,7 +212,7 @@ def test_a_set_without_drag(tmp_path):
     found = read(tmp_path, as_json([ISS | {"BSTAR": None}] * 7))
     assert len(found.models) == 7
     assert len(found.warnings) == 6
-    assert found.warnings[0].endswith("gp.php:record 1: has no BSTAR, and is flown without drag")
+    assert found.warnings[0].endswith("gp.php:record 1: has no BSTAR, and is propagated without drag")
 
 
 def test_what_sgp4_takes_no_notice_of_may_be_anything(tmp_path):
@@ -229,11 +229,11 @@ def test_numbers_as_a_program_for_tables_writes_them(tmp_path):
 @pytest.mark.parametrize(
     ("fields", "what"),
     [
-        ({"TIME_SYSTEM": "GPS"}, "has TIME_SYSTEM = GPS, where only UTC can be flown"),
-        ({"REF_FRAME": "GCRF"}, "has REF_FRAME = GCRF, where only TEME can be flown"),
-        ({"CENTER_NAME": "MOON"}, "has CENTER_NAME = MOON, where only EARTH can be flown"),
-        ({"MEAN_ELEMENT_THEORY": "DSST"}, "has MEAN_ELEMENT_THEORY = DSST, where only SGP4 can be flown"),
-        ({"EPHEMERIS_TYPE": 4}, "has the ephemeris type 4, which is SGP4-XP: such elements cannot be flown with SGP4"),
+        ({"TIME_SYSTEM": "GPS"}, "has TIME_SYSTEM = GPS, where only UTC is supported"),
+        ({"REF_FRAME": "GCRF"}, "has REF_FRAME = GCRF, where only TEME is supported"),
+        ({"CENTER_NAME": "MOON"}, "has CENTER_NAME = MOON, where only EARTH is supported"),
+        ({"MEAN_ELEMENT_THEORY": "DSST"}, "has MEAN_ELEMENT_THEORY = DSST, where only SGP4 is supported"),
+        ({"EPHEMERIS_TYPE": 4}, "has the ephemeris type 4, which is SGP4-XP: such elements cannot be used with SGP4"),
     ],
 )
 @pytest.mark.parametrize("write", [as_json, as_kvn, as_xml])
@@ -244,7 +244,7 @@ def test_what_would_be_flown_wrongly_is_refused(tmp_path, write, fields, what):
 def test_the_theory_of_a_tle(tmp_path):
     other = TLE.replace("-11606-4 0  2927", "-11606-4 4  2921")
     assert refusals(tmp_path, other) == [
-        "FILE:2: has the ephemeris type 4, which is SGP4-XP: such elements cannot be flown with SGP4"
+        "FILE:2: has the ephemeris type 4, which is SGP4-XP: such elements cannot be used with SGP4"
     ]
 
 

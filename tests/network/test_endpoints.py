@@ -28,7 +28,7 @@ def test_names_and_places_are_those_of_a_tuple() -> None:
 def test_names_that_nobody_has(name: str) -> None:
     names = Endpoints(WalkerNames("a", 3, 101))
     assert name not in names
-    with pytest.raises(ValueError, match="is no endpoint here"):
+    with pytest.raises(ValueError, match="is not an endpoint here"):
         names.index(name)
 
 

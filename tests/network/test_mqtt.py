@@ -231,7 +231,7 @@ async def test_a_wrong_password_is_one_sentence_without_it(served: Served, passw
         async with asyncio.timeout(PATIENCE_S):
             await link.run()
     sentence = str(raised.value)
-    assert sentence.startswith(f"the broker at mqtt://all@{LOOPBACK}:{served.port} refuses us: ")
+    assert sentence.startswith(f"the broker at mqtt://all@{LOOPBACK}:{served.port} refused the connection: ")
     assert "\n" not in sentence
     assert "guessed" not in sentence
     assert not link.connected.is_set()

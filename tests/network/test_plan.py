@@ -309,7 +309,7 @@ def test_hybrid_takes_whichever_is_faster(topology):
 
 
 def test_plans_that_cannot_be(topology):
-    with pytest.raises(ValueError, match="'gs/nowhere' is no endpoint"):
+    with pytest.raises(ValueError, match="'gs/nowhere' is not an endpoint"):
         OrbitDelays(["gs/nowhere"], topology)
     with pytest.raises(ValueError, match="net/tokyo"):
         OrbitDelays(["net/tokyo"], topology)

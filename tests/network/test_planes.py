@@ -208,7 +208,7 @@ def test_a_file_without_planes_gets_the_nearest_and_a_warning(tmp_path):
     nearest = Topology(planes.constellation, rules=LinkRules({"x": IslPolicy("nearest")}))
     assert planes.isl_at(30).tolist() == nearest.isl_at(30).tolist()
     assert planes.warnings == (
-        'shell x: isl = "planes" needs orbital planes, and none can be told among its 17 satellites;'
+        'shell x: isl = "planes" needs orbital planes, and none was found among its 17 satellites;'
         ' each links to its 4 nearest instead, as with isl = "nearest"',
     )
     assert nearest.warnings == ()

@@ -206,4 +206,4 @@ def test_a_broker_that_nobody_vouches_for_is_refused(tmp_path: Path) -> None:
         launcher = launch(scenario, tmp_path, "--broker", url, env=environment)
         _, err = launcher.communicate(timeout=DEADLINE_S)
     assert launcher.returncode == 1
-    assert f"the broker at {url} is not who it should be" in err
+    assert f"the broker at {url} has an untrusted certificate" in err

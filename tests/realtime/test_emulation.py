@@ -144,7 +144,7 @@ def test_logs_tell_how_blocks_spread_and_when_they_are_final(tmp_path: Path) -> 
     final = times["final"].after_ms
     assert final is not None
     assert final.max > 900, "two slots later"
-    assert result.warnings[-1] == 'node: no line tells "lost"; its pattern is ^lost (?P<slot>[0-9]+)'
+    assert result.warnings[-1] == 'node: no log line matches "lost"; its pattern is ^lost (?P<slot>[0-9]+)'
     result.write(tmp_path)
     assert EmulationResult.read(tmp_path).log_events.equals(result.log_events)
     assert main(["report", str(tmp_path)]) == 0

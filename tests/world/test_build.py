@@ -346,7 +346,7 @@ def test_warnings():
     lone = scenario({"on": "s1", "count": 4}, shell=[SHELL | {"isl": "none"}])
     assert build_world(lone).warnings == (
         "at the start 12 of 12 routes between members do not exist: sat/s1/00/00 to sat/s1/03/00, sat/s1/00/00 to"
-        " sat/s1/06/00, sat/s1/00/00 to sat/s1/09/00 and 9 more; 1 of 4 members can all talk to each other;"
+        " sat/s1/06/00, sat/s1/00/00 to sat/s1/09/00 and 9 more; no two members are connected;"
         " with network.store_and_forward = true messages wait for a contact",
     )
     assert build_world(scenario({"on": "s1", "count": 4})).warnings == ()
@@ -359,7 +359,7 @@ def test_warnings():
     ]
     seeing = [polar | {"elevation_mask_deg": 0}]
     served = scenario({"on": "ground"}, {"on": "s1", "count": 4}, ground_station=seeing, shell=unserved)
-    assert build_world(served).warnings[0].endswith("4 of 5 members can all talk to each other")
+    assert build_world(served).warnings[0].endswith("4 of 5 members are connected to each other")
     near = {"gsl_max_range_km": 600}
     masked = scenario(
         {"on": "ground"}, {"on": "s1", "count": 4}, ground_station=[polar | {"elevation_mask_deg": 8}], network=near
@@ -405,7 +405,7 @@ def test_members_that_can_all_talk(tmp_path):
     pairs = [(a, b) for a in "abcd" for b in "abcd" if a != b and {a, b} != {"a", "b"}]
     delays.write_text("source,target,one_way_ms\n" + "".join(f"{a},{b},10\n" for a, b in pairs))
     (told,) = build_world(laboratory(4, model="matrix", file=str(delays))).warnings
-    assert told.endswith("3 of 4 members can all talk to each other")
+    assert told.endswith("3 of 4 members are connected to each other")
 
 
 THREE = ", and a broadcast may take 3 such delays; use more than 150"

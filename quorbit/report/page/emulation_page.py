@@ -39,7 +39,7 @@ _NUMBER: Final = re.compile(r"(?<![\w.:/-])\d+(?:\.\d+)?(?![\w:/-]|\.\d)")
 """Numbers that stand alone in a text: no parts of names, versions, times of day or addresses."""
 MOST_IN_LINE: Final = 80
 """Number of characters of a program's last line that terminals show."""
-PROGRAM_HEADER: Final = ("member", "program", "CPU, s", "printed last")
+PROGRAM_HEADER: Final = ("member", "program", "CPU, s", "last log line")
 HEADER: Final = ("from", "to", "packets", "MB", "delay, ms")
 
 
@@ -178,7 +178,7 @@ def program_rows(result: EmulationResult) -> list[tuple[str, str, str, str]]:
 def way_header(result: EmulationResult) -> list[str]:
     """The names of the columns of `way_rows`."""
     units = _event_units(result)
-    return ["first at", "then at", "network, ms", *(f"{event}, {unit.name}" for event, unit in units.items())]
+    return ["from", "to", "network, ms", *(f"{event}, {unit.name}" for event, unit in units.items())]
 
 
 def way_rows(result: EmulationResult) -> list[list[str]]:
