@@ -105,7 +105,7 @@ class Emulation:
         """Run the emulation, and stop all of its processes afterwards. It ends early once `interrupted()` returns True.
 
         `store` receives a preliminary result before the logs are searched for events, which may take long. Raises
-        `IsolationError` if network namespaces are unavailable, and `TakenError` if the folder cannot be used.
+        `IsolationError` if network namespaces are unavailable, and `FolderError` if the folder cannot be used.
         """
         with claimed(self._folder):
             self._make_folders()
