@@ -20,6 +20,7 @@ PAGES: Final = tuple(
     for page in (
         "docs/protocols.md",
         "docs/studies.md",
+        "docs/gallery.md",
         "docs/can-a-blockchain-live-in-orbit.md",
         "docs/few-satellites.md",
     )

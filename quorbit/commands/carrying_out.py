@@ -70,6 +70,8 @@ def make_study(plan: "Plan", carrying: Carrying) -> int:
     check_writable(folder, "--out")
     rows = _rows_in(folder)
     folder.mkdir(parents=True, exist_ok=True)
+    plan = _search_loads(plan, rows, execute)
+    sweep = plan.sweep
     groups: list[list[Job]] = []
 
     def whole() -> "list[Row]":
@@ -119,6 +121,19 @@ def compare_runs(name: str, sweep: "Sweep", study: "Study", carrying: Carrying) 
         groups = [sweep.jobs(number) for number in range(1, study.repeat + 1)]
         _make(groups, rows, _execute(carrying), line, Forecast(line, _at_once(carrying, study)))
     return Comparison.of(rows.of([job for group in groups for job in group]), study.metric, sweep.over)
+
+
+def _search_loads(plan: "Plan", rows: "Rows", execute: "Execute") -> "Plan":
+    """Make the runs that find the knees of a saturation study; any other plan stays as it is."""
+    from quorbit.study.sweep import carry_out
+
+    def run(jobs: "Sequence[Job]") -> "list[Row]":
+        for done in carry_out([[job] for job in jobs], rows, execute):
+            line.say(f"searching for the knee: {done} / {len(jobs)} runs of this step")
+        return rows.of(jobs)
+
+    with ProgressLine("planning the runs") as line:
+        return plan.with_loads(run)
 
 
 def _rows_in(folder: Path) -> "Rows":

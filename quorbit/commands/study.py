@@ -61,6 +61,9 @@ def sweep(
         list[str] | None,
         typer.Option(metavar="KEY=A,B,… …", help="Values of a key to compare; 10..50:10 is a range."),
     ] = None,
+    saturate: Annotated[
+        bool, typer.Option("--saturate", help="Raise the load to the knee, and draw latency against throughput.")
+    ] = False,
     repeat: Repeat = None,
     until: Until = None,
     metric: MetricKey = None,
@@ -74,6 +77,7 @@ def sweep(
 ) -> int:
     """Run a scenario's variants over and over, and compare them."""
     given = _given_keys(vary, settings_of(seed, sets), repeat, until, metric, over)
+    given |= {"saturate": True} if saturate else {}
     return _sweep(scenario, given, Carrying(workers, scheduler, out, form))
 
 

@@ -7,7 +7,7 @@ and the latency of those that got through is marked as theirs.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Annotated
 
@@ -81,6 +81,11 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
     stable: Annotated[bool | None, LAW_KELTON, NEITHER]
     """True if the backlog grows by at most 2.262 standard errors (Student's t, 97.5 %, 9 degrees of freedom). It is
     null if no block was final before the second half, or if not even a standstill would be significant."""
+    steady_transactions_per_s: Annotated[float | None, Unit("1/s"), MORE] = None
+    """Throughput after a warm-up: transactions that became final per second, from the first commit after a third of
+    the run. A stall at the end of the run counts."""
+    steady_latency_ms: Annotated[float | None, Unit("ms"), LESS] = None
+    """Mean time from submission to finality of the transactions that became final after that warm-up."""
     censored: Censorship | None = None
     """Clients whose transactions Byzantine replicas leave out of their blocks; only where there are any."""
 
@@ -93,7 +98,10 @@ def workload_metrics(metrics: BlockMetrics, pool: Pool, reached_ns: int, bytes_s
     size_bytes = metrics.payload_bytes
     growth = _growth(metrics, pool, reached_ns)
     to_replica, in_mempool, in_consensus = _parts(metrics, pool)
+    steady_per_s, steady_ms = _steady_state(metrics, reached_ns, (to_replica, in_mempool, in_consensus))
     return WorkloadMetrics(
+        steady_transactions_per_s=steady_per_s,
+        steady_latency_ms=steady_ms,
         submitted=submitted,
         submitted_per_s=submitted / seconds if seconds else None,
         dropped=dict(sorted(pool.drops.items())),
@@ -148,6 +156,27 @@ def _parts(metrics: BlockMetrics, pool: Pool) -> FloatArray:
         parts[2, begin:end] = at_ns - proposed_ns
     parts /= MS
     return parts
+
+
+def _steady_state(
+    metrics: BlockMetrics, reached_ns: int, parts_ms: Sequence[FloatArray]
+) -> tuple[float | None, float | None]:
+    """Return the throughput and the mean latency after the warm-up; `parts_ms` add up to each transaction's latency.
+
+    The measurement runs from one commit to another, so that it has no partial block interval.
+    """
+    final_ns, counts = metrics.final_ns[1], metrics.final_counts
+    commits_ns = np.unique(final_ns[final_ns >= reached_ns // 3])
+    if len(commits_ns) < 2:
+        return None, None
+    measured = final_ns > commits_ns[0]
+    end_ns = max(commits_ns[-1], reached_ns - np.diff(commits_ns).max())
+    count = int(counts[measured].sum())
+    latency_ms = None
+    if count and len(parts_ms[0]):
+        chosen = np.repeat(measured, counts)
+        latency_ms = round(sum(float(part.sum(where=chosen)) for part in parts_ms) / count, 3)
+    return count * 1e9 / float(end_ns - commits_ns[0]), latency_ms
 
 
 def _growth(metrics: BlockMetrics, pool: Pool, reached_ns: int) -> Growth | None:

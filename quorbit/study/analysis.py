@@ -59,7 +59,7 @@ def analyse(
 def reanalyse(stored: Findings, rows: Sequence[Row], metrics: Sequence[str] = (), x: str = "") -> Findings:
     """Analyse the rows of a stored study again, with other metrics or another x axis."""
     columns = name_columns(metrics) if metrics else {name: each.metric for name, each in stored.columns.items()}
-    notes = [caveat for caveat in stored.caveats if caveat.kind == "programs"]
+    notes = [caveat for caveat in stored.caveats if caveat.kind in ("programs", "knee", "model")]
     metric, x = metrics[0] if metrics else stored.metric, x or (stored.x.metric if stored.x else "")
     found = analyse(rows, metric, stored.over, stored.design, columns, x=x, notes=notes)
     description: dict[str, Any] = {name: getattr(stored, name) for name in _DESCRIPTION}

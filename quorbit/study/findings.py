@@ -115,6 +115,21 @@ class RunWarning(msgspec.Struct, frozen=True):
     """True if all these runs have this very text."""
 
 
+class Capacity(msgspec.Struct, frozen=True):
+    """The knee of one curve of a saturation study."""
+
+    name: str
+    label: str
+    transactions_per_s: float
+    """The highest mean throughput of the curve; `low` and `high` are the ends of its 95 % interval."""
+    low: float | None
+    high: float | None
+    bottleneck: str
+    """The limiting resource; empty if doubling no single one helps."""
+    gain: float
+    """The factor by which doubling that resource raised the throughput, in the first repetition."""
+
+
 class Findings(Measure, frozen=True, kw_only=True):
     """The comparison by a study's main metric, with all else that its outputs show."""
 
@@ -126,6 +141,7 @@ class Findings(Measure, frozen=True, kw_only=True):
     x_scale: AxisScale = "auto"
     y_scale: AxisScale = "auto"
     warnings: list[RunWarning] = []
+    capacities: list[Capacity] = []
     name: str = "study"
     question: str = ""
     scenario: str = ""
@@ -206,4 +222,4 @@ class Findings(Measure, frozen=True, kw_only=True):
     def to_dict(self) -> dict[str, Any]:
         """Convert the findings to dictionaries and lists for JSON."""
         found: dict[str, Any] = msgspec.to_builtins(self)
-        return {key: value for key, value in found.items() if value or key != "columns"}
+        return {key: value for key, value in found.items() if value or key not in ("columns", "capacities")}

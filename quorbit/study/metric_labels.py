@@ -37,6 +37,8 @@ _NAMES: Final = {
     "network.egress_mbps": "egress rate",
     "network.ingress_mbps": "ingress rate",
     "network.egress_peak_mbps": "peak egress rate",
+    "workload.steady_transactions_per_s": "achieved throughput",
+    "workload.steady_latency_ms": "mean latency",
     "workload.submitted": "transactions submitted",
     "workload.submitted_per_s": "offered load",
     "workload.final": "transactions finalised",

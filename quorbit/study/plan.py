@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -15,8 +15,10 @@ from quorbit.study.analysis import analyse, name_columns, note_programs
 from quorbit.study.comparison import metric_for
 from quorbit.study.design import Design
 from quorbit.study.findings import Findings
+from quorbit.study.knee import LATENCY, THROUGHPUT, Knee
 from quorbit.study.metric import is_metric
-from quorbit.study.row import Row
+from quorbit.study.row import Job, Row
+from quorbit.study.saturation import add_knees, check_saturable, cross_with_loads, find_knees
 from quorbit.study.stored_study import digest_of
 from quorbit.study.study_file import Study, read_study, unread_warnings
 from quorbit.study.study_options import MergedStudy
@@ -35,6 +37,8 @@ class Plan:
     design: Design
     warnings: Sequence[str] = ()
     """Warnings about options and settings that have no effect."""
+    knees: Mapping[str, Knee] | None = None
+    """The knee of each curve, once the search of a saturation study has found them."""
 
     @property
     def metric(self) -> str:
@@ -47,7 +51,7 @@ class Plan:
         columns = {**name_columns(study.metrics), **study.columns}
         notes = note_programs(sweep.variants.values())
         scenarios = {variant: scenario.toml() for variant, scenario in sweep.variants.items()}
-        return msgspec.structs.replace(
+        findings = msgspec.structs.replace(
             analyse(rows, self.metric, sweep.over, self.design, columns, x=study.x, notes=notes),
             name=self.name,
             question=study.question,
@@ -59,6 +63,18 @@ class Plan:
             command=command,
             asked=digest_of([scenarios, sweep.over, self.metric, columns]),
         )
+        return findings if self.knees is None else add_knees(findings, self.knees, rows)
+
+    def with_loads(self, run: Callable[[Sequence[Job]], Sequence[Row]]) -> Plan:
+        """Search the knees of a saturation study, and plan its loads. `run` makes jobs and returns their rows."""
+        if not self.study.saturate:
+            return self
+        knees = find_knees(self.sweep, run)
+        sweep, design = cross_with_loads(self.sweep, self.design, knees)
+        study = msgspec.structs.replace(
+            self.study, metric=self.study.metric or next(iter(self.study.metrics), LATENCY), x=THROUGHPUT
+        )
+        return Plan(self.name, study, sweep, design, self.warnings, knees)
 
 
 def plan_study(path: Path, given: Mapping[str, Any]) -> Plan:
@@ -71,6 +87,9 @@ def plan_study(path: Path, given: Mapping[str, Any]) -> Plan:
     variants = {one.name: merged.scenario_of(one) for one in chosen}
     refuse_programs(variants.values())
     name, design = path.stem, design_of(chosen, study.labels)
+    if study.saturate:
+        name += "-saturation" if "saturate" in given else ""
+        check_saturable(list(variants.values()), design, study.x)
     if study.worlds:
         name += "-worlds" if "worlds" in given else ""  # a study in a file has a name of its own
         sweep, design = _cross_with_worlds(variants, design, study.over)

@@ -44,6 +44,8 @@ class Study(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     columns: Mapping[str, str] = {}
     """Numbers to show beside each other, by names for people: each a column of the table and a panel of the chart. When
     left out, they show the metric."""
+    saturate: bool = False
+    """Find the highest load that each variant sustains, and draw latency against throughput."""
     worlds: bool = False
     """Try every variant over fibre, relayed by satellites, and in orbit."""
     over: tuple[str, ...] = ()

@@ -17,7 +17,7 @@ from quorbit.study.analysis import reanalyse
 from quorbit.study.findings import AxisScale, Findings
 from quorbit.study.metric import Metric
 from quorbit.study.plan import plan_study
-from quorbit.study.row import Job, rows_of
+from quorbit.study.row import Job, Row, rows_of
 from quorbit.study.run_table import rows_in_table, tabulate_factors, tabulate_runs
 from quorbit.study.stored_study import TABLE_FILE, check_replaceable, is_of_other_runs, read_stored_study, write_study
 from quorbit.study.sweep import Rows, carry_out
@@ -142,8 +142,15 @@ def run_study(
     check_replaceable(folder)
     folder.mkdir(parents=True, exist_ok=True)
     rows = Rows(folder / "runs.jsonl")
+    execute = _in_this_process if workers == 1 else partial(on_all_cores, workers=workers)
+
+    def run(jobs: Sequence[Job]) -> list[Row]:
+        list(carry_out([[job] for job in jobs], rows, execute))
+        return rows.of(jobs)
+
+    plan = plan.with_loads(run)
     groups = [plan.sweep.jobs(number) for number in range(1, plan.study.repeat + 1)]
-    for _ in carry_out(groups, rows, _in_this_process if workers == 1 else partial(on_all_cores, workers=workers)):
+    for _ in carry_out(groups, rows, execute):
         pass
     jobs = [job for group in groups for job in group]
     write_study(folder, plan.analyse(rows.of(jobs)), tabulate_runs(rows.of(jobs), jobs, plan.design), {})

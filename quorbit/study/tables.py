@@ -55,6 +55,27 @@ class Table:
 
 
 def make_tables(findings: Findings) -> list[Table]:
+    """Lay out a study. A saturation study shows its knees; all its points are in the figure, CSV and JSON."""
+    return [_tabulate_knees(findings)] if findings.capacities else _tabulate_variants(findings)
+
+
+def _tabulate_knees(findings: Findings) -> Table:
+    design = findings.design
+    heading, values = _format_values(findings, findings.label, findings)
+    curves = {design.label(group[0], design.others): group for group in design.groups()}
+    rows = []
+    for each in findings.capacities:
+        rate = each.transactions_per_s
+        decimals = 0 if rate >= 100 else 1
+        throughput = Cell(f"{rate:,.{decimals}f}", format_interval(rate, each.low, each.high, decimals))
+        limit = Cell(each.bottleneck.removeprefix("the ") or "no single one")
+        gain = Cell(f"{100 * (each.gain - 1):.0f}" if each.gain > 1 else "–")
+        rows.append([Cell(each.label or "–"), limit, throughput, gain, values[curves[each.label][0]]])
+    low_load = f"{heading} at {design.axis.levels[0].text} load"
+    return Table(["Variant", "Bottleneck", "Knee (tx/s)", "Gain if doubled (%)", low_load], rows, names=2)
+
+
+def _tabulate_variants(findings: Findings) -> list[Table]:
     """Lay out a study: a table for each metric with a column for each series, or one table with a row per variant."""
     design, shown = findings.design, findings.shown
     if findings.x is not None and all(each.metric != findings.x.metric for each in shown.values()):

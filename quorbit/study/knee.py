@@ -1,0 +1,139 @@
+"""The search for the knee: the highest load that a variant sustains, and the resource that limits it.
+
+A first run with full blocks estimates the capacity and the run length. The load then doubles until the chain falls
+behind, and is bisected. The bottleneck is the resource whose doubling raises the throughput of full blocks the most.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Generator, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any, Final, TypeAlias, TypeVar
+
+from quorbit.scenario import Scenario
+from quorbit.scenario.base import Table
+from quorbit.study.row import Row
+
+THROUGHPUT: Final = "workload.steady_transactions_per_s"
+LATENCY: Final = "workload.steady_latency_ms"
+LEAST_BLOCKS: Final = 30
+"""The number of final blocks that a run needs for a steady state."""
+SUSTAINED: Final = 0.95
+"""A chain keeps up if its throughput is at least this share of the offered load."""
+BRACKET: Final = 1.25
+"""The search ends when the lowest load that fails is at most this many times the highest that is sustained."""
+LEAST_GAIN: Final = 1.1
+"""A resource limits the throughput only if doubling it gives at least this factor."""
+MOST_STEPS: Final = 12
+TIMEOUTS: Final = "the protocol's timeouts"
+_RATES: Final = ("isl_rate_gbps", "terrestrial_rate_gbps", "up", "down")
+_WINDOWS: Final = ("initial_window", "buffer_bytes")
+
+_Found = TypeVar("_Found")
+_Table = TypeVar("_Table", bound=Table)
+Search: TypeAlias = Generator[Scenario, Row, _Found]
+"""A search yields each scenario to run, and is sent that run's row."""
+
+
+@dataclass(frozen=True)
+class Knee:
+    """The outcome of the search for one variant."""
+
+    transactions_per_s: float
+    """The highest throughput that the search saw; 0 if nothing became final."""
+    duration_s: float
+    """The run length that gives a steady state."""
+    bottleneck: str = ""
+    """The limiting resource; empty if doubling no single resource helps."""
+    gain: float = 1.0
+    """The factor by which doubling that resource raises the throughput."""
+    bracketed: bool = True
+    """False if the search ended before it had a sustained and a failing load close to each other."""
+
+
+def with_load(scenario: Scenario, rate: float | None, duration_s: float) -> Scenario:
+    """Return a scenario with this offered load and run length. Without a rate, all blocks are full."""
+    workload = scenario.workload
+    full_bytes = workload.block_max_bytes - workload.block_max_bytes % workload.transaction_bytes
+    load = {"transactions_per_s": rate, "block_bytes": None}
+    if rate is None:
+        load |= {"block_bytes": full_bytes, "block_max_bytes": full_bytes}
+    return scenario.model_copy(update={"workload": workload.model_copy(update=load), "duration_s": duration_s})
+
+
+def search_knee(scenario: Scenario) -> Search[Knee]:
+    """Find the knee of a scenario that has no clients."""
+    duration_s, full = yield from _run_until_steady(scenario)
+    sustained, failed, best = 0.0, math.inf, 0.0
+    rate = 1.1 * full or scenario.workload.transactions_per_s or 1000.0
+    for _ in range(MOST_STEPS):
+        rate = float(f"{rate:.3g}")
+        row = yield with_load(scenario, rate, duration_s)
+        achieved = _throughput(row)
+        best = max(best, achieved)
+        if achieved and achieved >= SUSTAINED * row.numbers["workload.submitted_per_s"]:
+            sustained = rate
+        else:
+            failed = rate
+        if failed <= BRACKET * sustained or (not best and failed * duration_s < LEAST_BLOCKS):
+            break
+        if sustained:
+            rate = 2 * sustained if math.isinf(failed) else math.sqrt(sustained * failed)
+        else:
+            rate = max(0.9 * achieved, failed / 4)
+    bracketed = failed <= BRACKET * sustained
+    if best > BRACKET * full:  # smaller blocks do better than full ones
+        return Knee(best, duration_s, TIMEOUTS if _has_timeouts(row) or not full else "", bracketed=bracketed)
+    gains = {"": LEAST_GAIN}
+    for resource, doubled in _double_each_resource(scenario) if full else ():
+        gains[resource] = _throughput((yield with_load(doubled, None, duration_s))) / full
+    resource = max(gains, key=gains.__getitem__)
+    return Knee(best, duration_s, resource, gains[resource] if resource else 1.0, bracketed)
+
+
+def _run_until_steady(scenario: Scenario) -> Search[tuple[float, float]]:
+    """Lengthen a run with full blocks until it has enough of them; return its length and its throughput."""
+    duration_s = scenario.duration_s
+    for attempts_left in (2, 1, 0):
+        row = yield with_load(scenario, None, duration_s)
+        blocks = row.numbers.get("consensus.committed_blocks", 0.0)
+        # Protocols that commit many blocks at once also need many times their finality.
+        finality_s = row.numbers.get("consensus.finality_ms.p50", 0.0) / 1e3
+        lacking = max(LEAST_BLOCKS / max(blocks, 8), 10 * finality_s / duration_s)
+        if lacking <= 1 or not attempts_left:
+            break
+        duration_s = float(f"{1.2 * lacking * duration_s:.2g}")
+    return duration_s, _throughput(row)
+
+
+def _throughput(row: Row) -> float:
+    return row.numbers.get(THROUGHPUT, 0.0) if row.ok else 0.0
+
+
+def _has_timeouts(row: Row) -> bool:
+    return bool(row.numbers.get("consensus.view_changes"))
+
+
+def _double_each_resource(scenario: Scenario) -> Iterator[tuple[str, Scenario]]:
+    """Yield the name of each resource, with the scenario that has twice as much of it."""
+    yield "the block size", _scale(scenario, {"block_max_bytes": 2})
+    yield "the link rate", _scale(scenario, dict.fromkeys(_RATES, 2))
+    costs = [name for name in type(scenario.compute).model_fields if "_us" in name]
+    yield "the processor", _scale(scenario, dict.fromkeys(costs, 0.5))
+    windows = _scale(scenario, dict.fromkeys(_WINDOWS, 2))
+    if windows != scenario:
+        yield "the transport's window", windows
+
+
+def _scale(table: _Table, factors: Mapping[str, float]) -> _Table:
+    """Multiply the numbers under these keys, in a table and in all tables within it."""
+
+    def scaled(name: str, value: Any) -> object:
+        if isinstance(value, Table):
+            return _scale(value, factors)
+        if isinstance(value, tuple):
+            return tuple(scaled(name, each) for each in value)
+        return value * factors[name] if name in factors and value is not None else value
+
+    return table.model_copy(update={name: scaled(name, value) for name, value in table})

@@ -1,0 +1,126 @@
+"""A saturation study: latency against achieved throughput, at loads around each variant's knee.
+
+The search only decides the loads. What follows is an ordinary study, with the load as one more factor.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Final
+
+import msgspec
+
+from quorbit.scenario import Scenario
+from quorbit.scenario.labels import PERCENT, Label
+from quorbit.scenario.mistakes import Mistake
+from quorbit.study.comparison import Comparison
+from quorbit.study.design import Design, Factor, Level, join_words
+from quorbit.study.findings import Capacity, Caveat, Findings, Measure
+from quorbit.study.knee import THROUGHPUT, Knee, search_knee, with_load
+from quorbit.study.row import Job, Row
+from quorbit.study.sweep import Sweep
+
+LOADS: Final = (0.1, 0.4, 0.7, 0.9, 1.0, 1.2)
+"""The offered loads of a curve, as shares of the throughput at the knee."""
+RATE: Final = "workload.transactions_per_s"
+_OF_THE_MODEL: Final = (
+    "The knee is the model's, given the scenario's link rates and CPU costs: no model here has predicted where a real"
+    " program saturates."
+)
+_BEYOND: Final = "At or beyond the knee: a backlog builds up, so latency depends on the run length."
+
+
+def check_saturable(scenarios: Sequence[Scenario], design: Design, x: str) -> None:
+    """Raise ScenarioError or ValueError if the load of a study cannot be raised."""
+    if x not in ("", THROUGHPUT):
+        raise ValueError(f"x = {x}: a saturation study has the throughput on its x axis; leave x out")
+    if any(RATE in values or "workload.block_bytes" in values for values in design.values.values()):
+        raise ValueError("--saturate chooses the load itself; vary workload.block_max_bytes, or another key")
+    for scenario in scenarios:
+        workload = scenario.workload
+        if scenario.client:
+            text = f"--saturate raises {RATE}, which clients replace; remove them with --set 'client=[]'"
+            raise scenario.error([Mistake(("client",), text)])
+        if workload.block_max_bytes < workload.transaction_bytes:
+            text = f"must be at least transaction_bytes = {workload.transaction_bytes} for --saturate"
+            raise scenario.error([Mistake(("workload", "block_max_bytes"), text, workload.block_max_bytes)])
+
+
+def cross_with_loads(sweep: Sweep, old: Design, knees: Mapping[str, Knee]) -> tuple[Sweep, Design]:
+    """Put every variant under each of `LOADS`."""
+    label = Label("Load", PERCENT)
+    levels = [Level(label.value(share), f"{label.value(share)} of the knee", share) for share in LOADS]
+    kept = [index for index, factor in enumerate(old.factors) if len(factor.levels) > 1]
+    variants, indices, values, finish = {}, {}, {}, {}
+    for name, knee in knees.items():
+        for index, share in enumerate(LOADS):
+            rate, new = float(f"{share * knee.transactions_per_s:.3g}"), _name_load(name, share)
+            variants[new] = with_load(sweep.variants[name], rate, knee.duration_s)
+            indices[new] = [*(old.variants[name][factor] for factor in kept), index]
+            values[new] = {**old.values.get(name, {}), RATE: repr(rate)}
+            if sweep.finish is not None:
+                finish[new] = sweep.finish[name]
+    factors = [*(old.factors[index] for index in kept), Factor("load", label, levels, numeric=True)]
+    return Sweep(variants, sweep.over, finish or None), Design(factors, indices, values, main=len(kept))
+
+
+def _name_load(variant: str, share: float) -> str:
+    return f"{variant} load {share:g}"
+
+
+def find_knees(sweep: Sweep, run: Callable[[Sequence[Job]], Sequence[Row]]) -> dict[str, Knee]:
+    """Advance the searches of all variants in step, on the first repetition, so that their runs share the workers."""
+    searches = {name: search_knee(scenario) for name, scenario in sweep.variants.items()}
+    waiting = {name: next(search) for name, search in searches.items()}
+    found: dict[str, Knee] = {}
+    while waiting:
+        for row in run(replace(sweep, variants=dict(waiting)).jobs(1)):
+            try:
+                waiting[row.variant] = searches[row.variant].send(row)
+            except StopIteration as end:
+                found[row.variant] = end.value
+                del waiting[row.variant]
+    return {name: found[name] for name in searches}
+
+
+def add_knees(findings: Findings, knees: Mapping[str, Knee], rows: Sequence[Row]) -> Findings:
+    """Make the knees the answer of a study, and mark the loads at which latency has no steady value."""
+    design = findings.design
+    points = {point.name: point for point in Comparison.of(rows, THROUGHPUT, findings.over, design).points()}
+    capacities = []
+    for name, knee in knees.items():
+        top = max((points[_name_load(name, share)] for share in LOADS), key=lambda point: point.mean or 0.0)
+        label = design.label(top.name, design.others)
+        capacities.append(Capacity(name, label, top.mean or 0.0, top.start, top.end, knee.bottleneck, knee.gain))
+    beyond = [_name_load(name, share) for name in knees for share in LOADS if share >= 1]
+    notes = [Caveat("knee", beyond, "a backlog builds up", _BEYOND), Caveat("model", [], "", _OF_THE_MODEL, False)]
+    if rough := [each.label or each.name for each in capacities if not knees[each.name].bracketed]:
+        text = f"The search did not close in on the knee of {join_words(rough)}, so its value is uncertain."
+        notes.append(Caveat("unbracketed", [], "", text, marked=False))
+
+    def noted(measure: Measure) -> Measure:
+        return msgspec.structs.replace(measure, caveats=[*measure.caveats, *notes])
+
+    scope = [sentence for sentence in findings.sentences if sentence.startswith("Intervals")]
+    sentences = [*_describe(design, capacities), *(note.text for note in notes[1:]), *scope]
+    return msgspec.structs.replace(
+        findings,
+        caveats=[*findings.caveats, *notes],
+        columns={name: noted(measure) for name, measure in findings.columns.items()},
+        sentences=sentences,
+        verdict=" ".join(sentences),
+        question=findings.question or "How much load does the chain sustain, and at what latency?",
+        capacities=capacities,
+    )
+
+
+def _describe(design: Design, capacities: Sequence[Capacity]) -> Iterator[str]:
+    """Yield a sentence on the only knee, or on the highest and the lowest."""
+    ordered = sorted(capacities, key=lambda each: -each.transactions_per_s)
+    for each in ordered[:1] + ordered[1:][-1:]:
+        rate = f"{float(f'{each.transactions_per_s:.3g}'):,.10g} tx/s"
+        which = "" if len(ordered) == 1 else f", the {'highest' if each is ordered[0] else 'lowest'} of {len(ordered)}"
+        limit = f"the bottleneck is {each.bottleneck}" if each.bottleneck else "no single resource is the bottleneck"
+        clause = f"the chain saturates at {rate}{which}; {limit}"
+        yield design.qualify(each.label, clause if each.transactions_per_s else "nothing becomes final at any load")

@@ -1,0 +1,83 @@
+"""Saturation studies, on cases whose capacity has a closed form."""
+
+import json
+
+import pytest
+
+import quorbit
+from quorbit.cli import main
+
+LABORATORY = """
+duration_s = 2
+consensus = { protocol = "tendermint", delta_ms = 2000 }
+committee = [{ on = "laboratory", count = 4 }]
+network = { model = "fixed", delay_ms = 10 }
+compute = { signatures = "modelled", sign_us = 0, verify_us = 0 }
+workload = { transaction_bytes = 1000, block_max_bytes = 100000 }
+"""
+FIBRE = [
+    "ground_stations=['london','paris','rome','madrid']",
+    "committee=[{on='terrestrial'}]",
+    "network={}",
+    "workload.transaction_bytes=10000",
+    "workload.block_max_bytes=1000000",
+]
+OCEAN = [*FIBRE, "network.terrestrial=rtt.csv"]
+RTT = "from,london,paris,rome,madrid\nlondon,0,20,20,20\nparis,20,0,20,20\nrome,20,20,0,20\nmadrid,20,20,20,0\n"
+
+
+@pytest.fixture(autouse=True)
+def _files(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "lab.toml").write_text(LABORATORY)
+    (tmp_path / "rtt.csv").write_text(RTT)
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    ("settings", "capacity", "bottleneck"),
+    [
+        # 100 transactions in three delays of 10 ms.
+        ([], 100 / 0.03, "the block size"),
+        # 5 ms to execute each transaction.
+        (["compute.execute_us=5000"], 1 / 0.005, "the processor"),
+        # 100 transactions in three delays, and 0.8 s for 1 MB at 10 Mbit/s.
+        ([*OCEAN, "network.terrestrial_rate_gbps=0.01"], 100 / 0.83, "the link rate"),
+        # 20 segments of 1,448 bytes in a round trip of 20 ms, and the votes.
+        (
+            [*OCEAN, "network.transport={kind='tcp',buffer_bytes=28960}"],
+            100 / (1e6 / 28960 * 0.02 + 0.02),
+            "the transport's window",
+        ),
+    ],
+)
+def test_the_knee_is_the_known_capacity(settings, capacity, bottleneck, tmp_path):
+    study = f"[study]\nscenario = 'lab.toml'\nsaturate = true\nrepeat = 1\nset = {json.dumps(settings)}\n"
+    (tmp_path / "study.toml").write_text(study)
+    assert "knee is the model's" in quorbit.run_study("study.toml", workers=1).markdown()
+    (knee,) = json.loads((tmp_path / "studies/study/study.json").read_text())["capacities"]
+    assert knee["transactions_per_s"] == pytest.approx(capacity, rel=0.1)
+    assert knee["bottleneck"] == bottleneck
+
+
+@pytest.mark.validate
+def test_each_variant_gets_a_curve_from_the_command_line(capsys):
+    command = "sweep lab.toml --saturate --vary network.delay_ms=20,40 --repeat 1 --workers 1 --format json"
+    assert main(command.split()) == 0
+    found = json.loads(capsys.readouterr().out)
+    assert [each["transactions_per_s"] for each in found["capacities"]] == pytest.approx([1667, 833], rel=0.02)
+    assert found["x"]["metric"] == "workload.steady_transactions_per_s"
+    assert main(["plot", "studies/lab-saturation", "-o", "knee.svg"]) == 0
+
+
+@pytest.mark.parametrize(
+    ("words", "why"),
+    [
+        ("lab.toml --vary workload.transactions_per_s=1,2", "chooses the load itself"),
+        ("lab.toml --set workload.block_max_bytes=0", "must be at least transaction_bytes"),
+        ("clients_hotstuff", "which clients replace"),
+    ],
+)
+def test_a_load_that_cannot_be_raised_is_refused(words, why, capsys):
+    assert main(["sweep", *words.split(), "--saturate"]) == 2
+    assert why in capsys.readouterr().err
