@@ -69,6 +69,35 @@ def example_names() -> list[str]:
     return sorted(names, key=lambda name: ("/" in name, name))
 
 
+@dataclass(frozen=True)
+class ExampleStudy(Example):
+    """One of the study files in `FOLDER`. `name` is what `quorbit sweep` takes: `forks`, `claims/power`."""
+
+    @property
+    def file(self) -> Path:
+        """The study file."""
+        return (FOLDER if "/" in self.name else STUDIES) / f"{self.name}.toml"
+
+    def text(self, key: str) -> str:
+        """Return one of the texts in `[study]`, on one line."""
+        study = self.tables["study"]
+        return " ".join(str(study.get(key, "") if isinstance(study, dict) else "").split())
+
+    def files(self) -> list[Path]:
+        """List the study file and the files of its scenario, as paths in the folder of a copy."""
+        scenario = self.text("scenario")
+        if scenario.endswith(".toml"):
+            scenario = Path(normpath(Path(self.name).parent / scenario)).with_suffix("").as_posix()
+        return [Path(f"{self.name}.toml"), *Example(scenario).files()]
+
+
+def all_examples() -> dict[str, Example]:
+    """Return every scenario and every study by its name."""
+    files = sorted(file for file in FOLDER.rglob("*.toml") if _is_study(file))
+    studies = (file.relative_to(FOLDER).with_suffix("").as_posix().removeprefix("studies/") for file in files)
+    return {name: Example(name) for name in example_names()} | {name: ExampleStudy(name) for name in studies}
+
+
 def shipped_study(name: Path) -> Path | None:
     """The file of the study with a name such as `protocols` or `claims/power`; None if none comes with Quorbit."""
     file = next((each for each in _MIXED if each.name == name.parent.name), STUDIES) / f"{name.name}.toml"

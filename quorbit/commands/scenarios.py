@@ -15,7 +15,8 @@ from quorbit.atomic_files import write_whole
 from quorbit.commands.options import AsJson, examples_beginning
 from quorbit.commands.terminal import DONE, WIDE, print_json
 from quorbit.escaping import command_line
-from quorbit.example_menu import FOLDER, Example, example_names
+from quorbit.example_menu import FOLDER, Example, ExampleStudy, all_examples
+from quorbit.example_topics import group_by_topic
 
 _TEXTS = ("title", "question", "expectation")
 
@@ -25,7 +26,7 @@ def scenarios(
         str | None,
         typer.Option(
             metavar="NAME",
-            help="Copy this scenario and its data into the current folder, so that you can change it.",
+            help="Copy this scenario or study, with its files, into the current folder, so that you can change it.",
             autocompletion=examples_beginning,
         ),
     ] = None,
@@ -40,30 +41,44 @@ def scenarios(
 
 
 def _list_examples(as_json: bool) -> None:
-    """Print the name and the question of every example; as JSON, also what is expected and where the file is."""
-    examples = [Example(name) for name in example_names()]
+    """Print each example's name, running time and question by topic; as JSON, also its expectation and file."""
+    examples = all_examples()
+    topics = group_by_topic(examples)
     if as_json:
-        print_json([_described(example) for example in examples])
+        about = {name: {"topic": topic, "about_s": each[name]} for topic, each in topics.items() for name in each}
+        print_json([{**_described(example), **about[name]} for name, example in examples.items()])
         return
     width = min(shutil.get_terminal_size().columns, WIDE) if sys.stdout.isatty() else WIDE
-    indent = max(len(example.name) for example in examples) + 2
-    for example in examples:
-        text = textwrap.fill(
-            f"{example.name:<{indent}}{_shown(example)}", width, subsequent_indent=" " * indent, break_on_hyphens=False
-        )
-        print(text)
+    indent = max(map(len, examples)) + 1
+    for topic, times in topics.items():
+        print(f"{topic}:")
+        for name, time_s in times.items():
+            time = "" if time_s is None else f"{time_s:g} s" if time_s < 60 else f"{time_s / 60:g} min"
+            head = f"  {name:<{indent}}{time:>6}  "
+            hanging = " " * len(head)
+            print(
+                textwrap.fill(head + _shown(examples[name]), width, subsequent_indent=hanging, break_on_hyphens=False)
+            )
+        print()
+    print("Times are rough, for one core. Begin with: quorbit run smoke")
+
+
+def _command(example: Example) -> str:
+    """Return the command that runs an example."""
+    return "sweep" if isinstance(example, ExampleStudy) else "emulate" if "program" in example.tables else "run"
 
 
 def _copy_example(name: str) -> None:
     """Write an example and its tables into the current folder, never over another file."""
-    name = name.removesuffix(".toml")
-    if name not in example_names():
+    name, examples = name.removesuffix(".toml").removeprefix("studies/"), all_examples()
+    if name not in examples:
         from quorbit.scenario.quantities import nothing_called
 
-        raise typer.BadParameter(nothing_called(name, "example", example_names()), param_hint="--copy")
-    example = Example(name)
+        raise typer.BadParameter(nothing_called(name, "example", list(examples)), param_hint="--copy")
+    example = examples[name]
     files = example.files()
-    changed = [str(file) for file in files if _differs(file)]
+    sources = {file: FOLDER / file for file in files} | {files[0]: example.file}
+    changed = [str(file) for file in files if _differs(file, sources[file])]
     if changed:
         raise typer.BadParameter(
             f"there is another {' and another '.join(changed)} here; nothing was written", param_hint="--copy"
@@ -71,32 +86,33 @@ def _copy_example(name: str) -> None:
     try:
         for file in reversed(files):  # the scenario last: where it is, its tables are
             file.parent.mkdir(parents=True, exist_ok=True)
-            write_whole(file, (FOLDER / file).read_bytes())
+            write_whole(file, sources[file].read_bytes())
     except OSError as error:
         raise typer.BadParameter(
             f"{error.filename}: cannot be written: {error.strerror}", param_hint="--copy"
         ) from None
     print("\n".join(map(str, files)))
-    command = "emulate" if "program" in example.tables else "run"
-    print(" ".join([f"\nnext: {command_line('quorbit', command, files[0])}", *_settings(example)]))
+    print(" ".join([f"\nnext: {command_line('quorbit', _command(example), files[0])}", *_settings(example)]))
 
 
 def _described(example: Example) -> dict[str, str | list[str]]:
     texts = {key: example.text(key) for key in _TEXTS}
-    return {"name": example.name, **texts, "needs": example.missing_keys(), "file": str(example.file)}
+    about: dict[str, str | list[str]] = {"needs": example.missing_keys(), "file": str(example.file)}
+    return {"name": example.name, **texts, **about, "command": _command(example)}
 
 
 def _shown(example: Example) -> str:
     own = _settings(example)
-    return " ".join([example.text("question"), *(["Needs a file of your own:", *own] if own else [])])
+    study = ["(A study.)"] if isinstance(example, ExampleStudy) and "/" in example.name else []
+    return " ".join([example.text("question"), *study, *(["Needs a file of your own:", *own] if own else [])])
 
 
 def _settings(example: Example) -> list[str]:
     return [f"--set {key}=PATH" for key in example.missing_keys()]
 
 
-def _differs(file: Path) -> bool:
+def _differs(file: Path, source: Path) -> bool:
     """True if something else than the example's file stands where it would go."""
     if not file.is_file():
         return file.exists() or file.is_symlink()
-    return file.read_bytes() != (FOLDER / file).read_bytes()
+    return file.read_bytes() != source.read_bytes()

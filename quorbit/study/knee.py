@@ -28,7 +28,7 @@ LEAST_GAIN: Final = 1.1
 MOST_STEPS: Final = 12
 TIMEOUTS: Final = "the protocol's timeouts"
 _RATES: Final = ("isl_rate_gbps", "terrestrial_rate_gbps", "up", "down")
-_WINDOWS: Final = ("initial_window", "buffer_bytes")
+_WINDOWS: Final = ("initial_window", "buffer_mb")
 
 _Found = TypeVar("_Found")
 _Table = TypeVar("_Table", bound=Table)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -12,7 +13,9 @@ import pytest
 
 from quorbit import ScenarioError, load_scenario
 from quorbit.cli import main
-from quorbit.example_menu import FOLDER, Example, example_names
+from quorbit.example_menu import FOLDER, Example, all_examples, example_names
+from quorbit.example_topics import TOPICS
+from quorbit.study.plan import plan_study
 
 TINY = 'title = "mine"\n[[committee]]\non = "laboratory"\ncount = 4\n[network]\nmodel = "fixed"\ndelay_ms = 100\n'
 OWN = "starlink_elements"
@@ -86,11 +89,13 @@ def test_the_list_has_each_example_with_its_question(capsys: pytest.CaptureFixtu
     assert main(["scenarios"]) == 0
     text = capsys.readouterr().out
     assert max(map(len, text.splitlines())) <= 120
-    entries = {line.split()[0]: line for line in text.splitlines() if not line.startswith(" ")}
-    assert list(entries) == example_names()
-    assert len(entries) == sum("\n[study]\n" not in file.read_text(encoding="utf-8") for file in FOLDER.rglob("*.toml"))
+    entries = {line.split()[0]: line for line in text.splitlines() if re.match(r"  \w", line)}
+    assert text.startswith("Start here:\n  smoke ")
+    assert sorted(entries) == sorted(all_examples())
+    assert len(entries) == len(list(FOLDER.rglob("*.toml")))
+    assert {name for times in TOPICS.values() for name in times} <= set(entries)
     words = " ".join(text.split())
-    assert all(Example(name).text("question") in words for name in entries)
+    assert all(example.text("question") in words for example in all_examples().values())
     assert words.count("Needs a file of your own: --set shell.0.file=PATH") == 1
 
 
@@ -100,7 +105,7 @@ def test_the_list_as_json(capsys: pytest.CaptureFixture[str]) -> None:
     assert {name for name, each in listed.items() if each["needs"]} == {OWN}
     for name, each in listed.items():
         assert each["question"].endswith("?"), name
-        assert each["expectation"].endswith("."), name
+        assert each["command"] == "sweep" or each["expectation"].endswith("."), name
         assert Path(each["file"]).is_file(), name
 
 
@@ -144,6 +149,15 @@ def test_a_copy_is_the_example_with_all_that_it_reads(
     copied, shipped = load_scenario(f"{name}.toml").toml(), load_scenario(FOLDER / f"{name}.toml").toml()
     assert str(FOLDER) not in copied, "the copy reads a table that was not copied"
     assert copied.replace(str(tmp_path), str(FOLDER)) == shipped
+
+
+@pytest.mark.parametrize("name", ["forks", "claims/power", "papers/solana_live"])
+def test_a_copied_study_uses_the_copy_of_its_scenario(name, capsys):
+    assert main(["scenarios", "--copy", name]) == 0
+    study, scenario, *_, then = capsys.readouterr().out.splitlines()
+    assert then == f"next: quorbit sweep {study}"
+    Path(scenario).write_text(Path(scenario).read_text().replace('title = "', 'title = "Mine: '))
+    assert all(each.title.startswith("Mine: ") for each in plan_study(Path(study), {}).sweep.variants.values())
 
 
 def test_nothing_is_written_over_a_file(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -45,7 +45,7 @@ def _files(tmp_path, monkeypatch):
         ([*OCEAN, "network.terrestrial_rate_gbps=0.01"], 100 / 0.83, "the link rate"),
         # 20 segments of 1,448 bytes in a round trip of 20 ms, and the votes.
         (
-            [*OCEAN, "network.transport={kind='tcp',buffer_bytes=28960}"],
+            [*OCEAN, "network.transport={kind='tcp',buffer_mb=0.02896}"],
             100 / (1e6 / 28960 * 0.02 + 0.02),
             "the transport's window",
         ),

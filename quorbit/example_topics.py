@@ -1,0 +1,66 @@
+"""The topics under which `quorbit scenarios` lists the examples, with a rough running time for each."""
+
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
+    "Start here": {"smoke": 1, "starlink_shell1_hotstuff": 10, "iridium_forks": 5, "clients_hotstuff": 10},
+    "Between cities": {"fibre_pbft": 10, "ground_relay_pbft": 20, "bent_pipe": 5},
+    "Longest chains and large blocks": {"mining_starlink": 10, "internet_gossip": 5, "big_blocks_starlink": 10},
+    "Few satellites": {"five_satellites": 10, "no_ground_station": 30, "raft_in_orbit": 10},
+    "Faults and attacks": {
+        "byzantine_operator": 5,
+        "attacks/tail_forking": 5,
+        "attacks/missed_certificates": 5,
+        "attacks/round_jumping": 5,
+        "attacks/two_representatives": 5,
+    },
+    "Real satellites, and real programs in real time": {
+        "starlink_elements": 30,
+        "etcd_in_orbit": 300,
+        "ethereum_in_orbit": 240,
+    },
+    "Up to a million satellites": {
+        **dict.fromkeys(("million/1k", "million/10k", "million/starmind_1k", "million/starmind_10k"), 3),
+        **dict.fromkeys(("million/ai1_1gw", "million/project_sunrise"), 5),
+        **dict.fromkeys(("million/100k", "million/starmind_100k"), 10),
+        **dict.fromkeys(("million/1m", "million/starmind"), 60),
+    },
+    "Studies, for quorbit sweep": {
+        "committee_size": 60,
+        "kuiper_forks": 60,
+        "tendermint_100": 120,
+        "saturation": 180,
+        "forks": 300,
+        "raft": 60,
+        "protocols": 600,
+        "silent_replicas": 600,
+        "who_leads": 300,
+        "contact_gaps": 1800,
+        "few_satellites": 1800,
+    },
+    "Claims about chains in orbit": {
+        "claims/data": 5,
+        **dict.fromkeys(("claims/propagation", "claims/ai_traffic", "claims/censorship"), 300),
+        **dict.fromkeys(("claims/power", "claims/failures", "claims/radiation", "claims/radiation_pauses"), 600),
+    },
+    "Published experiments": {
+        "papers/block_size_ring": 5,
+        **dict.fromkeys(("papers/jolteon_aws", "papers/mysticeti_aws", "papers/orbitbft_planes"), 10),
+        **dict.fromkeys(("papers/jolteon_10", "papers/jolteon_one_dead", "papers/jolteon_three_dead"), 10),
+        **dict.fromkeys(("papers/jolteon_50", "papers/mysticeti_49", "papers/solana_live"), 30),
+        **dict.fromkeys(("papers/orbitbft_flat", "papers/orbitbft_decision"), 30),
+        **dict.fromkeys(("papers/cometbft_qa", "papers/tendermint_qa"), 300),
+    },
+}
+"""The seconds that each example takes on one core. Most are estimates, good for the order of magnitude."""
+
+
+def group_by_topic(names: Iterable[str]) -> dict[str, dict[str, float | None]]:
+    """Group examples under their topics, with their running times. Examples that `TOPICS` lacks come last."""
+    left = dict.fromkeys(names)
+    groups: dict[str, dict[str, float | None]] = {
+        topic: {name: time_s for name, time_s in times.items() if name in left} for topic, times in TOPICS.items()
+    }
+    groups["Others"] = {name: None for name in left if not any(name in times for times in TOPICS.values())}
+    return {topic: group for topic, group in groups.items() if group}
