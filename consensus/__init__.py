@@ -1,8 +1,8 @@
-"""Consensus: "I decide what to say and what is final."
+"""Consensus protocols: state machines that decide which messages to send and which blocks to commit.
 
-This package knows replicas by number, views, blocks, the bound Δ, the `now_ns` it is handed and its own source of
-chance. It must not know endpoints, orbits, clocks, sockets, asyncio, numpy, logging, or that a test is running.
-A replica is a pure state machine: events in, effects out, nothing else.
+This package knows replica numbers, views, blocks, the delay bound Δ, the `now_ns` that it is given, and its own random
+generator. It must not know endpoints, orbits, clocks, sockets, asyncio, numpy, logging, or that a test is running. A
+replica is a pure state machine: it takes events and returns effects.
 """
 
 if __name__ == "consensus":

@@ -1,4 +1,4 @@
-"""The blocks a replica holds: its final chain by height, everything above it by name."""
+"""A replica's block store: the final chain indexed by height, and the blocks above it indexed by id."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from quorbit.consensus.types import BlockId, Height
 
 
 class BlockTree:
-    """All blocks whose ancestors are held too, rooted at genesis.
+    """A tree of blocks rooted at genesis. A block is stored only if all its ancestors are.
 
-    The final chain costs one list entry a block; blocks off it are dropped once they can no longer matter, so that
-    a long run with many forks stays small.
+    The final chain costs one list entry per block. Other branches are pruned once they can no longer become final, so a
+    long run with many forks uses little memory.
     """
 
     def __init__(self) -> None:
@@ -25,7 +25,7 @@ class BlockTree:
         return self._final[-1]
 
     def get(self, block_id: BlockId, height: Height) -> Block | None:
-        """The block of that name and height, if it is held."""
+        """Return the block with this id and height, or None if it is not in the tree."""
         block = self._open.get(block_id)
         if block is not None:
             # A block that names its parent with a wrong height has no such parent.
@@ -34,51 +34,51 @@ class BlockTree:
         return final[height] if 0 <= height < len(final) and final[height].id == block_id else None
 
     def open_heights(self) -> set[Height]:
-        """Return the heights of the highest final block and of all held blocks that have not been pruned."""
+        """Return the heights of the highest final block and of all blocks that are still indexed by id."""
         return {self.final.height, *(block.height for block in self._open.values())}
 
     def parent(self, block: Block) -> Block:
-        """The parent of a held block. Raises `KeyError` for genesis and for blocks that are not held."""
+        """Return the parent of `block`. Raises `KeyError` for genesis, or if the parent is not in the tree."""
         parent = self.get(block.parent, Height(block.height - 1))
         if parent is None:
             raise KeyError(f"the parent of height {block.height} is not held")
         return parent
 
     def insert(self, block: Block) -> bool:
-        """Add a block; False if its parent is not held, or if it is itself."""
+        """Add `block` to the tree. Returns False if its parent is missing or the block is already there."""
         if self.get(block.parent, Height(block.height - 1)) is None or self.get(block.id, block.height) is not None:
             return False
         self._open[block.id] = block
         return True
 
     def ancestors(self, block: Block, above: int) -> Iterator[Block]:
-        """`block`, its parent and so on down, as long as they are higher than `above`."""
+        """Yield `block` and then its ancestors, highest first, while their height exceeds `above`."""
         while block.height > above:
             yield block
             block = self.parent(block)
 
     def ancestor(self, block: Block, height: int) -> Block:
-        """The ancestor of `block` (or itself) at `height`."""
+        """Return the ancestor of `block` at `height`, or `block` itself if it is not higher than that."""
         opened = self._open
         while block.height > height:
             parent = opened.get(block.parent)
-            # Most are found at once: longest chains walk down from each new block.
+            # Fast path for a non-final parent: longest-chain protocols walk down from every new block.
             block = parent if parent is not None and parent.height == block.height - 1 else self.parent(block)
         return block
 
     def extends(self, block: Block, ancestor: Block) -> bool:
-        """True if `ancestor` is `block` or one of its ancestors."""
+        """Return True if `ancestor` is `block` or one of its ancestors."""
         return block.height >= ancestor.height and self.ancestor(block, ancestor.height).id == ancestor.id
 
     def is_final(self, block: Block) -> bool:
-        """True if the block is on the final chain."""
+        """Return True if `block` is on the final chain."""
         return block.height < len(self._final) and self._final[block.height].id == block.id
 
     def finalise(self, block: Block) -> list[Block]:
-        """Make `block` and its ancestors final; returns those that were not, lowest first.
+        """Make `block` and its ancestors final. Returns the newly final blocks, lowest first.
 
-        A longest-chain replica may be proved wrong by a deeper reorganisation: what contradicts the new chain is
-        then taken off the final one (and stays held).
+        In a longest-chain protocol, a deep reorganisation may contradict final blocks. Those blocks leave the final
+        chain but stay in the tree.
         """
         if block.height == len(self._final) and block.parent == self._final[-1].id:
             self._final.append(block)

@@ -17,13 +17,13 @@ class BoundedDict(dict[Key, Value]):
         self.limit = limit
 
     def put(self, key: Key, value: Value) -> None:
-        """Set a key's value; a key that is already there keeps its age."""
+        """Store `value` under `key`, evicting the oldest entry if needed. Overwriting a key does not reset its age."""
         self[key] = value
         if len(self) > self.limit:
             del self[next(iter(self))]
 
     def keep(self, key: Key, value: Value) -> Value:
-        """Return a key's value, after putting this one if it has none: `setdefault` within the limit."""
+        """Return the value of `key`, first storing `value` if the key is absent: `setdefault` with eviction."""
         if key not in self:
             self.put(key, value)
         return self[key]

@@ -1,14 +1,14 @@
-"""The base of every chain protocol: a replica with a block tree and a way to fetch missing ancestors.
+"""The base of every chain protocol: a replica that keeps a block tree and fetches missing ancestors.
 
-A message that refers to a block not yet held waits for it. Because the block is most often just behind, nothing is
-asked for until Δ has passed; `consensus/fetching.py` then says which peer is asked, and for how many bytes. All of it
-travels as ordinary messages and costs what messages cost. Answers run downwards from the block asked for, so each
-block is checked against the name its child gives it before it is believed. A block is fetched once: not if it came
-in a proposal that still waits, and a request ends above the next block that is held or being fetched.
+A message that refers to a missing block is buffered until the block arrives. The block is usually already in transit,
+so no request is sent until Δ has passed; `consensus/fetching.py` then chooses the peer and the size of the answer.
+Requests and answers are ordinary messages, with their ordinary cost. An answer lists blocks from the requested one
+downwards, so each block is verified against the parent id in its child. No block is fetched twice: a block in a
+buffered proposal is taken from there, and a request stops above the next block that is stored or being fetched.
 
-Peers may lie: they name blocks that nobody has, or real ones under a wrong height, and answer with chains that lead
-nowhere. So each peer's claim is kept apart, and every table has a limit that protects one peer from another as well
-as our memory: when a table is full, the entries of the peer that fills most of it are evicted.
+Peers may lie: they can refer to blocks that do not exist, claim wrong heights, or answer with chains that never reach
+the tree. So each peer's claim is tracked separately, and every table has a size limit. When a table is full, the
+entries of the peer that fills most of it are evicted, which protects both memory and the honest peers' entries.
 """
 
 from __future__ import annotations
@@ -32,32 +32,34 @@ from quorbit.consensus.types import BlockId, Height, ReplicaId
 
 BLOCKS_PER_ANSWER = 64
 MISSING_LIMIT = 1024
-"""The largest number of missing blocks that are remembered, and of messages that wait for each."""
+"""Limit on the number of missing blocks that are tracked, and on the messages buffered for each."""
 ORPHAN_LIMIT = 16 * MISSING_LIMIT
-"""The largest number of blocks that are kept without their parents. A longer gap is fetched in parts, the lowest
-first: what was dropped above is asked for when it is named again."""
+"""Limit on the number of blocks kept without their parents. A longer gap is fetched in parts, lowest first: the evicted
+higher blocks are fetched again when a message next refers to them."""
 MADE_ROOM = 16
-"""One entry in so many goes when a room is full: to look for the right ones takes as long as the room is large."""
+"""A full table evicts 1 in this many entries at once, because choosing them requires a scan of the whole table."""
 
 _FETCH = "fetch"
 
 
 @dataclass(slots=True)
 class _Missing:
-    """A block that others refer to and that cannot join the tree yet, with the messages and blocks that wait for it."""
+    """A block that was referred to but cannot join the tree yet, with the messages and child blocks that wait
+    for it."""
 
     named_by: dict[ReplicaId, Height]
-    """The replicas that have referred to it, or brought it, each with the height that it claims."""
+    """The replicas that have referred to the block or sent it, each with the height that it claims."""
     request: Request
     above: Height | None = None
-    """The height at which its chain probably meets what is held or being fetched; None until it is asked for."""
+    """The height at which the block's chain probably meets stored or requested blocks; None until the first request."""
     messages: list[tuple[ReplicaId, Message]] = field(default_factory=list)
     children: list[Block] = field(default_factory=list)
     parent: BlockId | None = None
-    """Its parent, once the block itself has come."""
+    """The id of the block's parent; None until the block itself has arrived."""
 
     def add(self, sender: ReplicaId, message: Message) -> None:
-        """Let a message wait for the block. When the room is full, the replica with most messages in it loses one."""
+        """Buffer `message` until the block arrives. If the buffer is full, evict one from the sender with
+        most entries."""
         if len(self.messages) >= MISSING_LIMIT:
             count = Counter(other for other, _ in self.messages)
             heaviest = max(count, key=lambda other: (count[other], other == sender))
@@ -67,7 +69,7 @@ class _Missing:
 
 @dataclass(slots=True)
 class _FetchState:
-    """The rest of a replica's state of fetching, in one attribute, because `Replica` may have few."""
+    """Further fetching state, grouped in one attribute because a `Replica` should have at most 30."""
 
     quota: AnswerQuota
     proposed: BoundedDict[BlockId, tuple[ReplicaId, Block]]
@@ -78,10 +80,11 @@ class _FetchState:
 
 
 def _to_drop(room: Mapping[BlockId, _Missing]) -> list[BlockId]:
-    """The entries that go when a room is full.
+    """Choose the ids to evict from a full table of missing or orphan blocks.
 
-    An entry is as dear as the replica that fills least of the room, of those that stand behind it: so a made-up name
-    goes before one that an honest replica needs, even if several make names up together. The oldest go first.
+    Each entry is ranked by the one of its referrers that has the fewest entries in the table, and the highest counts
+    are evicted, oldest first. So invented ids go before a block that an honest replica needs, even if attackers
+    collude.
     """
     load = Counter(replica for each in room.values() for replica in each.named_by)
     lightest = {name: min(load[replica] for replica in each.named_by) for name, each in room.items()}
@@ -89,7 +92,7 @@ def _to_drop(room: Mapping[BlockId, _Missing]) -> list[BlockId]:
 
 
 def blocks_in(recovered: Recovered) -> list[Block]:
-    """The blocks that were held or fetched before a crash, in the order in which they came."""
+    """Return the blocks in the persisted state `recovered`, in the order in which they arrived."""
     return [value for key, value in recovered.items() if isinstance(key, bytes)]
 
 
@@ -117,7 +120,7 @@ class ChainReplica(Replica):
 
     @property
     def _orphans(self) -> dict[BlockId, _Missing]:
-        """Blocks that have come, but before their parents, which are missing or orphans themselves."""
+        """Blocks that arrived before their parents, by id. Each parent is missing or is an orphan itself."""
         return self._fetching.orphans
 
     def recover_tree(self, recovered: Recovered) -> None:
@@ -143,17 +146,18 @@ class ChainReplica(Replica):
         self.emit(Persist("final", FinalMark(final.id, final.height)))
 
     def commit(self, block: Block) -> None:
-        """Make a held block final, and all below it; blocks that contradict them are dropped."""
+        """Commit `block`, which must be in the tree, and its ancestors. Conflicting branches are pruned."""
         if block.height > self.tree.final.height:
             self.emit(*(Committed(final) for final in self.tree.finalise(block)))
             self.persist_final()
             self.tree.prune(block.height)
 
     def hold(self, block: Block) -> None:
-        """Insert a block whose parent is held; messages that waited for it are handled right after this event.
+        """Insert `block`, whose parent must be in the tree. Messages buffered for it are handled right after this
+        event.
 
-        If fetched descendants join with it, the messages of the highest come first: a replica that went through the
-        views that it has missed one by one would propose and vote in each.
+        If fetched descendants join the tree too, the highest block's messages are handled first. Otherwise the replica
+        would propose and vote in every view that it has missed.
         """
         pending, fetching = [block], self._fetching
         released: list[_Missing] = []
@@ -180,7 +184,8 @@ class ChainReplica(Replica):
         """Handle a block that has joined the tree; parents come before their children."""
 
     def holds_or_waits(self, block_id: BlockId, height: int, sender: ReplicaId, message: Message) -> Block | None:
-        """The block if it is held; if not, `message` comes back as an event once it is."""
+        """Return the block if it is in the tree. Otherwise return None, fetch it, and redeliver `message` when it
+        arrives."""
         block = self.tree.get(block_id, Height(height))
         if block is None:
             self.want(block_id, Height(height), sender).add(sender, message)
@@ -189,7 +194,7 @@ class ChainReplica(Replica):
         return block
 
     def want(self, block_id: BlockId, height: Height, source: ReplicaId) -> _Missing:
-        """Note that a block is missing, and that `source` should have it."""
+        """Schedule a fetch of the missing block `block_id`, which `source` should have. Returns the fetch's entry."""
         missing = self._missing.get(block_id) or self._orphans.get(block_id)
         if missing is None:
             due_ns = self.now_ns + self.delta_ns
@@ -205,7 +210,8 @@ class ChainReplica(Replica):
         return missing
 
     def _serve(self, peer: ReplicaId, block: Block, above: int, max_bytes: int) -> None:
-        """Send a peer a held block and its ancestors higher than `above`, within `max_bytes` and the peer's quota."""
+        """Send `peer` the stored `block` and its ancestors higher than `above`, within `max_bytes` and the peer's
+        quota."""
         chain = islice(self.tree.ancestors(block, max(0, above)), BLOCKS_PER_ANSWER)
         if blocks := self._fetching.quota.take(peer, self.now_ns, chain, block_bytes, max_bytes):
             self.emit(Send(peer, Ancestors(blocks)))
@@ -243,23 +249,24 @@ class ChainReplica(Replica):
         self.emit(SetTimer(_FETCH, max(1, due_ns - self.now_ns)))
 
     def _known_heights(self) -> list[Height]:
-        """Return the heights at which a block is held, has come or is missing, in ascending order."""
+        """Return the heights of the tree's recent blocks, of orphans and of missing blocks, in ascending order."""
         entries = (*self._missing.values(), *self._orphans.values())
         return sorted(self.tree.open_heights().union(*(each.named_by.values() for each in entries)))
 
     def _ask(self, block_id: BlockId, missing: _Missing) -> None:
-        """Ask the next peer for a block, under each height that is claimed: it answers for the true one only."""
+        """Send the next peer one `Fetch` per height claimed for the block. The peer answers only for the true
+        height."""
         request, final = missing.request, self.tree.final.height
         peer = request.send(self.now_ns)
         for height in dict.fromkeys(missing.named_by.values()):
-            # A branch that left ours below what we call final is fetched piece by piece, further and further down.
+            # A branch that forks below our final block is fetched in pieces, each lower than the last.
             above = final if height > final else max(0, height - BLOCKS_PER_ANSWER)
             if missing.above is not None and above < missing.above < height:
                 above = missing.above
             self.emit(Send(peer, Fetch(block_id, height, Height(above), request.max_bytes)))
 
     def _forget_missing(self, block_id: BlockId) -> None:
-        """Give a block up, with what has come of its descendants; whoever names it again starts anew."""
+        """Abandon the fetch of a block and drop its orphan descendants. A later reference to it starts a new fetch."""
         pending = [self._missing.pop(block_id, None) or self._orphans.pop(block_id, None)]
         for each in pending:
             if each is not None:
@@ -280,7 +287,7 @@ class ChainReplica(Replica):
             if missing is None:
                 if block.id in self._orphans:
                     continue
-                # It may have come another way meanwhile; anything else was never asked for.
+                # The block may have arrived in another message meanwhile; any other block was never requested.
                 if self.tree.get(block.id, block.height) is None:
                     self.reject(sender, Reason.UNREQUESTED)
                 break
@@ -290,7 +297,7 @@ class ChainReplica(Replica):
             if self.tree.get(block.parent, Height(block.height - 1)) is not None:
                 self.hold(block)
                 break
-            # A replica that sleeps again before the gap is closed must not have to begin anew.
+            # Persist orphans, so that another crash before the gap is closed does not restart the fetch.
             self.emit(Persist(block.id, block))
             self._keep_orphan(sender, block)
             highest = highest or missing
@@ -300,14 +307,18 @@ class ChainReplica(Replica):
             self._fetch_rest(sender, answer, highest)
 
     def _keep_orphan(self, sender: ReplicaId, block: Block) -> None:
-        """Keep a missing block that has come before its parent. What waits for it keeps waiting under its name."""
+        """Store a fetched block whose parent is missing, and fetch the parent. Its buffered messages keep waiting."""
         orphan = self._orphans[block.id] = self._missing.pop(block.id)
         orphan.named_by.setdefault(sender, block.height)
         orphan.parent = block.parent
         self.want(block.parent, Height(block.height - 1), sender).children.append(block)
 
     def _fetch_rest(self, sender: ReplicaId, answer: Ancestors, highest: _Missing) -> None:
-        """Hand the request for an answer's highest new block down to the parent of its lowest, if that is missing."""
+        """Continue a fetch below the lowest block of `answer`, if that block's parent is still missing.
+
+        The parent takes over the `Request` of `highest`, the answer's highest new block, with its adapted size and
+        timeout.
+        """
         last = answer.blocks[-1]
         lowest = self._missing.get(last.parent)
         if lowest is None or lowest.request.in_flight or not highest.request.in_flight:
@@ -319,10 +330,10 @@ class ChainReplica(Replica):
             self._ask(last.parent, lowest)
 
     def _drop_orphans(self) -> None:
-        """Make room among the blocks that have come without their parents: the highest of a chain came first."""
+        """Evict orphan blocks when their table is full. A chain's highest blocks arrived first, so they go first."""
         for name in _to_drop(self._orphans):
             orphan = self._orphans.get(name)
-            if orphan is None or orphan.parent is None:  # it has gone with one below it
+            if orphan is None or orphan.parent is None:  # already evicted with an ancestor
                 continue
             below = self._missing.get(orphan.parent) or self._orphans.get(orphan.parent)
             if below is not None:

@@ -1,18 +1,18 @@
-"""Votes that go to the next leader, and a pacemaker: the part that chained protocols share, so that each keeps only
-its rules.
+"""The base class of chained protocols such as HotStuff: votes go to the next leader, and a pacemaker changes views.
 
-In every view the leader proposes one block that carries the certificate of its parent; votes go to the next leader,
-who makes the next certificate from them. A protocol says which blocks are safe to vote for (`_safe`), what a newly
-certified block locks and commits (`_on_certified`), what more than `ChainedPromise` it must remember, and, if its paper
-asks for it, which certificate may follow a timeout (`_covers`) and how long a leader then waits (`_hold_back_ns`).
-Leaders take turns or, if the protocol's facts allow it and the run says so, are drawn from recent voters.
+In every view the leader proposes one block that carries the certificate of its parent. Votes go to the next leader, who
+builds the next certificate from them. A subclass defines which blocks are safe to vote for (`_safe`), what a newly
+certified block locks and commits (`_on_certified`), and any state to persist beyond `ChainedPromise`. If its paper
+requires it, the subclass also defines which certificate may follow a timeout (`_covers`) and how long a leader then
+waits (`_hold_back_ns`). Leaders rotate round robin, or are drawn from recent voters if the protocol's facts and the
+scenario both say so.
 
-Pacemaker (DiemBFT v4, section 3; Jolteon, section 3): a replica that gives up a view broadcasts a `Timeout` with its
-highest certificate; a quorum of them is a timeout certificate and starts the next view. A replica that sees f+1 of
-them for its view or a later one joins in. Timeouts do not grow, because Δ is known.
+Pacemaker (DiemBFT v4, section 3; Jolteon, section 3): a replica that times out broadcasts a `Timeout` with its highest
+certificate; a quorum of them is a timeout certificate and starts the next view. A replica that sees f+1 of them for its
+view or a later one times out too. Timeouts do not grow, because Δ is known.
 
-Everywhere here: votes are signatures collected in a certificate, not threshold signatures; a view begins only with
-the certificate of the view before or a timeout certificate; blocks carry their view in their hash.
+Deviations that all subclasses share: votes are signatures collected in a certificate, not threshold signatures; a view
+begins only with the previous view's certificate or a timeout certificate; a block's hash covers its view.
 """
 
 from __future__ import annotations
@@ -87,42 +87,42 @@ class ChainedReplica(ChainReplica):
 
     @abstractmethod
     def _safe(self, block: Block, justify: QuorumCertificate) -> bool:
-        """True if a well-formed proposal for the current view may get a vote."""
+        """Return True if the safety rule allows a vote for `block`, a well-formed proposal of the current view."""
 
     @abstractmethod
     def _on_certified(self, newest: Block) -> None:
-        """Lock and commit what follows from a block with a newer certificate than any before."""
+        """Update the lock and commit blocks, now that `newest` has the highest certificate seen so far."""
 
     def _covers(self, high: QuorumCertificate, gave_up: TimeoutCertificate) -> bool:
-        """True if `high` is new enough to stand beside that timeout certificate."""
+        """Return True if the certificate `high` is recent enough to accompany the timeout certificate `gave_up`."""
         return True
 
     def _hold_back_ns(self) -> int:
-        """The time for which the protocol still makes a leader wait before it proposes."""
+        """Return how much longer the protocol requires the leader to wait before proposing; 0 by default."""
         return 0
 
     def _collectors(self, view: View) -> tuple[ReplicaId, ...]:
-        """The replicas that make the certificate of a view. One that cannot know who does takes what votes reach it."""
+        """Return the replicas to which the votes of `view` go. If the next leader is unknown, return this replica."""
         following = View(view + 1)
         return (self.leader(following) if self._seat.elect is None else self._elected.get(following, self.me),)
 
     def _ground(self) -> QuorumCertificate:
-        """The certificate of the block that a leader extends now."""
+        """Return the certificate of the block that the leader's next proposal extends."""
         return self.high
 
     def _proposal(self, block: Block, justify: QuorumCertificate, proof: TimeoutCertificate | None) -> Proposal:
-        """The message that proposes a new block."""
+        """Build the proposal message for a new block. A subclass may override this to use its own message type."""
         return Proposal(block, justify, proof)
 
     def _timeout(self, view: View) -> Timeout:
-        """The message that gives up a view."""
+        """Build the timeout message for `view`. A subclass may override this to use its own message type."""
         return Timeout(view, self.high, self.entered_by)
 
     def _promise(self) -> ChainedPromise:
         return ChainedPromise(self.view, self.voted, self._proposed, self.high, self.entered_by)
 
     def _recall(self, promise: ChainedPromise) -> None:
-        """Restore the state that `_promise()` made durable, all but the view."""
+        """Restore the persisted state from `promise`, except the view, which `on_start` enters."""
         self.voted, self._proposed = promise.voted, promise.proposed
         self.high, self.entered_by = promise.high, promise.entered_by
 
@@ -196,16 +196,16 @@ class ChainedReplica(ChainReplica):
             return Reason.WEAK_CERTIFICATE
         return None if gave_up is None or self._covers(high, gave_up) else Reason.UNJUSTIFIED_VIEW
 
-    # Who leads
+    # Leader selection
 
     def _leader_after(self, certificate: QuorumCertificate, view: View) -> ReplicaId | None:
-        """The leader of a view that begins with this certificate; None if this replica cannot know it."""
+        """Return the leader of `view`, given the certificate that it builds on; None if this replica cannot know it."""
         if self._seat.elect is None or certificate.view != view - 1:
             return self.leader(view)
         return self._elected.get(view)
 
     def _elect(self, block: Block, justify: QuorumCertificate) -> None:
-        """Note who leads if this held block is certified, as the certificate of its parent tells."""
+        """Elect the leader of the view after `block`'s from the signers of `justify`, if leaders are recent voters."""
         elect, following = self._seat.elect, View(block.view + 1)
         if elect is None or following < self.view or following in self._elected:
             return
@@ -219,7 +219,8 @@ class ChainedReplica(ChainReplica):
     # Learning from certificates
 
     def _learn(self, certificate: QuorumCertificate) -> None:
-        """Take in the certificate of a held block, if it is newer than all before."""
+        """Adopt `certificate` as the highest and apply the lock and commit rules, if it is newer and its block is
+        stored."""
         if certificate.view <= self.high.view:
             return
         newest = self.tree.get(certificate.block, certificate.height)
@@ -238,11 +239,12 @@ class ChainedReplica(ChainReplica):
         self.commit(first)
 
     def _linked(self, child: Block, parent: Block) -> bool:
-        """True for consecutive views; comparing heights is not enough (the Fast-HotStuff attack)."""
+        """Return True if the two blocks have consecutive views. Comparing heights is not enough (the Fast-HotStuff
+        attack)."""
         return child.view == parent.view + 1
 
     def _sound(self, certificate: Certificate) -> bool:
-        """True with a quorum of distinct signers; the host has verified the signatures."""
+        """Return True if a quorum of distinct replicas signed `certificate`. The host has verified the signatures."""
         if certificate.view == 0:
             return certificate == genesis_certificate(PHASE)
         return certificate.proves(self.committee.quorum, self.committee.stakes)
@@ -257,12 +259,12 @@ class ChainedReplica(ChainReplica):
 
     def _on_certificate(self, sender: ReplicaId, certificate: QuorumCertificate) -> None:
         if self.tree.get(certificate.block, certificate.height) is None:
-            # The voters hold what we do not; the proposal itself is most likely on its way.
+            # The voters have the block and this replica does not; the proposal is most likely in transit.
             self._certified = certificate
             self.want(certificate.block, certificate.height, sender)
             return
         if self._seat.elect is not None:
-            # A quorum that sends its votes here knows who leads next, whatever was lost on the way.
+            # A quorum sent its votes here, so this replica leads next even if it missed the proposal.
             self._elected.setdefault(View(certificate.view + 1), self.me)
         self._learn(certificate)
         self._enter(View(certificate.view + 1))
@@ -273,7 +275,8 @@ class ChainedReplica(ChainReplica):
             self._on_certificate(self.me, certificate)
 
     def _propose(self) -> None:
-        """Extend the highest certificate, once the protocol and the pace allow it."""
+        """Propose a block on the highest certificate, if this replica leads and the protocol and block interval allow
+        it."""
         may_begin = self.high.view == self.view - 1 or self._timed_out()
         if self._leader_after(self.high, self.view) != self.me or self._proposed >= self.view or not may_begin:
             return
@@ -296,11 +299,12 @@ class ChainedReplica(ChainReplica):
     # Pacemaker
 
     def _timed_out(self) -> bool:
-        """True if the view before was given up and no certificate of it is known."""
+        """Return True if the previous view ended in a timeout and no certificate for its block is known."""
         return self.entered_by is not None and self.high.view != self.view - 1
 
     def _enter(self, view: View, by: TimeoutCertificate | None = None) -> None:
-        """Go to a later view; what was counted for views that are over is dropped."""
+        """Enter `view` if it is later than the current one, and drop old votes. `by` is the timeout certificate, if
+        any."""
         if view <= self.view:
             return
         self.view = view
@@ -315,7 +319,7 @@ class ChainedReplica(ChainReplica):
         self._propose()
 
     def _give_up(self, view: View) -> None:
-        """Promise not to vote in `view` any more, and tell everybody."""
+        """Time out in `view`: persist the promise not to vote in it, and broadcast a `Timeout`."""
         self.voted = max(self.voted, view)
         self._gave_up = max(self._gave_up, view)
         self.emit(Persist("promise", self._promise()))

@@ -1,7 +1,7 @@
-"""Effects: requests for what a replica wants done, and facts about what has happened to it.
+"""Effects, the outputs of a replica: requests for the host to act, and facts for the host to record.
 
-Requests are imperative and are carried out in order, so a `Persist` stands before the `Send` that depends on it.
-Facts are past tense and are only recorded: metrics and checks are folds over them, and no protocol counts or logs.
+Requests are imperative and are carried out in order, so a `Persist` must precede the `Send` that depends on it. Facts
+are in the past tense and are only recorded. Metrics and checks are computed from them; no protocol counts or logs.
 """
 
 from __future__ import annotations
@@ -15,27 +15,28 @@ from quorbit.consensus.types import ReplicaId, View
 
 
 class Persist(msgspec.Struct, frozen=True):
-    """Make `value` durable under `key`, replacing what stood there, before anything that follows is done."""
+    """Store `value` durably under `key`, replacing any earlier value, before any later effect is carried out."""
 
     key: str | bytes
     value: msgspec.Struct
 
 
 class Send(msgspec.Struct, frozen=True, repr_omit_defaults=True):
-    """Send to one replica. One may write to oneself: it comes back as an event and costs nothing."""
+    """Send `message` to one replica. A message to the sender itself comes back as an event, without using the
+    network."""
 
     to: ReplicaId
     message: Message
     second_copy: bool = False
-    """True if the second copy of a Byzantine twin says it. Only the trace tells the copies apart, no replica can."""
+    """True if the second copy of a Byzantine twin sent the message. Only the trace sees this flag; no replica does."""
 
 
 class Broadcast(msgspec.Struct, frozen=True, repr_omit_defaults=True):
-    """Send to every replica, oneself included: one's own copy comes back as an event and costs nothing."""
+    """Send `message` to every replica. The sender's own copy comes back as an event, without using the network."""
 
     message: Message
     to: tuple[ReplicaId, ...] | None = None
-    """The only replicas to send it to, a copy to each; None for all. One's own copy comes back only if one is named."""
+    """The recipients, each of which is sent its own copy; None for all. The sender gets a copy only if it is listed."""
 
 
 class SetTimer(msgspec.Struct, frozen=True):
@@ -46,48 +47,49 @@ class SetTimer(msgspec.Struct, frozen=True):
 
 
 class CancelTimer(msgspec.Struct, frozen=True):
-    """Forget a timer; forgetting one that is not set is no mistake."""
+    """Cancel a timer. Cancelling a timer that is not set does nothing."""
 
     timer: str
 
 
 class Entered(msgspec.Struct, frozen=True):
-    """I am now in this view; `timed_out` when the one before was given up rather than done."""
+    """Fact: the replica has entered `view`. `timed_out` is True if the previous view ended in a timeout."""
 
     view: View
     timed_out: bool = False
 
 
 class Held(msgspec.Struct, frozen=True):
-    """I now hold this block, full and valid, and all its ancestors. Block propagation is measured by this."""
+    """Fact: the replica has received this block, complete and valid, and all its ancestors. Measures block
+    propagation."""
 
     block: Block
 
 
 class Adopted(msgspec.Struct, frozen=True):
-    """This is now the tip I would build on."""
+    """Fact: this block is now the tip on which the replica would build."""
 
     block: Block
 
 
 class Speculated(msgspec.Struct, frozen=True):
-    """This block is final for me unless its proposer turns out to have proposed another one in its place."""
+    """Fact: this block is speculatively final for the replica. Only an equivocation by its proposer can revert it."""
 
     block: Block
 
 
 class Committed(msgspec.Struct, frozen=True):
-    """This block is final for me. Blocks are committed in chain order, each once."""
+    """Fact: this block is final for the replica. Blocks are committed in chain order, each once."""
 
     block: Block
 
 
 class Settled(msgspec.Struct, frozen=True):
-    """This block is final for me in a group of replicas, which has a chain of its own: see `consensus/groups.py`."""
+    """Fact: the replica has committed this block on the separate chain of a group. See `consensus/groups.py`."""
 
     members: tuple[ReplicaId, ...]
     group: bytes
-    """The group's name, among all groups of these members."""
+    """The group's name, unique among the groups with these members."""
     block: Block
 
 
@@ -106,7 +108,7 @@ class Reason(Enum):
 
 
 class Rejected(msgspec.Struct, frozen=True):
-    """A peer misbehaved: I ignored its message."""
+    """Fact: the replica ignored a message because its sender misbehaved."""
 
     sender: ReplicaId
     reason: Reason

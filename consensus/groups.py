@@ -1,11 +1,11 @@
-"""Groups: a protocol that runs, as its file is, among a few of the replicas.
+"""Groups: running an unmodified protocol among a subset of the replicas.
 
-Replicas 3, 7 and 11 then are a committee of their own, numbered 0, 1 and 2, and know of no other. Whoever makes the
-group hands it what its replica receives, and emits what it returns: numbers are those of all replicas again, what was
-meant for everybody goes to the members, and timers and promises have names that nobody else uses. What members say to
-each other travels within a message that names the group, so that a signature is worth nothing in another one.
+Replicas 3, 7 and 11, say, form a committee of their own, in which they are numbered 0, 1 and 2. The outer protocol
+passes the group's messages to a `Group` and emits the effects that it returns. The `Group` translates replica numbers,
+restricts broadcasts to the members, and prefixes the names of timers and persisted keys. Each message is wrapped with
+the group's name, so that its signature is invalid in any other group.
 
-The group has a chain of its own. Of the facts about it only what is final leaves the group, as `Settled`.
+The group has its own chain. Of the facts about that chain, only commits leave the group, as `Settled`.
 """
 
 from __future__ import annotations
@@ -37,13 +37,13 @@ Inner = TypeVar("Inner", bound=Message)
 """The messages of the protocol that a group runs."""
 
 GROUPS = "group/"
-"""The names of all timers and promises of groups begin with this."""
+"""The prefix of the timer names and persisted keys of all groups."""
 
 
 class Within(Message, Generic[Inner], frozen=True, array_like=True):
-    """What one member of a group says to others. A protocol with groups makes a subclass that names their messages.
+    """A wrapper for a message between members of a group. A protocol subclasses it with its group's message types.
 
-    Who signed the proofs inside is said in the group's numbers there, and in everybody's in `signers`.
+    Certificates in `message` number their signers within the group; `signers` gives the same signers' global numbers.
     """
 
     group: bytes
@@ -55,7 +55,7 @@ class Within(Message, Generic[Inner], frozen=True, array_like=True):
         return f"group_{self.message.kind}"
 
     def statement(self) -> Message:
-        """The signature covers the group's name and what the member would have signed without a group."""
+        """Return the message to sign: the inner message's statement, wrapped with the group's name."""
         return self._covered(self.message.statement())
 
     def evidence(self) -> Iterator[Evidence]:
@@ -68,7 +68,7 @@ class Within(Message, Generic[Inner], frozen=True, array_like=True):
             yield f"{phase} at height {height} in group {self.group.hex()}", view, height, block
 
     def _covered(self, statement: Message) -> Message:
-        covered: Any = statement  # of a type that need not travel by itself
+        covered: Any = statement  # a statement's type need not be one of the wire's message types
         return type(self)(self.group, covered)
 
     @property
@@ -81,7 +81,8 @@ class Within(Message, Generic[Inner], frozen=True, array_like=True):
 
 
 class Group:
-    """One member's part in a group."""
+    """One replica's instance of a protocol that runs in a group. It translates messages and effects in both
+    directions."""
 
     def __init__(
         self,
@@ -91,9 +92,12 @@ class Group:
         seat: Seat,
         within: Callable[[Message, tuple[ReplicaId, ...]], Message],
     ) -> None:
-        """`seat` is the member's place among all; what else it says, such as `payloads` and `parameters`, is the
-        group's. `within(message, signers)` makes the message in which one of the protocol's travels. Raises ValueError
-        for a protocol that does not end with one chain for good, by which members could be compared."""
+        """Create this replica's instance of `protocol` in the group `name` of `members`.
+
+        `seat` has the replica's global number, and the `payloads` and `parameters` that the group uses.
+        `within(message, signers)` wraps a message of `protocol` for sending. Raises `ValueError` for DAG and
+        longest-chain protocols, which have no single irreversible chain on which the members could be compared.
+        """
         self.members = tuple(members)
         self._name = name
         self._prefix = f"{GROUPS}{name.hex()}/"
@@ -115,11 +119,13 @@ class Group:
     # Events
 
     def start(self, recovered: Recovered, now_ns: int) -> list[Effect]:
-        """Begin, or begin again with what the group had persisted, of all that its member had."""
+        """Start or restart the group's protocol. `recovered` is all of the replica's persisted state, not only the
+        group's."""
         return self._outside(self.replica.start(dict(self._own(recovered)), now_ns))
 
     def receive(self, sender: ReplicaId, within: Within[Any], now_ns: int) -> list[Effect]:
-        """Handle what another member, or this one, has said in the group."""
+        """Pass a wrapped message to the group's protocol and return its effects. `sender` is a global replica
+        number."""
         message = within.message
         signers = [signer for signer, _, _ in message.evidence()]
         known = sender in self.members and all(0 <= signer < len(self.members) for signer in signers)
@@ -129,12 +135,13 @@ class Group:
         return self._outside(self.replica.receive(ReplicaId(self.members.index(sender)), signed, now_ns))
 
     def fire(self, timer: str, now_ns: int) -> list[Effect]:
-        """Handle a timer, by the name that it has outside, if it is the group's."""
+        """Fire the group's timer with the prefixed name `timer`. Returns no effects if the timer is not this
+        group's."""
         if not timer.startswith(self._prefix):
             return []
         return self._outside(self.replica.fire(timer.removeprefix(self._prefix), now_ns))
 
-    # What the replica inside asks for, as its member has to ask for it
+    # Translating the inner replica's effects into those of the outer replica
 
     def _outside(self, effects: Sequence[Effect]) -> list[Effect]:
         return [outside for effect in effects if (outside := self._translated(effect)) is not None]
@@ -169,7 +176,7 @@ class Group:
 
 
 def _written(key: str | bytes) -> str:
-    """A key as text, whatever it is: keys that are bytes are blocks' names, and would be taken for the member's own."""
+    """Encode a persisted key as text. A key left as bytes would be mistaken for a block id of the outer replica."""
     return f"text/{key}" if isinstance(key, str) else f"bytes/{key.hex()}"
 
 

@@ -25,12 +25,12 @@ _encode = msgspec.msgpack.Encoder().encode
 Span = tuple[int, int, int]
 """(lane, first, count): transactions `first` .. `first + count - 1` of a lane.
 
-Lane r has those that entered at replica r. Clients whom a censor singles out have lanes of their own: among n replicas,
-lane k·n + r has what entered at replica r from client k. Clients are numbered after the replicas."""
+Lane r holds the transactions that entered at replica r. Clients that a censor targets have lanes of their own: among n
+replicas, lane k·n + r holds those that entered at replica r from client k. Clients are numbered after the replicas."""
 
 
 class Payload(msgspec.Struct, frozen=True, array_like=True):
-    """Transactions `first` .. `first + count - 1` of the workload, `size_bytes` long together."""
+    """A block's transactions: numbers `first` .. `first + count - 1` of the workload, `size_bytes` in total."""
 
     first: int
     count: int
@@ -38,26 +38,27 @@ class Payload(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def end(self) -> int:
-        """The first transaction that is not in this payload."""
+        """The number of the first transaction after this payload."""
         return self.first + self.count
 
     @property
     def lanes(self) -> tuple[Span, ...]:
-        """Empty: the order of arrival is the chain's."""
+        """Always empty: a plain payload takes transactions in order of arrival, not from lanes."""
         return ()
 
     def emptied(self) -> Payload:
-        """A payload for the same place that takes no transactions."""
+        """Return a payload that starts at the same position but contains no transactions."""
         return Payload(self.first, 0, 0)
 
 
 @dataclass(frozen=True, slots=True)
 class LanePayload:
-    """A payload of transactions that entered at different replicas, `count` of them, `size_bytes` long together.
+    """A block's transactions when they enter at different replicas: `count` of them, `size_bytes` in total.
 
-    `lanes` has a span of every lane that the chain has drawn from so far, by ascending lane, also where this payload
-    takes none, so that a child continues where its parent ended, on whatever branch. `first` counts those before it.
-    It is no Struct because the encoding of a `Payload`, which other runs are compared by, has no room for a tag.
+    `lanes` has one span for every lane that the chain has used so far, in ascending order, including empty spans. A
+    child can therefore continue where its parent ended, on any branch. `first` is the number of transactions in earlier
+    blocks. This is not a Struct because a union with `Payload` would need a tag, which would change `Payload`'s
+    encoding and digests.
     """
 
     first: int
@@ -71,7 +72,7 @@ class LanePayload:
         return self.first + self.count
 
     def emptied(self) -> LanePayload:
-        """See `Payload.emptied`."""
+        """Return a payload that starts at the same position in every lane but contains no transactions."""
         return LanePayload(self.first, 0, 0, tuple((lane, first, 0) for lane, first, _ in self.lanes))
 
 
@@ -79,10 +80,10 @@ AnyPayload = Payload | LanePayload
 
 
 class Block(msgspec.Struct, frozen=True, array_like=True, dict=True):
-    """A block, named by the hash of its content.
+    """A block, identified by the hash of its content.
 
-    `view` is the leader's attempt that made it; longest-chain miners number their own blocks with it, which keeps
-    two blocks of one miner on one parent apart.
+    `view` is the view in which it was first proposed. Longest-chain miners use that field to number their own blocks,
+    so that two blocks of one miner on one parent differ.
     """
 
     parent: BlockId
@@ -100,7 +101,7 @@ class Block(msgspec.Struct, frozen=True, array_like=True, dict=True):
 GENESIS = Block(BlockId(b""), Height(0), View(0), ReplicaId(0), Payload(0, 0, 0))
 
 NO_BLOCK = BlockId(b"")
-"""What a vote to skip a view names in place of a block."""
+"""The block id in a vote to skip a view."""
 
 CastVote = tuple[str, View, Height, BlockId]
 """(phase, view, height, block): a choice that an honest replica makes only once in that phase and view."""
@@ -117,15 +118,15 @@ class Message(msgspec.Struct, frozen=True, array_like=True, kw_only=True, tag=Tr
         return type(self).__name__.lower()
 
     def statement(self) -> Message:
-        """The message that the signature covers: by default this one without the signature."""
+        """Return the message that the signature covers: by default, this message without its signature."""
         return msgspec.structs.replace(self, signature=b"") if self.signature else self
 
     def certificates(self) -> Iterator[Certificate]:
-        """Certificates carried inside, whose signatures the receiving host checks too."""
+        """Yield the certificates in this message. The receiving host verifies their signatures too."""
         return iter(())
 
     def evidence(self) -> Iterator[Evidence]:
-        """All signatures carried inside, beside the sender's own."""
+        """Yield (signer, statement, signature) for every signature in this message except the sender's own."""
         for certificate in self.certificates():
             yield from certificate.evidence()
 
@@ -134,7 +135,7 @@ class Message(msgspec.Struct, frozen=True, array_like=True, kw_only=True, tag=Tr
         return iter(())
 
     def proposes(self) -> Block | None:
-        """The block this message proposes for the first time, if it is a proposal."""
+        """Return the block that this message proposes for the first time, or None if it proposes no new block."""
         return None
 
     @property
@@ -144,17 +145,18 @@ class Message(msgspec.Struct, frozen=True, array_like=True, kw_only=True, tag=Tr
 
     @property
     def payload_count(self) -> int:
-        """The number of those transactions, each of which a reference can stand for; 0 if they only go as they are."""
+        """The number of transactions in the message that a compact encoding may replace by references; 0 if none may
+        be."""
         block = self.proposes()
         return 0 if block is None else block.payload.count
 
 
 Evidence = tuple[ReplicaId, Message, bytes]
-"""(signer, statement, signature): proof that a replica has said something."""
+"""(signer, statement, signature): proof that a replica signed a message."""
 
 
 class Vote(Message, frozen=True, array_like=True, tag=True):
-    """A signed yes to one block in one phase of one view."""
+    """A signed vote for one block in one phase of one view."""
 
     phase: str
     view: View
@@ -170,8 +172,10 @@ class Vote(Message, frozen=True, array_like=True, tag=True):
 
 
 def votes_in(message: Message) -> Iterator[CastVote]:
-    """Return `message.votes()`. Protocols of 0.2.0 may use that name for a field, or for a method with another meaning:
-    such a message is a vote only if it is a `Vote`."""
+    """Return `message.votes()`, tolerating protocols written for 0.2.0 that use the name `votes` for something else.
+
+    A message of such a protocol counts as a vote only if it is a `Vote`.
+    """
     if type(message).votes in (Message.votes, Vote.votes):
         return message.votes()
     with suppress(TypeError):  # it cannot be called without arguments, or returns no collection
@@ -193,9 +197,10 @@ class Certificate(msgspec.Struct, frozen=True, array_like=True, dict=True):
             raise ValueError("a certificate needs one signature per signer")
 
     def proves(self, quorum: int, stakes: Sequence[int] | None = None) -> bool:
-        """True if distinct replicas with that many votes signed; the host checks that the signatures are good.
+        """Return True if the distinct signers have at least `quorum` votes. The host verifies the signatures
+        themselves.
 
-        `stakes` are the votes of each replica, as in `Committee`; without them each has one.
+        `stakes` gives each replica's voting weight, as in `Committee`; if it is None, each replica has one vote.
         """
         if stakes is None:
             return self.distinct_signers >= quorum
@@ -203,12 +208,12 @@ class Certificate(msgspec.Struct, frozen=True, array_like=True, dict=True):
 
     @cached_property
     def distinct_signers(self) -> int:
-        """The number of different replicas that signed. All receivers in one process share a certificate: it is counted
-        once."""
+        """The number of different signers. It is cached, because all receivers in a process share one certificate
+        object."""
         return len(set(self.signers))
 
     def evidence(self) -> Iterator[Evidence]:
-        """Each signature with the statement it covers."""
+        """Yield (signer, statement, signature) for each signature. Every subclass must implement this."""
         raise TypeError(f"{type(self).__name__} does not say what its signers signed")
 
 
@@ -226,12 +231,12 @@ class QuorumCertificate(Certificate, frozen=True, array_like=True):
 
 
 def genesis_certificate(phase: str) -> QuorumCertificate:
-    """The certificate of the genesis block, which everybody holds: it has no votes, because none are needed."""
+    """Return the certificate of the genesis block for `phase`. It has no signatures and is valid by definition."""
     return QuorumCertificate(View(0), (), (), phase, Height(0), GENESIS.id)
 
 
 class Proposal(Message, frozen=True, array_like=True, tag=True):
-    """A leader's new block, why it may extend its parent, and why this view may begin."""
+    """A leader's new block, with its parent's certificate and, after a timeout, the certificate that opens the view."""
 
     block: Block
     justify: QuorumCertificate
@@ -251,14 +256,14 @@ class Proposal(Message, frozen=True, array_like=True, tag=True):
 
 
 class TimeoutVote(Message, frozen=True, array_like=True, tag=True):
-    """The statement that a `Timeout` signs: "I gave up `view`; the highest certificate I held was of `high_view`"."""
+    """The signed part of a `Timeout`: the view that timed out, and the view of the sender's highest certificate."""
 
     view: View
     high_view: View
 
 
 class TimeoutCertificate(Certificate, frozen=True, array_like=True):
-    """A quorum gave up one view (DiemBFT v4, section 3.1). `high_views` pair with `signers`."""
+    """Proof that a quorum timed out in one view (DiemBFT v4, section 3.1). `high_views[i]` belongs to `signers[i]`."""
 
     high_views: tuple[View, ...]
 
@@ -273,7 +278,8 @@ class TimeoutCertificate(Certificate, frozen=True, array_like=True):
 
 
 class Timeout(Message, frozen=True, array_like=True, tag=True):
-    """A replica gives up `view`. It carries what a lagging receiver needs to arrive in that view too."""
+    """A replica's announcement that `view` has timed out, with the certificates that bring a lagging peer to
+    that view."""
 
     view: View
     high_certificate: QuorumCertificate
@@ -284,7 +290,7 @@ class Timeout(Message, frozen=True, array_like=True, tag=True):
 
     @staticmethod
     def certified(timeouts: Mapping[ReplicaId, Timeout]) -> TimeoutCertificate:
-        """The certificate that a quorum's timeouts of one view make; they are given by ascending replica."""
+        """Build a timeout certificate from a quorum's `timeouts` for one view, which must be sorted by replica."""
         given = timeouts.values()
         signatures, high_views = (
             tuple(each.signature for each in given),
@@ -303,7 +309,7 @@ MIN_ANSWER_BYTES = 32_000
 
 
 class Fetch(Message, frozen=True, array_like=True, tag=True):
-    """Please send `block` and those of its ancestors that are higher than `above`, until they reach `max_bytes`."""
+    """A request for `block` and its ancestors higher than `above`, up to about `max_bytes`."""
 
     block: BlockId
     height: Height

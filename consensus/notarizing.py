@@ -1,16 +1,16 @@
-"""Views that end notarized or nullified: the part that Simplex and Minimmit share, so that each keeps only its rules.
+"""The base class of Simplex and Minimmit, in which every view ends either notarized or nullified.
 
-In every view the leader proposes one block on a notarized chain, and all vote, to all, to notarize the block or to
-nullify the view. Whoever holds a notarized chain up to its view sends that on to all and goes to the next one, whose
-leader proposes at once. The number of votes that notarize is `facts.certificate_size`; a protocol says when to vote
-(`_consider`, `_vote_in_passing`), what a timer that fires means (`_time_out`), and which votes make a block final
+In every view the leader proposes one block on a notarized chain. All replicas then broadcast a vote to notarize the
+block or to nullify the view. A replica that has a notarized chain up to its view broadcasts the chain and enters the
+next view, whose leader proposes at once. `facts.certificate_size` votes notarize a block. A subclass defines when to
+vote (`_consider`, `_vote_in_passing`), what a timeout does (`_time_out`), and which votes make a block final
 (`_on_vote`).
 
-Everywhere here: leaders take turns; votes are signatures collected in a certificate; dummy blocks have no height, so a
-chain is the certificate of its newest block and those of the nullified views after that (`Chain`). The certificates
-below need not be sent along: somebody honest saw those blocks notarized before it voted. So a replica goes on with any
-chain that is not below its view, and a proposal brings the one it extends. The timer also allows what the scenario lets
-a leader wait (`block_interval_ms`, `propose_empty`).
+Deviations that both protocols share: leaders rotate round robin, and votes are signatures collected in a certificate.
+Dummy blocks have no height, so a `Chain` is the certificate of its newest block plus those of the nullified views after
+it. Older certificates need not be sent, because an honest replica saw those blocks notarized before it voted. So a
+replica accepts any chain that is not below its view, and a proposal carries the chain that it extends. The view timer
+includes the time for which the scenario lets a leader wait (`block_interval_ms`, `propose_empty`).
 """
 
 from __future__ import annotations
@@ -45,9 +45,9 @@ _VIEW, _PROPOSE = "view", "propose"
 
 
 class Nullify(Message, frozen=True, array_like=True, tag=True):
-    """A signed "no block in `view`", which Simplex calls a vote for the dummy block.
+    """A signed vote to skip `view` without a block, which Simplex calls a vote for the dummy block.
 
-    A replica that sends it does not vote to finalize a block of that view, and the reverse.
+    A replica never both nullifies a view and votes to finalize a block of that view.
     """
 
     view: View
@@ -57,7 +57,7 @@ class Nullify(Message, frozen=True, array_like=True, tag=True):
 
 
 class Nullification(Certificate, frozen=True, array_like=True):
-    """A quorum's votes to nullify one view: everybody may go on to the next."""
+    """A quorum's votes to nullify one view, which let every replica enter the next view."""
 
     def evidence(self) -> Iterator[Evidence]:
         vote = Nullify(self.view)
@@ -68,7 +68,7 @@ class Nullification(Certificate, frozen=True, array_like=True):
 class Chain(msgspec.Struct, frozen=True, array_like=True):
     """A notarized chain: the certificate of its newest block, and the dummy blocks of the views after that.
 
-    Chan and Pass, ePrint 2023/463, section 2: a chain has one entry a view, a block or the dummy block ⊥.
+    Chan and Pass, ePrint 2023/463, section 2: a chain has one entry per view, a block or the dummy block ⊥.
     """
 
     notarization: QuorumCertificate
@@ -76,7 +76,7 @@ class Chain(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def length(self) -> View:
-        """The last view it covers."""
+        """The last view that the chain covers."""
         return View(self.notarization.view + len(self.dummies))
 
     def certificates(self) -> Iterator[Certificate]:
@@ -84,7 +84,7 @@ class Chain(msgspec.Struct, frozen=True, array_like=True):
         yield from self.dummies
 
     def proves(self, quorum: int, stakes: Sequence[int] | None = None) -> bool:
-        """True with a quorum for the block and for each view after its own; the host has verified the signatures."""
+        """Return True if the newest block and each later view have a quorum. The host has verified the signatures."""
         newest = self.notarization
         if newest.view == 0:
             notarized = newest == genesis_certificate(NOTARIZE)
@@ -96,7 +96,7 @@ class Chain(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Propose(Message, frozen=True, array_like=True, tag=True):
-    """Section 2, step 1: the leader's new block, and the notarized chain that it extends."""
+    """The leader's new block, and the notarized chain that it extends (Simplex, section 2, step 1)."""
 
     block: Block
     chain: Chain
@@ -117,7 +117,8 @@ class Propose(Message, frozen=True, array_like=True, tag=True):
 
 
 class Notarized(Message, frozen=True, array_like=True, tag=True):
-    """Section 2, step 4: a notarized chain, sent on by everybody who enters the next view with it."""
+    """A notarized chain, which each replica relays when it enters the next view with it (Simplex, section 2,
+    step 4)."""
 
     chain: Chain
 
@@ -136,7 +137,7 @@ class NotarizingPromise(msgspec.Struct, frozen=True):
 
 
 class NotarizingReplica(ChainReplica):
-    """A replica of Simplex or its kin; a subclass adds the rules."""
+    """A replica of Simplex or a related protocol; a subclass adds the voting rules."""
 
     Parameters = BftParameters
     messages = (Propose, Vote, Nullify, Notarized, Fetch, Ancestors)
@@ -169,15 +170,15 @@ class NotarizingReplica(ChainReplica):
 
     @abstractmethod
     def _consider(self, block: Block) -> None:
-        """Vote, or not, for a well-formed proposal of the current view."""
+        """Decide whether to vote for `block`, a well-formed proposal of the current view, and send the vote if so."""
 
     @abstractmethod
     def _vote_in_passing(self, newest: QuorumCertificate) -> Vote | None:
-        """The vote to cast for a notarized block of this view or a later one upon going on to the view after it."""
+        """Return the vote to send for the notarized block `newest` on advancing past its view, or None for no vote."""
 
     @abstractmethod
     def _time_out(self) -> None:
-        """Handle the view's timer, which has fired."""
+        """Handle the expiry of the view timer."""
 
     @abstractmethod
     def _on_vote(self, sender: ReplicaId, vote: Vote) -> None:
@@ -223,7 +224,7 @@ class NotarizingReplica(ChainReplica):
     # Leading
 
     def _propose(self) -> None:
-        """Extend the notarized chain with which this view began, once the pace allows it."""
+        """Propose a block on this view's notarized chain, if this replica leads and the block interval allows it."""
         newest = self.chain.notarization
         parent = self.tree.get(newest.block, newest.height)
         if self.leader(self.view) != self.me or self._proposed >= self.view or parent is None:
@@ -289,7 +290,8 @@ class NotarizingReplica(ChainReplica):
             self._on_notarized(sender, Notarized(Chain(certificate)))
 
     def _on_notarized(self, sender: ReplicaId, message: Notarized) -> None:
-        """Go on with a longer notarized chain, once its newest block is held."""
+        """Advance past a notarized chain that reaches the current view, fetching its newest block first if
+        necessary."""
         chain = message.chain
         if chain.length < self.view:
             return
@@ -302,12 +304,12 @@ class NotarizingReplica(ChainReplica):
     # Next view
 
     def _enter_with(self, chain: Chain) -> None:
-        """Go to the view after the chain's last, send the chain on, and vote for its newest block if it is due."""
+        """Enter the view after `chain` ends, relay the chain, and vote for its newest block if the protocol says so."""
         if chain.length < self.view:
             return
         before, newest = self.chain.notarization, chain.notarization
         if before.view >= newest.view:
-            # Of two chains of that length, the one whose newest block is the later one.
+            # Of two chains of equal length, keep the one whose newest block is later.
             self.chain = Chain(before, tuple(dummy for dummy in chain.dummies if dummy.view > before.view))
         else:
             self.chain = chain
@@ -323,7 +325,7 @@ class NotarizingReplica(ChainReplica):
         self._begin()
 
     def _begin(self) -> None:
-        """Take the first step of a view, or the first after a restart; votes of earlier views are dropped."""
+        """Start the current view, on entry or after a restart: drop old votes, set the timer, and propose if leader."""
         self._notarizing.forget_views(self.view)
         self._nullifying.forget_views(self.view)
         self._nullifications = {view: each for view, each in self._nullifications.items() if view >= self.view}
@@ -370,9 +372,9 @@ class NullifyTally(Votes[View, bytes]):
         return None if votes is None else Nullification(vote.view, tuple(votes), tuple(votes.values()))
 
     def voters(self, view: View) -> set[ReplicaId]:
-        """The replicas that voted to nullify a view."""
+        """Return the replicas that voted to nullify `view`."""
         return set(self._votes.get(view, ()))
 
     def forget_views(self, below: View) -> None:
-        """Drop votes of views that are over."""
+        """Drop the votes of all views before `below`."""
         self._keep(lambda view: view >= below)

@@ -1,4 +1,4 @@
-"""The arithmetic of deadlines that leader-based protocols share: when to give up a view, and when to propose."""
+"""Timing shared by leader-based protocols: when a view times out, and when a leader proposes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ class BftParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_
     """The keys that a scenario may set for every leader-based protocol."""
 
     block_interval_ms: float = 0
-    """Time that a leader lets pass between two blocks; 0 proposes as soon as the protocol allows."""
+    """Minimum time between two blocks; 0 proposes as soon as the protocol allows."""
     propose_empty: bool = True
     """If false, a leader that has no transactions to propose waits for some."""
 
@@ -21,24 +21,24 @@ class BftParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_
 
 
 def timeout_ns(seat: Seat, default_deltas: float) -> int:
-    """The time after which a view is given up: the scenario's, or the protocol's default in multiples of Δ."""
+    """Return the view timeout: the scenario's if it sets one, otherwise `default_deltas` times Δ."""
     return round(default_deltas * seat.delta_ns) if seat.timeout_ns is None else seat.timeout_ns
 
 
 def epoch_ns(timeout_ns: int | None, delta_ns: int, default_deltas: float, parameters: BftParameters) -> int:
-    """The length of an epoch of a lock-step protocol: a view's timeout, or the block interval if that is longer.
+    """Return the epoch length of a lock-step protocol: the view timeout, or the block interval if that is longer.
 
-    Messages may take all of Δ, and what arrives at the last instant is in time: so an epoch is a nanosecond longer than
-    its multiple of Δ.
+    A message that takes exactly Δ must still be in time, so the default is one nanosecond longer than its multiple of
+    Δ.
     """
     length_ns = round(default_deltas * delta_ns) + 1 if timeout_ns is None else timeout_ns
     return max(1, length_ns, round(parameters.block_interval_ms * 1e6))
 
 
 class ProposalPace(msgspec.Struct, frozen=True):
-    """The pauses of a leader: for the block interval, and for transactions if it need not propose empty blocks.
+    """The rule for how long a leader waits before proposing: for the block interval and, optionally, for transactions.
 
-    An idle leader still proposes when half the view's time is over, so that its followers see it alive.
+    An idle leader still proposes after half the view timeout, so that the other replicas see that it is alive.
     """
 
     interval_ns: int
@@ -48,7 +48,7 @@ class ProposalPace(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, seat: Seat, view_timeout_ns: int) -> ProposalPace:
-        """The pace of a replica whose views time out after `view_timeout_ns`."""
+        """Build the pace from the seat's parameters, for views that time out after `view_timeout_ns`."""
         own, patience_ns = seat.parameters, view_timeout_ns // 2
         poll_ns = max(1, min(patience_ns, seat.delta_ns) // 16)
         return cls(round(own.block_interval_ms * 1e6), own.propose_empty, patience_ns, poll_ns)
@@ -59,10 +59,10 @@ class ProposalPace(msgspec.Struct, frozen=True):
         return max(self.interval_ns, 0 if self.propose_empty else self.patience_ns + self.poll_ns)
 
     def wait_ns(self, now_ns: int, since_ns: int, previous_ns: int, anything_to_say: bool) -> int:
-        """The time to wait before asking again; 0 means propose now.
+        """Return how long the leader must wait before calling this again; 0 means propose now.
 
-        `since_ns` is when this leader's turn began, `previous_ns` when the block before this one was made or
-        first seen, `anything_to_say` whether there are transactions to propose or to push towards finality.
+        `since_ns` is the start of the leader's turn. `previous_ns` is when the previous block was made or first seen.
+        `anything_to_say` is True if there are transactions to propose, or proposed ones that are not final yet.
         """
         interval_ns = previous_ns + self.interval_ns - now_ns
         if interval_ns > 0:

@@ -1,16 +1,16 @@
 """Leaders among recent voters: Carousel (Cohen et al., "Be Aware of Your Leaders", FC 2022, arXiv 2110.00960).
 
-A replica whose vote is in a new certificate is awake, so the next leader is drawn from those voters. The proposers of
-the last blocks, f replicas, are left out: otherwise a few could hand the lead to each other for ever. Where a view was
-given up, or nobody has voted yet, replicas take turns.
+A replica whose vote is in a new certificate is alive, so the next leader is drawn from those voters. The last f
+distinct proposers are excluded: otherwise a few could hand the lead to each other for ever. After a timeout, or before
+the first votes, leaders rotate round robin.
 
 Deviations:
 
-- The paper draws from the certificate under the newest committed block. Here it is the one under the newest block of
-  all: it is more recent, and votes for that block need to know the next leader, to whom they go.
-- That certificate travels beside the block and is no part of it. Replicas hold different ones if a Byzantine leader
+- The paper draws from the certificate that the newest committed block carries. Here it is the one that the newest
+  proposed block carries: it is more recent, and that block's voters must know the next leader to send it their votes.
+- That certificate travels beside the block and is not part of it. Replicas have different ones if a Byzantine leader
   shows several, and none if a proposal was lost. They then disagree about a leader, which may cost a view and never
-  safety: a replica votes for no leader that does not follow from the certificate that it holds.
+  safety: a replica votes only for the leader that follows from its own copy of the certificate.
 - Where replicas have different stakes, f counts votes, and a replica with more of them is drawn more often.
 """
 
@@ -27,16 +27,19 @@ from quorbit.consensus.messages import Block
 from quorbit.consensus.types import BlockId, Committee, ReplicaId
 
 Elect = Callable[[Block, tuple[ReplicaId, ...], Iterable[Block]], ReplicaId]
-"""`elect(block, voters, ancestors)`: the leader of the view after the block's, if a certificate with these voters stood
-under the block. The block's ancestors are given newest first."""
+"""`elect(block, voters, ancestors)` returns the leader of the view after the block's.
+
+`voters` are the signers of the certificate that the block carries. `ancestors` are the block's, newest first.
+"""
 
 _REMEMBERED = 64
-"""Number of draws that are remembered: all replicas of a process ask for the same one, and for few others beside it."""
+"""Size of the cache of elected leaders. It can be small, because all replicas of a process ask about the same
+blocks."""
 
 
 @lru_cache(maxsize=4)
 def among_recent_voters(committee: Committee, first: int = 0) -> Elect:
-    """The rule of one run; `first` numbers of the draw are left out at the beginning."""
+    """Return the election rule for `committee`. `first` offsets the random seed, as it offsets round-robin leaders."""
     known: BoundedDict[tuple[BlockId, tuple[ReplicaId, ...]], ReplicaId] = BoundedDict(_REMEMBERED)
 
     def elect(block: Block, voters: tuple[ReplicaId, ...], ancestors: Iterable[Block]) -> ReplicaId:
@@ -54,7 +57,7 @@ def among_recent_voters(committee: Committee, first: int = 0) -> Elect:
 
 
 def _last(committee: Committee, proposers: Iterable[ReplicaId]) -> set[ReplicaId]:
-    """The first of these proposers, as many as have f votes at most."""
+    """Return the first distinct `proposers`, stopping before their votes together would exceed f."""
     found: set[ReplicaId] = set()
     votes = 0
     for proposer in proposers:

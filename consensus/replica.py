@@ -1,8 +1,8 @@
-"""A replica: events in, effects out, no I/O.
+"""The replica interface: events in, effects out, no I/O.
 
-Protocol authors subclass `Replica` (or `ChainReplica`, which also keeps a block tree and fetches what it lacks),
-write `on_start`, `on_message` and `on_timer`, and call one verb, `emit`. Nothing is ever re-entered: one's own words
-come back through `receive` as events of their own.
+Protocol authors subclass `Replica` (or `ChainReplica`, which also keeps a block tree and fetches missing blocks),
+implement `on_start`, `on_message` and `on_timer`, and call `emit`. No handler is re-entered: a replica's messages to
+itself come back through `receive` as separate events.
 """
 
 from __future__ import annotations
@@ -22,7 +22,8 @@ from quorbit.consensus.tally import MakeBallots, MakeTally, Tally, brought_one_b
 from quorbit.consensus.types import Committee, Leaders, ReplicaId, View, round_robin
 
 NOTHING: Sequence[Effect] = ()
-"""The answer to an event that changes nothing: votes are almost all traffic, so it is shared and allocates nothing."""
+"""The shared result of an event without effects. Most votes have none, so sharing it saves an allocation per
+message."""
 
 NOT_RETURNED = "a handler returns nothing: it asks for effects with emit()"
 
@@ -30,7 +31,7 @@ Payloads = Callable[[int, int, Block], AnyPayload]
 """`payloads(now_ns, max_bytes, parent)`: the transactions that may go into a child of `parent` now."""
 
 ViewNames = Callable[[int], str]
-"""What a protocol calls its views: `Replica.view_name` in a committee."""
+"""A function that formats a view number for people: `Replica.view_name`, bound to a committee."""
 NUMBERED: ViewNames = "view {}".format
 
 Recovered = Mapping[str | bytes, Any]
@@ -46,25 +47,25 @@ class StateMachine(Protocol):
 
 
 class MakeMember(Protocol):
-    """See `Seat.member`."""
+    """The type of `Seat.member`: a factory for the replica that runs `protocol` in a group of `members`."""
 
     def __call__(self, protocol: type[Replica], seat: Seat, members: Sequence[ReplicaId]) -> StateMachine: ...
 
 
 def honest_member(protocol: type[Replica], seat: Seat, members: Sequence[ReplicaId]) -> StateMachine:
-    """See `Seat.member`: the protocol's replica as it is."""
+    """Create a group's replica without any Byzantine wrapper. This is the default of `Seat.member`."""
     return protocol(seat)
 
 
 @dataclass(frozen=True, slots=True)
 class Seat:
-    """A replica's place in the committee and its surroundings: everything that it is given when it is made."""
+    """The arguments with which a replica is created: its number, the committee, timing, and its sources of payloads."""
 
     me: ReplicaId
     committee: Committee
     delta_ns: int
     timeout_ns: int | None
-    """Time after which a view is given up; None leaves it to the protocol, in multiples of Δ."""
+    """The view timeout; None selects the protocol's default, a multiple of Δ."""
     random: Random
     payloads: Payloads
     block_max_bytes: int
@@ -72,84 +73,100 @@ class Seat:
     """The scenario's `[consensus] parameters`, as the protocol's `Parameters`."""
     leaders: Leaders = round_robin
     tally: MakeTally = Tally
-    """`tally(quorum, stakes)`: a new count of votes.
+    """`tally(quorum, stakes)` creates a `Tally` that lets the simulator batch votes.
 
-    A protocol that takes it here promises that a vote which completes no quorum does nothing but count, and that votes
-    which it ignores now it ignores for good. In large committees most votes are then not brought to the replica one by
-    one; the tally knows of them all the same."""
+    A protocol that uses this factory promises two things: a vote has no effect until it completes a quorum, and a vote
+    that was ignored is never used later. In large committees, most votes are then added to the tally without being
+    delivered to the replica.
+    """
     ballots: MakeBallots = brought_one_by_one
-    """`ballots(quorum, counted, stakes)` makes the `Ballot` of a first vote, for protocols that also look at how many
-    have voted, for whatever it is.
+    """`ballots(quorum, counted, stakes)` returns a factory that creates a `Ballot` from its first vote. It is for
+    protocols that also need the number of voters across all blocks.
 
-    Taking it promises the same of all votes that are `counted`: they do nothing but count, except the one with which a
-    quorum has voted, and those after it until a quorum is for one block."""
+    A protocol that uses it promises that a vote for which `counted(vote)` is true has no effect but to be counted. The
+    exceptions are the vote with which a quorum has voted, and the later ones until a quorum agrees on one block.
+    """
     elect: Elect | None = None
-    """The rule by which a leader follows from the certificate before; None if leaders only take turns, as `leaders`
-    says. Only protocols whose facts have `recent_voters` are given one."""
+    """The rule that picks a leader from the previous certificate; None if `leaders` alone decides. Only protocols whose
+    facts set `recent_voters` are given one."""
     member: MakeMember = honest_member
-    """`member(protocol, seat, members)` makes the replica that takes a seat in a group of `members`, for `Group`: a
-    Byzantine replica misbehaves there too."""
+    """`member(protocol, seat, members)` creates the replica that `Group` runs among `members`. For a Byzantine replica
+    it adds the wrappers, so that the replica misbehaves in its groups too."""
 
 
 class AllToAll(msgspec.Struct, frozen=True):
-    """The zero-load shape of a protocol whose leader proposes and then all vote to all, `phases` times."""
+    """The message pattern at zero load in which the leader proposes, followed by `phases` rounds of
+    all-to-all votes."""
 
     phases: int
     relayed: bool = False
-    """True if all send the certificate of the first phase on, and the second may begin with it in place of votes."""
+    """True if all replicas relay the first phase's certificate, which can start the second phase in place of
+    the votes."""
 
 
 class TwoPaths(msgspec.Struct, frozen=True):
-    """The zero-load shape of a protocol whose leader proposes and then all vote to all: 80 % of the votes make a block
-    final, or a quorum and then another one in a second phase, whichever is first. All send certificates on."""
+    """The message pattern at zero load with a fast and a slow path after the leader's proposal; the first to finish
+    wins.
+
+    The fast path is one all-to-all phase with 80 % of the votes. The slow path is two phases with a quorum each. All
+    replicas relay certificates.
+    """
 
 
 class PlaneByPlane(msgspec.Struct, frozen=True):
-    """The zero-load shape of a protocol whose leader proposes to the first replica of each plane. These do the same in
-    their planes, where all vote to all, twice; then they vote to each other, twice, and tell their planes."""
+    """The message pattern at zero load in which the leader proposes to the first replica of each orbital plane.
+
+    Each of these representatives proposes in its plane, which votes all-to-all twice. The representatives then vote
+    all-to-all twice, and send the decision to their planes.
+    """
 
 
 class Chained(msgspec.Struct, frozen=True):
-    """The zero-load shape of a protocol whose votes go to the next leader and that commits `chain` blocks deep."""
+    """The message pattern at zero load in which votes go to the next leader, and `chain` certified blocks in a row
+    commit the first of them."""
 
     chain: int
     returned: bool = False
-    """True if votes go to the proposer too, who tells all when there is a quorum."""
+    """True if votes also go to the proposer, which broadcasts the certificate once it has a quorum."""
 
 
 class Star(msgspec.Struct, frozen=True):
-    """The zero-load shape of a protocol whose leader proposes, counts the votes, and tells all that they are enough."""
+    """The message pattern at zero load in which the leader proposes, collects the votes, and broadcasts the
+    decision."""
 
 
 class Lockstep(msgspec.Struct, frozen=True):
-    """The zero-load shape of a protocol that proposes at fixed instants, whose votes all go to all, once, and whose
-    blocks are final when the next one has its votes."""
+    """The message pattern at zero load with proposals at fixed times and one all-to-all vote per block. A block is
+    final when the next block has its votes."""
 
 
 class Dag(msgspec.Struct, frozen=True):
-    """The shape of a protocol whose replicas all propose, in every round; the order of their blocks is found later."""
+    """The message pattern in which every replica proposes in every round, and the blocks are ordered afterwards."""
 
     decided_after: int | None = None
-    """Rounds from a leader's block to those whose blocks, of a quorum, make it final, if everybody waits for the leader
-    of each round. None leaves the protocol without a bound."""
+    """Number of rounds after a leader's block until a quorum's blocks make it final, provided that replicas wait for
+    each round's leader. With None, the protocol has no lower bound on finality."""
 
 
 class LaneCuts(Dag, frozen=True):
-    """The shape of a protocol whose replicas propose side by side, and leaders take turns to collect what there is. A
-    leader proposes that, counts votes, and tells all that everybody has voted or, after another phase, a quorum."""
+    """The message pattern in which replicas build parallel chains (lanes), and a rotating leader proposes their tips.
+
+    The leader collects the votes and broadcasts the decision: at once if all have voted, or else after a second phase
+    with a quorum.
+    """
 
     certified: bool = False
-    """True if leaders take blocks only once f+1 replicas have said that they hold them."""
+    """True if a leader proposes a block only after f+1 replicas have confirmed receiving it."""
     whole: bool = True
-    """True if the votes of all are enough without another phase."""
+    """True if unanimous votes decide without a second phase (the fast path)."""
 
 
 class Lottery(msgspec.Struct, frozen=True):
-    """The shape of a protocol whose blocks appear at random instants and may fork."""
+    """The message pattern of mining: blocks appear at random times and may fork."""
 
 
 Shape = AllToAll | TwoPaths | PlaneByPlane | Chained | Star | Lockstep | Dag | Lottery
-"""The shapes of protocols, from which their bounds follow."""
+"""A protocol's message pattern, from which the lower bound on its finality is computed."""
 
 NOT_SAID = "not said"
 
@@ -166,30 +183,30 @@ class ProtocolFacts(msgspec.Struct, frozen=True, kw_only=True):
     messages_per_block: str = NOT_SAID
     view_change: str = NOT_SAID
     shape: Shape | None = None
-    """The shape of its messages at zero load. None if it has none of these shapes: its runs are then compared with no
-    bound."""
+    """The message pattern at zero load. None if no pattern fits; runs are then not compared with a lower bound."""
     timeout_deltas: float | None = None
     """The default view timeout in multiples of Δ; None where there are no views to time out."""
     one_vote_per: tuple[str, ...] = ()
-    """The fields of a vote among which an honest replica votes for one block only."""
+    """The vote fields, such as "view", for each value of which an honest replica votes for at most one block
+    per phase."""
     final_phase: str = ""
     """The phase whose votes make a block final."""
     resilience: Literal[2, 3, 5] = 3
-    """The protocol needs n > resilience·f replicas to bear f faulty ones; with 2 these may only crash."""
+    """The protocol needs n > resilience·f replicas to tolerate f faulty ones. With 2, it tolerates only crashes."""
     two_rounds: bool = False
-    """True if a second round of votes decides although n > 5f: a quorum is then as small as for others, for that f."""
+    """True if an n > 5f protocol decides in a second round of votes. Its quorum is then ⌈(n+f+1)/2⌉ instead of n-f."""
     views_per_turn: int = 1
     """The number of views in a row that each leader has."""
     elected: bool = False
-    """True if replicas elect the leader of a view, so that it may be any of them, but only one."""
+    """True if replicas elect each view's leader, as in Raft. Any replica may then lead a view, but at most one does."""
     by_stake: bool = False
-    """True if it counts votes with `Committee.stakes`; others give every replica one vote."""
+    """True if the protocol weighs votes by `Committee.stakes`; False if every replica has one vote."""
     by_plane: bool = False
-    """True if only the first replica of each orbital plane has votes, and `Committee.planes` says who is in which."""
+    """True if only the first replica of each orbital plane has votes. `Committee.planes` lists the planes."""
     recent_voters: bool = False
     """True if leaders may be drawn from recent voters (`Seat.elect`)."""
     small_certificates: bool = False
-    """True if 2f+1 votes make a certificate although a quorum decides; two of one view may then disagree."""
+    """True if 2f+1 votes, fewer than a quorum, make a certificate. Two certificates of one view may then conflict."""
     aggregates: bool = False
     """True if its authors' implementation combines the signatures of a certificate into one. `[compute] verification`
     is then "aggregate", unless the scenario says otherwise."""
@@ -207,25 +224,25 @@ class ProtocolFacts(msgspec.Struct, frozen=True, kw_only=True):
         return self.resilience == 2
 
     def turn_of(self, view: int) -> int:
-        """The turn of leading that a view belongs to; the first is 1, like the first view."""
+        """Return the number of the leader's turn to which `view` belongs. Turns and views both count from 1."""
         return 1 + (view - 1) // self.views_per_turn
 
     def leaders(self, first: int = 0) -> Leaders:
-        """Replicas take turns, as `round_robin` says; `first` turns are left out at the beginning."""
+        """Return the protocol's round-robin leader rule, with the first `first` turns skipped."""
         if first == 0 and self.views_per_turn == 1:
             return round_robin
         return lambda committee, view: round_robin(committee, View(self.turn_of(view) + first))
 
     def certificate_size(self, committee: Committee) -> int:
-        """The number of votes that make a certificate."""
+        """Return the number of votes that make a certificate in `committee`."""
         return 2 * committee.f + 1 if self.small_certificates else committee.quorum
 
 
 class Replica(ABC):
-    """Base of all protocols: collects what the handlers emit, in order.
+    """The base class of all protocols. It calls the handlers and returns the effects that they emit, in order.
 
-    Class attributes: `facts` for people and bounds, `Parameters` (a msgspec struct) for the scenario's
-    `[consensus] parameters`, `messages` for the wire.
+    A subclass sets three class attributes: `facts` describes the protocol, `Parameters` (a msgspec struct) declares the
+    scenario's `[consensus] parameters`, and `messages` lists the message types for the wire format.
     """
 
     facts: ClassVar[ProtocolFacts]
@@ -241,30 +258,31 @@ class Replica(ABC):
         self._outbox: list[Effect] = []
         self._later: list[tuple[ReplicaId, Message]] = []
 
-    # These two are not copied from the seat, because Python lets objects of one class share a table of their attributes
-    # only while there are at most 30: above that, a thousand replicas take more memory and more time.
+    # These two properties are not copied from the seat. CPython shares the attribute table of a class's instances only
+    # up to 30 attributes; beyond that, a thousand replicas take more memory and more time.
 
     @property
     def delta_ns(self) -> int:
-        """Δ, the longest delay of a message that the protocol may count on."""
+        """Δ, the upper bound on message delay that the protocol assumes."""
         return self._seat.delta_ns
 
     @property
     def random(self) -> Random:
-        """The replica's own source of chance."""
+        """The replica's own random generator."""
         return self._seat.random
 
     @classmethod
     def facts_with(cls, parameters: Any) -> ProtocolFacts:
-        """The facts of the protocol with these parameters, for those that may turn it into a relative."""
+        """Return the protocol's facts for these `parameters`. Override it if a parameter selects a variant with other
+        facts."""
         return cls.facts
 
     @classmethod
     def turn(cls, committee: Committee, view: int, height: int | None) -> int | None:
-        """The turn of leading that a place in the protocol belongs to; the first is 1. None if that takes a height.
+        """Return the number of the leader's turn to which `view` and `height` belong, counted from 1.
 
-        Every view is a turn, or `facts.views_per_turn` of them are, or, where views outlast blocks, every height of
-        every view, which then counts from 0.
+        Normally a turn is `facts.views_per_turn` views. If one view can commit many blocks, as in PBFT, the turn is
+        view + height with views counted from 0; the result is then None if `height` is None.
         """
         if "height" not in cls.facts.one_vote_per:
             return cls.facts.turn_of(view)
@@ -272,53 +290,55 @@ class Replica(ABC):
 
     @classmethod
     def view_name(cls, committee: Committee, view: int) -> str:
-        """What people call a view. A protocol whose numbers of views are made of others says those."""
+        """Format `view` for people. Override it if view numbers encode several values, such as height and round."""
         return NUMBERED(view)
 
     @classmethod
     def proposers(cls, committee: Committee, view: int, lead: Leaders) -> Collection[ReplicaId]:
-        """The replicas whose blocks of a view may be committed: its leader, unless a protocol lets others propose too.
+        """Return the replicas whose blocks of `view` may be committed: by default, only the view's leader.
 
-        `lead(committee, view)` is who leads a view in this run.
+        `lead(committee, view)` gives the leader of a view in this run.
         """
         return (lead(committee, View(view)),)
 
     def leader(self, view: int) -> ReplicaId:
-        """The replica that leads a view."""
+        """Return the leader of `view`."""
         return self._seat.leaders(self.committee, View(view))
 
     def payload_for(self, parent: Block) -> AnyPayload:
-        """The transactions that may go into a child of `parent` now."""
+        """Return the pending transactions that fit into a child of `parent` proposed now."""
         return self._seat.payloads(self.now_ns, self._seat.block_max_bytes, parent)
 
     def emit(self, *effects: Effect) -> None:
-        """Ask for effects, to be carried out in this order once the current event is handled."""
+        """Queue `effects`. The host carries them out in order once the current handler has returned."""
         self._outbox.extend(effects)
 
     def reject(self, sender: ReplicaId, reason: Reason) -> None:
-        """Record that a peer misbehaved."""
+        """Record that a message from `sender` was ignored, and why."""
         self._outbox.append(Rejected(sender, reason))
 
     def handle_later(self, sender: ReplicaId, message: Message) -> None:
-        """Have a message handled, by `on_message`, right after the current event: it came too early until now."""
+        """Queue `message` for `on_message` right after the current handler. Use it for a message that arrived too
+        early."""
         self._later.append((sender, message))
 
     def start(self, recovered: Recovered, now_ns: int) -> Sequence[Effect]:
-        """Begin, or begin again with what was persisted before a crash."""
+        """Start the replica and return its effects. `recovered` is the state that it persisted before a
+        crash, if any."""
         self.now_ns = now_ns
         if self.on_start(recovered) is not None:
             raise TypeError(NOT_RETURNED)
         return self._drain()
 
     def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
-        """Handle one message whose signatures the host has checked."""
+        """Handle one message and return the effects. The host must already have verified its signatures."""
         self.now_ns = now_ns
         if self.on_message(sender, message) is not None:
             raise TypeError(NOT_RETURNED)
         return self._drain() if self._outbox or self._later else NOTHING
 
     def fire(self, timer: str, now_ns: int) -> Sequence[Effect]:
-        """Handle a timer that has run out."""
+        """Handle an expired timer and return the effects."""
         self.now_ns = now_ns
         if self.on_timer(timer) is not None:
             raise TypeError(NOT_RETURNED)
@@ -326,7 +346,7 @@ class Replica(ABC):
 
     def _drain(self) -> Sequence[Effect]:
         for sender, message in self._later:
-            # This may put off more, which the loop reaches too.
+            # The handler may append to `_later`; the loop reaches those messages too.
             self.on_message(sender, message)
         self._later.clear()
         effects, self._outbox = self._outbox, []
@@ -334,12 +354,13 @@ class Replica(ABC):
 
     @abstractmethod
     def on_start(self, recovered: Recovered) -> None:
-        """Handle the first event, and the first after a restart."""
+        """Initialise the protocol, at the first start and after each restart. `recovered` holds its persisted
+        values."""
 
     @abstractmethod
     def on_message(self, sender: ReplicaId, message: Message) -> None:
-        """Handle a message; it may be one's own."""
+        """Handle a message from `sender`, which may be this replica itself."""
 
     @abstractmethod
     def on_timer(self, timer: str) -> None:
-        """Handle a timer that was set and has run out."""
+        """Handle the expiry of the timer named `timer`."""

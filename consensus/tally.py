@@ -14,21 +14,21 @@ Place = TypeVar("Place")
 Said = TypeVar("Said")
 
 OPENED = 1024
-"""Number of places in which one replica may be the first to vote. Nobody honest is so far ahead for long."""
+"""Number of voting slots that one replica may open by voting first. No honest replica stays that far ahead for long."""
 
 
 def may_open(places: Collection[Collection[ReplicaId]], sender: ReplicaId) -> bool:
-    """True if a replica may be the first to vote in one more place: voting everywhere must not fill our memory.
+    """Return True if `sender` may open another voting slot. The limit stops a Byzantine replica from exhausting memory.
 
-    `places` holds those who have voted in each place, in the order in which they did.
+    `places` holds the voters of each open slot (a view, for example), in the order in which they voted.
     """
     return len(places) < OPENED or sum(next(iter(voters), None) == sender for voters in places) < OPENED
 
 
 class Votes(Generic[Place, Said]):
-    """The first word of each replica in each place, such as a view; further words there count nothing.
+    """A generic vote counter. It keeps each replica's first vote in each slot, such as a view, and ignores later ones.
 
-    `stakes` are the votes of each replica, as in `Committee`; without them each has one.
+    `stakes` gives each replica's voting weight, as in `Committee`; if it is None, each replica has one vote.
     """
 
     def __init__(self, quorum: int, stakes: Sequence[int] | None = None) -> None:
@@ -36,11 +36,13 @@ class Votes(Generic[Place, Said]):
         self._stakes = stakes
         self._votes: dict[Place, dict[ReplicaId, Said]] = {}
         self._staked: dict[Place, int] = {}
-        """Votes in each place; empty without stakes, as the number of those who have voted then says it."""
+        """The stake that has voted in each slot. Empty without stakes, because the number of voters then suffices."""
 
     def _count(self, sender: ReplicaId, place: Place, said: Said) -> dict[ReplicaId, Said] | None:
-        """Count what a replica says; returns all that was said there, by ascending replica, if this completes the
-        quorum, otherwise None."""
+        """Record the vote `said` of `sender` in the slot `place`.
+
+        Returns the slot's votes, sorted by replica, if this vote completes the quorum; otherwise None.
+        """
         votes = self._votes.get(place)
         if votes is None:
             if not may_open(self._votes.values(), sender):
@@ -56,20 +58,20 @@ class Votes(Generic[Place, Said]):
         return dict(sorted(votes.items())) if before < self._quorum <= now else None
 
     def _keep(self, wanted: Callable[[Place], bool]) -> None:
-        """Forget all other places."""
+        """Drop the votes of every slot for which `wanted` returns False."""
         self._votes = {place: votes for place, votes in self._votes.items() if wanted(place)}
         self._staked = {place: votes for place, votes in self._staked.items() if wanted(place)}
 
 
 class Tally(Votes[_Slot, bytes]):
-    """Votes by phase, view, height and block; a replica's second vote for the same thing counts nothing."""
+    """A counter of votes by phase, view, height and block. A replica's repeated vote is ignored."""
 
     def add(self, sender: ReplicaId, vote: Vote) -> QuorumCertificate | None:
         """Count one vote; returns the certificate if this vote completes the quorum, otherwise None."""
         slot = (vote.phase, vote.view, vote.height, vote.block)
         votes = self._votes.get(slot)
         if votes is not None and self._stakes is None and len(votes) + 1 != self._quorum and sender not in votes:
-            # Votes are almost all traffic, and most neither open a place nor complete a quorum: they cost no call.
+            # Fast path: votes are almost all traffic, and most neither open a slot nor complete a quorum.
             votes[sender] = vote.signature
             return None
         votes = self._count(sender, slot, vote.signature)
@@ -78,7 +80,7 @@ class Tally(Votes[_Slot, bytes]):
         return QuorumCertificate(vote.view, tuple(votes), tuple(votes.values()), vote.phase, vote.height, vote.block)
 
     def rivals(self, vote: Vote) -> set[ReplicaId]:
-        """The replicas that voted for another block in that phase and view."""
+        """Return the replicas that voted for a different block than `vote` in the same phase and view."""
         return {
             sender
             for (phase, view, _, block), votes in self._votes.items()
@@ -87,11 +89,11 @@ class Tally(Votes[_Slot, bytes]):
         }
 
     def forget_heights(self, up_to: Height) -> None:
-        """Drop votes at or below a height that is settled."""
+        """Drop the votes for heights up to and including `up_to`."""
         self._keep(lambda slot: slot[2] > up_to)
 
     def forget_views(self, below: View) -> None:
-        """Drop votes of views that no certificate is wanted from any more."""
+        """Drop the votes of all views before `below`."""
         self._keep(lambda slot: slot[1] >= below)
 
 
@@ -104,21 +106,24 @@ class TimeoutTally(Votes[View, Timeout]):
         return None if votes is None else timeout.certified(votes)
 
     def count(self, view: View) -> int:
-        """The number of votes of replicas known to have given up a view."""
+        """Return the voting weight of the replicas whose timeouts for `view` have been counted."""
         return len(self._votes.get(view, ())) if self._stakes is None else self._staked.get(view, 0)
 
     def forget_views(self, below: View) -> None:
-        """Drop timeouts of views that are over."""
+        """Drop the timeouts of all views before `below`."""
         self._keep(lambda view: view >= below)
 
 
 class Ballot:
-    """The votes of one phase of one view, whatever they are for: the first of each replica."""
+    """Each replica's first vote in one phase of one view, with a count per block."""
 
     __slots__ = ("_stakes", "count", "votes")
 
     def __init__(self, first: Vote | None = None, stakes: Sequence[int] | None = None) -> None:
-        """`first` is the vote for which it is made; it is still to be added. `stakes` are as in `Votes`."""
+        """Create an empty ballot. `first` is the vote that opens it, which the caller must still `add`.
+
+        `stakes` gives each replica's voting weight; if it is None, each replica has one vote.
+        """
         self.votes: dict[ReplicaId, Vote] = {}
         self.count: dict[BlockId, int] = {}
         self._stakes = stakes
@@ -133,7 +138,7 @@ class Ballot:
         return sender in self.votes
 
     def add(self, sender: ReplicaId, vote: Vote) -> int:
-        """Count a vote; returns how many are now for the same block, or 0 if the replica had voted before."""
+        """Count a vote. Returns the voting weight now behind its block, or 0 if `sender` has already voted."""
         if sender in self.votes:
             return 0
         self.votes[sender] = vote
@@ -142,31 +147,31 @@ class Ballot:
         return count
 
     def certificate(self, of: Vote) -> QuorumCertificate:
-        """The votes for the same block as this one, as a certificate."""
+        """Build a certificate from all votes for the same block as the vote `of`."""
         signers = tuple(sorted(sender for sender, vote in self.votes.items() if vote.block == of.block))
         signatures = tuple(self.votes[signer].signature for signer in signers)
         return QuorumCertificate(of.view, signers, signatures, of.phase, of.height, of.block)
 
     def all_votes(self) -> dict[ReplicaId, Vote]:
-        """All that have come by now, by sender."""
+        """Return all votes received so far, by sender."""
         return self.votes
 
 
 def brought_one_by_one(
     quorum: int, counted: Callable[[Vote], bool], stakes: Sequence[int] | None = None
 ) -> Callable[[Vote], Ballot]:
-    """See `Seat.ballots`: ballots of which every vote is brought."""
+    """Return a factory of plain ballots, whose votes are all delivered individually: the default of `Seat.ballots`."""
     return Ballot if stakes is None else partial(Ballot, stakes=stakes)
 
 
 class MakeTally(Protocol):
-    """See `Seat.tally`."""
+    """The type of `Seat.tally`: a factory that creates a `Tally` for a quorum."""
 
     def __call__(self, quorum: int, stakes: Sequence[int] | None = None) -> Tally: ...
 
 
 class MakeBallots(Protocol):
-    """See `Seat.ballots`."""
+    """The type of `Seat.ballots`: it returns a factory that creates a `Ballot` from its first vote."""
 
     def __call__(
         self, quorum: int, counted: Callable[[Vote], bool], stakes: Sequence[int] | None = None

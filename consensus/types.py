@@ -1,4 +1,4 @@
-"""The numbers every protocol counts with: the committee, its quorum, views, heights, and the leader of each view."""
+"""Basic types of all protocols: replica ids, views, heights, the committee with its quorum, and leader rotation."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ Planes = tuple[tuple[ReplicaId, ...], ...]
 
 @dataclass(frozen=True, slots=True)
 class Committee:
-    """The replicas that vote: `n` of them, numbered 0..n-1. `quorum` votes decide, and `f` may be Byzantine replicas'.
+    """The `n` voting replicas, numbered 0..n-1. `quorum` votes decide, and up to `f` votes may be Byzantine.
 
-    `weights` are shares of power, for statistics and for the longest-chain family; they need not sum to one.
+    `weights` are shares of power, for statistics and for longest-chain protocols; they need not sum to one.
     """
 
     n: int
@@ -45,7 +45,7 @@ class Committee:
         two_rounds: bool = False,
         planes: Planes = (),
     ) -> Committee:
-        """The committee of `n` replicas of a protocol that needs n > `resilience`·f.
+        """Build the committee of `n` replicas for a protocol that needs n > `resilience`·f.
 
         The quorum is ⌈(n+f+1)/2⌉ for 3f+1 protocols, so that any two quorums share an honest replica for every n
         (2f+1 does only when n = 3f+1), and for 5f+1 protocols with `two_rounds` of votes; it is n-f for others. With a
@@ -66,25 +66,27 @@ class Committee:
 
     @property
     def total(self) -> int:
-        """The number of all votes."""
+        """The total number of votes."""
         return self.n if self.stakes is None else sum(self.stakes)
 
     @property
     def spare(self) -> int:
-        """The number of votes that a quorum does without: replicas that have no more may crash, and others go on."""
+        """The number of votes that can be missing, for example through crashes, while the rest still form a quorum."""
         return self.total - self.quorum
 
     def votes(self, replicas: Collection[ReplicaId]) -> int:
-        """The number of votes that these replicas, each named once, have together."""
+        """Return the total number of votes of `replicas`, which must be distinct."""
         return len(replicas) if self.stakes is None else sum(self.stakes[replica] for replica in replicas)
 
     def bears(self, faulty: Collection[ReplicaId]) -> bool:
-        """True if a protocol keeps its promises whatever these replicas do."""
+        """Return True if the protocol's fault bound still holds when the replicas in `faulty` are Byzantine."""
         return self.votes(self.silenced(faulty, most=lambda size: (size - 1) // 3)) <= self.f
 
     def silenced(self, faulty: Collection[ReplicaId], most: Callable[[int], int]) -> Collection[ReplicaId]:
-        """The replicas whose votes are lost with these. Where replicas agree plane by plane, that hangs on where they
-        sit: a plane is lost with its first replica, or with more than `most(size)` of all."""
+        """Return the replicas whose votes are lost if those in `faulty` fail. Without planes, that is `faulty` itself.
+
+        With planes, a representative's votes are lost if it fails, or if more than `most(size)` of its plane do.
+        """
         if not self.planes:
             return faulty
         gone = frozenset(faulty)
@@ -93,12 +95,12 @@ class Committee:
         ]
 
     def completes(self, sender: ReplicaId, votes: int) -> bool:
-        """True if there is a quorum with `votes` votes, of which the last are this replica's, and without those not."""
+        """Return True if the vote of `sender` has just completed a quorum. `votes` is the total including that vote."""
         return votes - self.votes((sender,)) < self.quorum <= votes
 
 
 def representing(weights: tuple[float, ...], planes: Planes) -> tuple[float, ...]:
-    """The weights of those who stand for their planes, the first replica of each; nothing for the others."""
+    """Return `weights` with zero for every replica except the first of each plane, its representative."""
     first = {plane[0] for plane in planes}
     return tuple(weight if replica in first else 0.0 for replica, weight in enumerate(weights))
 
@@ -112,9 +114,9 @@ GOLDEN = 0x9E3779B97F4A7C15
 
 
 def round_robin(committee: Committee, view: View) -> ReplicaId:
-    """The leader of `view`: replicas take turns in order of their numbers (PBFT, section 4: p = v mod n).
+    """Return the leader of `view`, rotating in order of replica number (PBFT, section 4: p = v mod n).
 
-    Where they have different stakes, each leads as large a share of the views as it has of the votes. Multiples of the
+    With unequal stakes, each replica leads a share of the views equal to its share of the votes. Multiples of the
     golden ratio spread its turns as evenly as any rule can that knows only the view (Knuth, volume 3, section 6.4).
     """
     if committee.stakes is None:
@@ -125,5 +127,5 @@ def round_robin(committee: Committee, view: View) -> ReplicaId:
 
 @lru_cache(maxsize=8)
 def _ends(stakes: tuple[int, ...]) -> tuple[int, ...]:
-    """The stakes laid end to end: where each replica's ends."""
+    """Return the cumulative sums of `stakes`."""
     return tuple(accumulate(stakes))

@@ -1,12 +1,12 @@
-"""The one import of protocol authors: `from quorbit.protocol import ChainReplica, Vote, Broadcast, ...`.
+"""The public API for protocol authors: `from quorbit.protocol import ChainReplica, Vote, Broadcast, ...`.
 
 A protocol is a subclass of `Replica`, or of `ChainReplica`, which also keeps a tree of blocks and fetches missing ones.
-It is told what happens and emits what it wants done. `docs/writing-a-protocol.md` walks through a complete one, and
-`quorbit init` writes it into a folder of yours. By what they are for, the names here are:
+It receives events and emits effects. `docs/writing-a-protocol.md` walks through a complete one, and
+`quorbit init` writes it into a folder of yours. The names, by purpose:
 
-- bases: `Replica`, `ChainReplica`; `ChainedReplica` with its `ChainedPromise`, for kin of HotStuff;
-  `NotarizingReplica` with its `NotarizingPromise`, for kin of Simplex;
-- what a replica is given: `Seat` when it is made, `Recovered` when it starts;
+- bases: `Replica`, `ChainReplica`; `ChainedReplica` with its `ChainedPromise`, for protocols like HotStuff;
+  `NotarizingReplica` with its `NotarizingPromise`, for protocols like Simplex;
+- a replica's inputs: `Seat` when it is made, `Recovered` when it starts;
 - effects (`Effect`) that are requests: `Send`, `Broadcast`, `Persist`, `SetTimer`, `CancelTimer`;
 - effects that are facts, for metrics and checks: `Entered`, `Held`, `Adopted`, `Speculated`, `Committed`, `Rejected`
   and `Reason`;
@@ -19,7 +19,7 @@ It is told what happens and emits what it wants done. `docs/writing-a-protocol.m
 - counting: `Tally`, `TimeoutTally`, `may_open`;
 - numbers: `Committee`, `ReplicaId`, `View`, `Height`, `BlockId`;
 - time: `BftParameters`, `timeout_ns`, `epoch_ns`, `ProposalPace`;
-- the protocol about itself: `ProtocolFacts`, and the shapes `AllToAll`, `TwoPaths`, `PlaneByPlane`, `Chained`, `Star`,
+- describing a protocol: `ProtocolFacts`, and the shapes `AllToAll`, `TwoPaths`, `PlaneByPlane`, `Chained`, `Star`,
   `Lockstep`, `Dag`, `LaneCuts`, `Lottery`.
 """
 

@@ -9,11 +9,11 @@ Section 5, algorithms 4 and 5, as rules over `consensus/chained.py` (`generic` p
 
 Deviations: those of `consensus/chained.py`, and its pacemaker, which the paper leaves open.
 
-With leaders in turn a commit takes four live leaders in a row, three who propose and one who collects the last
-votes (Giridharan et al., BeeGees, PODC 2023): four replicas of which one is dead stay safe but commit nothing.
+With round-robin leaders a commit takes four live leaders in a row, three who propose and one who collects the last
+votes (Giridharan et al., BeeGees, PODC 2023): four replicas of which one has crashed stay safe but commit nothing.
 
 Faults: n > 3f. Constant delay δ: block b is proposed at 2δ(b-1) and committed at 2δ(b+2)+δ, so finality is 7δ and
-the period 2δ; 2(n-1) messages a block, all in steady state with leaders in turn.
+the period 2δ; 2(n-1) messages per block, all in steady state with round-robin leaders.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from quorbit.consensus.types import BlockId, Height
 
 
 class HotStuffPromise(ChainedPromise, frozen=True):
-    """The shared promise and the lock."""
+    """HotStuff's persisted state: the fields of `ChainedPromise` and the locked block."""
 
     locked: BlockId
     locked_height: Height
@@ -58,11 +58,11 @@ class HotStuff(ChainedReplica):
         self.locked = GENESIS
 
     def _safe(self, block: Block, justify: QuorumCertificate) -> bool:
-        """Algorithm 1, safeNode: the safety rule or the liveness rule."""
+        """Return True if `block` extends the lock, or `justify` is newer than the lock (algorithm 1, safeNode)."""
         return self.tree.extends(block, self.locked) or justify.view > self.locked.view
 
     def _on_certified(self, newest: Block) -> None:
-        """Algorithm 5, update: lock on two-chains, commit three-chains."""
+        """Lock on a two-chain and commit a three-chain that ends with `newest` (algorithm 5, update)."""
         if newest.height < 2:
             return
         middle = self.tree.parent(newest)

@@ -9,16 +9,18 @@ Section 3, as rules over `consensus/chained.py`; rounds are views.
 - Commit: a block whose child is certified in the view right after its own (two-chain). Without consecutive views this
   is the first Fast-HotStuff, whose replicas diverge.
 
-Deviations: those of `consensus/chained.py`, and: timeouts go to all and f+1 are joined (DiemBFT v4), so that everybody
-makes the timeout certificate and nobody has to send it to the next leader; a timeout that carries a timeout
-certificate must cover it as a proposal must, so that whoever enters a view by it can propose there.
+Deviations: those of `consensus/chained.py`, and: timeouts go to all and a replica that sees f+1 times out too (DiemBFT
+v4), so that every replica builds the timeout certificate and none has to send it to the next leader; a timeout that
+carries a timeout certificate must cover it as a proposal must, so that a leader that enters a view by it can propose
+there.
 
-With leaders in turn a commit takes three live leaders in a row, two who propose and one who collects the last votes.
+With round-robin leaders a commit takes three live leaders in a row, two who propose and one who collects the last
+votes.
 
 Faults: n > 3f. Constant delay δ: block b is proposed at 2δ(b-1) and committed at 2δ(b+1)+δ, so finality is 5δ and
-the period 2δ; 2(n-1) messages a block, all in steady state with leaders in turn. A dead leader costs two timeouts, as
-in HotStuff: of the view whose votes it should have collected, and whose block is lost, and of its own. The next leader
-then proposes at once: 2T + 3δ after the lost block.
+the period 2δ; 2(n-1) messages per block, all in steady state with round-robin leaders. A crashed leader costs two
+timeouts, as in HotStuff: one in the view whose votes it should have collected (that block is lost), and one in its own.
+The next leader then proposes at once: 2T + 3δ after the lost block.
 """
 
 from __future__ import annotations
@@ -50,13 +52,16 @@ class Jolteon(ChainedReplica):
     )
 
     def _safe(self, block: Block, justify: QuorumCertificate) -> bool:
-        """Vote: (1) r = qc.r + 1, or (2) r = tc.r + 1 and `_covers`; what is neither has been rejected by now."""
+        """Return True: a proposal that breaks the voting rule has already been rejected.
+
+        The rule is (1) r = qc.r + 1, or (2) r = tc.r + 1 and `_covers`.
+        """
         return True
 
     def _covers(self, high: QuorumCertificate, gave_up: TimeoutCertificate) -> bool:
-        """Section 3, Vote: qc.r ≥ max{qc_high.r | qc_high ∈ tc}."""
+        """Return True if `high` is at least as new as every certificate that the timeouts report (section 3, Vote)."""
         return high.view >= max(gave_up.high_views)
 
     def _on_certified(self, newest: Block) -> None:
-        """Section 3, Commit: two adjacent certified blocks of consecutive rounds."""
+        """Commit the parent of `newest` if the two blocks have consecutive views (section 3, Commit)."""
         self._commit_chain(newest, 2)

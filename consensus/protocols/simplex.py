@@ -1,24 +1,26 @@
 """Simplex: Chan and Pass, "Simplex Consensus: A Simple and Fast Consensus Protocol", TCC 2023 (ePrint 2023/463).
 
 The protocol of section 2, as rules over `consensus/notarizing.py`; `View` is its iteration h. In every view the leader
-proposes one block on a notarized chain; whoever sees the first proposal votes to notarize it, to all. A replica enters
-view h+1 with a notarized chain of length h, which it sends on to all; if its timer of view h has not fired by then, it
-also votes to finalize h, to all. If the timer fires first, 3Δ after h began, it votes for the dummy block ⊥ of h
-instead ("nullify"), and a quorum of those notarizes ⊥. A quorum of finalize votes makes the block and all below it
-final. Nobody both finalizes and nullifies one view, so a final block has no notarized ⊥ beside it, and every later
-chain goes through it.
+proposes one block on a notarized chain; each replica broadcasts a vote to notarize the first proposal that it sees. A
+replica enters view h+1 with a notarized chain of length h, which it relays to all; if its timer of view h has not fired
+by then, it also votes to finalize h, to all. If the timer fires first, 3Δ after h began, it votes for the dummy block ⊥
+of h instead ("nullify"), and a quorum of those notarizes ⊥. A quorum of finalize votes makes the block and all below it
+final. No honest replica both finalizes and nullifies one view, so a final block has no notarized ⊥ beside it, and every
+later chain goes through it.
 
 The next proposal follows a notarization at once and does not wait for the finalize votes.
 
 Deviations: those of `consensus/notarizing.py`, and:
-- Leaders take turns instead of being drawn from a hash.
-- A replica that goes on with a longer chain votes to finalize the block that it so passes, as its timer never fired.
+- Leaders rotate round robin instead of being drawn from a hash.
+- A replica that skips ahead with a longer chain votes to finalize that chain's newest block, because its timer never
+  fired.
 - A finalize vote names the block, and there is none for ⊥, which could never become final.
-- The network may lose messages: a replica that has nullified its view says so again every timeout, with its chain.
+- The network may lose messages: a replica that has nullified its view repeats that vote at every timeout, with its
+  chain.
 
-Faults: n > 3f. Constant delay δ: commit at 3δ, a block every 2δ; (n-1)+3n(n-1) = 3n²-2n-1 messages a block: proposal,
-notarize, finalize and the notarized chain sent on, which carries a quorum of signatures. A dead leader costs 3Δ+δ
-and 2n(n-1) messages at most (nullify, chain).
+Faults: n > 3f. Constant delay δ: commit at 3δ, a block every 2δ; (n-1)+3n(n-1) = 3n²-2n-1 messages per block: proposal,
+notarize, finalize and the relayed chain, which carries a quorum of signatures. A crashed leader costs 3Δ+δ and 2n(n-1)
+messages at most (nullify, chain).
 """
 
 from __future__ import annotations
@@ -52,7 +54,8 @@ class Simplex(NotarizingReplica):
     # Step 2: dummy blocks
 
     def _time_out(self) -> None:
-        """Nullify the view; from the second time on, repeat its chain for whoever has missed it."""
+        """Vote to nullify the view. On later timeouts in the same view, also resend the chain for replicas that missed
+        it."""
         again = self.nullified == self.view
         self._nullify()
         self._set_timer()
@@ -62,7 +65,7 @@ class Simplex(NotarizingReplica):
     # Step 3: notarizing
 
     def _consider(self, block: Block) -> None:
-        """Vote for the first proposal, even if the timer has fired."""
+        """Vote to notarize the view's first proposal, even if the view has timed out."""
         if block.view > self.voted:
             self.voted = block.view
             self._parent_seen_ns = self.now_ns
@@ -71,7 +74,7 @@ class Simplex(NotarizingReplica):
     # Step 4: finalize votes
 
     def _vote_in_passing(self, newest: QuorumCertificate) -> Vote | None:
-        """A finalize vote for the block just left behind; none if this view's timer has fired."""
+        """Return a finalize vote for the notarized block `newest`, or None if this replica has nullified its view."""
         if newest.view <= self.nullified:
             return None
         return Vote(FINALIZE, newest.view, newest.height, newest.block)
