@@ -1,7 +1,7 @@
-"""The menu of adversaries: ways in which a replica may depart from its protocol.
+"""The registry of Byzantine behaviours: the ways in which a replica can deviate from its protocol.
 
-Each wraps a replica and edits what it asks for, and one also writes messages of its own; several can be wrapped around
-one.
+Each behaviour wraps an honest replica and edits its effects; `Assembler` also creates messages of its own. Several
+behaviours can be nested around one replica.
 """
 
 from __future__ import annotations
@@ -93,9 +93,9 @@ def corrupted(
     misbehaviours: Counter[int],
     within_group: bool = False,
 ) -> Callable[[Seat], StateMachine]:
-    """Wrap a factory of replicas in all these adversaries; a later one edits what the earlier ones say.
+    """Wrap the replica factory `make` in all `adversaries`. Each adversary edits the effects of those before it.
 
-    `within_group` lets facts out, for the replica that has the group.
+    The outermost wrapper drops the replica's facts, unless `within_group` is set: the outer replica needs its group's.
     """
     for adversary in adversaries:
         outermost = adversary is adversaries[-1] and not within_group
@@ -104,7 +104,10 @@ def corrupted(
 
 
 def corrupted_member(adversaries: Sequence[Adversary], misbehaviours: Counter[int]) -> MakeMember:
-    """The `Seat.member` of a replica with these adversaries, who know the others by their numbers in the group."""
+    """Build the `Seat.member` factory of a Byzantine replica, which applies its `adversaries` inside groups too.
+
+    The adversaries' replicas and victims are renumbered for each group.
+    """
 
     def member(protocol: type[Replica], seat: Seat, members: Sequence[ReplicaId]) -> StateMachine:
         numbers = {replica: number for number, replica in enumerate(members)}
@@ -137,5 +140,9 @@ def _wrap(
 
 
 def listening(make: Callable[[Seat], StateMachine], rounds: Rounds, twin: ReplicaId) -> Callable[[Seat], StateMachine]:
-    """Make honest replicas deaf to those whom the schedule puts in another group; one of the others is a `twin`."""
+    """Wrap the factory `make` so that its honest replicas drop messages that the Twins schedule `rounds` partitions
+    off.
+
+    Messages from the replica `twin` always pass, because its copies filter what they send.
+    """
     return lambda seat: Listener(make(seat), Standpoint(rounds, seat.me), twin)

@@ -1,7 +1,7 @@
-"""An adversary that assembles: it keeps all signatures that it hears, and says whatever these let it prove.
+"""The `assembler` adversary, which collects all signatures that it receives and builds new messages from them.
 
-The others edit what the honest replica inside says; this one also writes messages of its own. What it does it chooses
-once and then keeps doing, because a protocol stops for good only if something goes wrong in every view.
+Other adversaries only edit the wrapped replica's messages. This one chooses its attack (a `Habit`) once and then
+repeats it, because a protocol stalls for good only if something goes wrong in every view.
 """
 
 from __future__ import annotations
@@ -22,32 +22,34 @@ from quorbit.consensus.messages import Ancestors, Block, Certificate, Fetch, Mes
 from quorbit.consensus.types import Height, ReplicaId, View
 
 FLOOD = 1024
-"""The largest number of copies: as many as a `ChainReplica` lets wait for a block."""
+"""The maximum number of copies of a message: as many as a `ChainReplica` buffers for one missing block."""
 
 
 class Habit(Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """One thing that an assembler does again and again."""
+    """One attack that an assembler repeats: which type of message it builds, for whom, and when."""
 
     says: str
-    """The type of message, such as `Timeout`."""
+    """The name of the message type, such as `Timeout`."""
     to: Literal["one", "follower", "leader", "all"] = "all"
-    """The hearers: one of the others, always the same; one who does not lead; the leader; or all others."""
+    """The recipients: one fixed other replica, one replica that does not lead, the leader, or all other replicas."""
     chance: Annotated[float, Meta(ge=0, le=1)] = 0.0
-    """The chance that it does so when it hears something; 0 if it waits until something new can be proved."""
+    """The probability of sending after each received message; with 0, it sends whenever a new certificate becomes
+    possible."""
     late: Annotated[float, Meta(ge=0, le=100)] = 0.0
-    """The share of a view's timeout by which it is late."""
+    """The delay before sending, as a fraction of the view timeout."""
     copies: Annotated[int, Meta(ge=1, le=FLOOD)] = 1
     invents: bool = False
-    """True if each copy names other blocks, which nobody has."""
+    """True if each copy refers to different blocks that do not exist."""
     coins: int = 0
-    """The seed of everything else that there is to choose, so that it is chosen alike each time."""
+    """The seed for all other choices in building the message, so that they are the same each time."""
     manners: int = 0
-    """The seed of who hears what the honest replica inside says, by the kind of message, and of what that one hears; 0
-    if nothing is kept from anybody. Of several habits the first one's counts."""
+    """The seed that decides, per kind of message, which replicas get the wrapped replica's messages and whether it gets
+    theirs; 0 filters nothing. Only the first habit's value is used."""
 
     @classmethod
     def read(cls, text: str) -> Habit:
-        """The habit that a text such as "Timeout to=leader late=0.5" describes. Raises ValueError if it does not."""
+        """Parse a habit from a text such as "Timeout to=leader late=0.5". Raises `ValueError` if the text is
+        invalid."""
         says, *others = text.split() or [""]
         if wrong := [each for each in others if each.count("=") != 1]:
             raise ValueError(f"{wrong[0]!r} is no name=value")
@@ -61,7 +63,8 @@ class Habit(Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
 
     @classmethod
     def drawn(cls, dice: Random, messages: Sequence[type[Message]]) -> Habit:
-        """Any habit, more often one of proving something than one of voting."""
+        """Draw a random habit for a protocol with these `messages`, favouring types that carry certificates
+        or blocks."""
         said = [kind for kind in messages if kind not in (Fetch, Ancestors)]
         proving = [kind for kind in said if structs_within(*fields(kind).values())]
         copies, invents = dice.choice([*[(1, False)] * 12, (1, True), (1, True), (100, True), (FLOOD, False)])
@@ -96,9 +99,11 @@ class Assembler(Byzantine):
         self._messages = {kind.__name__: kind for kind in protocol.messages}
         self._heard = Heard(protocol.messages, committee, protocol.facts.certificate_size(committee))
         self._signed: BoundedDict[Message, bool] = BoundedDict(REMEMBERED)
-        """The statements that it has signed for itself alone; True until they come back."""
+        """The statements that the adversary sent to itself to get them signed; True until the signed copy
+        comes back."""
         self._manners: dict[str, frozenset[int]] = {}
-        """By kind of message, who hears what the replica inside says, and if that one hears such messages itself."""
+        """For each kind of message, the replicas that the wrapped replica may send it to. The wrapped replica receives
+        that kind from others only if it is in the set itself."""
         self._rests_until_ns: dict[Habit, int] = {}
 
     def say(self, words: Send | Broadcast) -> Iterable[Effect]:
@@ -121,7 +126,7 @@ class Assembler(Byzantine):
         return effects
 
     def _hearers(self, kind: str) -> frozenset[int]:
-        """Who is told messages of this kind: everybody, some of the others, or nobody."""
+        """Return the replicas that get the wrapped replica's messages of this `kind`: all, a random subset, or none."""
         if kind not in self._manners:
             seed, everybody = self.habits[0].manners if self.habits else 0, range(self.n)
             dice = Random(f"{seed}/{kind}")
@@ -131,7 +136,8 @@ class Assembler(Byzantine):
         return self._manners[kind]
 
     def _sign_too(self, message: Message) -> Iterator[Effect]:
-        """Sign whatever others say, for itself alone: one signature less is missing then."""
+        """Sign a copy of a peer's `message` and send it only to this replica, which gains one more signature for a
+        certificate."""
         if message.proposes() is None and self._heard.helps(message.statement()):
             own = rewritten(
                 message, **{name: self.me for name, hint in fields(type(message)).items() if hint is ReplicaId}
@@ -140,17 +146,18 @@ class Assembler(Byzantine):
                 self._signed.put(own.statement(), True)
                 yield Send(self.me, own)
 
-    # What it has a habit of saying
+    # Carrying out habits
 
     def _rested(self, habit: Habit) -> bool:
-        """True if it is time to do so again: many copies at once are for now and then."""
+        """Return True if `habit` may run now. A habit that sends many copies runs at most once per quarter of a view
+        timeout."""
         if self._rests_until_ns.get(habit, 0) > self.now_ns:
             return False
         self._rests_until_ns[habit] = self.now_ns + (self.patience_ns // 4 if habit.copies > 1 else 0)
         return True
 
     def _follow(self, habit: Habit) -> Iterator[Effect]:
-        """Say something of a habit's kind, if there is anything yet to make it of."""
+        """Build and send the message of `habit`. Nothing is sent if the collected material does not suffice yet."""
         self._coins.seed(habit.coins)
         view = self._view()
         try:
@@ -167,7 +174,8 @@ class Assembler(Byzantine):
         return self._part.seat.leaders(self._part.seat.committee, View(view))
 
     def _view(self) -> View:
-        """The view that others are in, mostly, or one near it, or the last or the next one that it leads itself."""
+        """Choose the view for a new message: usually the current one, else an adjacent one or one that this replica
+        leads."""
         view, turns = self._heard.view, self.n * self._part.protocol.facts.views_per_turn
         own = [each for each in range(max(0, view - turns), view + turns) if self._leader(each) == self.me] or [view]
         return View(self._coins.choice([view, view, view, view + 1, max(0, view - 1), own[0], own[-1]]))
@@ -182,10 +190,14 @@ class Assembler(Byzantine):
         among = others if habit.to == "one" else followers
         return [among[habit.coins % len(among)]] if among else among
 
-    # Things made by their types
+    # Building values from their type annotations
 
     def _value(self, hint: Any, name: str, view: View, beside: dict[str, Any]) -> Any:
-        """Something of this type for a field of this name, `beside` others. Raises LookupError if nothing is known."""
+        """Build a value of type `hint` for the field `name` of a message in `view`, given the sibling fields in
+        `beside`.
+
+        Raises `LookupError` if nothing suitable has been received.
+        """
         choices = get_args(hint)
         if type(None) in choices:
             return None if self._coins.random() < 0.3 else self._value(choices[0], name, view, beside)
@@ -210,7 +222,8 @@ class Assembler(Byzantine):
         return hint(**values)
 
     def _block(self, view: View, beside: dict[str, Any]) -> Block:
-        """A new block on what is proved beside it, or else on one of the latest."""
+        """Build a block on the one certified in the sibling fields `beside`, or else on one of the four
+        latest blocks."""
         seat, blocks = self._part.seat, self._heard.blocks
         named = [each.block for each in _certificates(beside) if hasattr(each, "block")]
         parent = blocks[named[0]] if named else self._coins.choice([*blocks.values()][-4:])
@@ -218,7 +231,10 @@ class Assembler(Byzantine):
         return Block(parent.id, Height(parent.height + 1), view, self.me, payload)
 
     def _proof(self, kind: type[Certificate], name: str, views: range) -> Certificate:
-        """A certificate of a phase that others show in such a field, mostly one of the two newest."""
+        """Build a certificate of type `kind` for one of `views`, usually one of the two newest.
+
+        Phases that peers have sent in a field called `name` are preferred.
+        """
         known = sorted((each for each in self._heard.proofs(kind) if each[0] in views), key=lambda each: each[0])
         phases = self._heard.phases.get(name, ())
         fits = [each for each in known if each[1] in phases] or known
@@ -226,7 +242,8 @@ class Assembler(Byzantine):
         return make(self._coins)
 
     def _list(self, item: Any, name: str, view: View, beside: dict[str, Any]) -> tuple[Any, ...]:
-        """Certificates of one view after the other, a quorum's messages of one view, or what others have listed."""
+        """Build a tuple of `item`: certificates of consecutive views, a quorum's messages, or the value last seen in
+        `name`."""
         if isinstance(item, type) and issubclass(item, Certificate):
             first = 1 + max((each.view for each in _certificates(beside)), default=view - self._coins.choice([2, 3]))
             return tuple(
@@ -238,7 +255,8 @@ class Assembler(Byzantine):
         return known if isinstance(known, tuple) else ()
 
     def _invented(self, value: Any) -> Any:
-        """The same with names that name nothing, wherever nobody has signed them."""
+        """Return a copy of `value` with its block ids replaced by random bytes, except inside certificates and
+        payloads."""
         if isinstance(value, bytes):
             return self._names.randbytes(len(value) or 32)
         if isinstance(value, tuple):
@@ -250,7 +268,7 @@ class Assembler(Byzantine):
 
 
 def _certificates(values: dict[str, Any]) -> Iterator[Certificate]:
-    """The certificates among these values, and those that they carry."""
+    """Yield the certificates among `values`, and those carried by the structs among them."""
     for value in values.values():
         if isinstance(value, Certificate):
             yield value

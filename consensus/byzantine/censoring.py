@@ -1,6 +1,6 @@
 """An adversary that censors: it leaves some clients' transactions out of its own blocks.
 
-It votes for blocks that have them, so such a client waits until somebody else leads.
+It still votes for blocks that contain them, so a censored client waits until another replica leads.
 """
 
 from __future__ import annotations
@@ -37,13 +37,13 @@ class Censor(Byzantine):
         super().__init__(part._replace(seat=replace(part.seat, payloads=payloads)))
 
     def _censored(self, now_ns: int, max_bytes: int, parent: Block) -> AnyPayload:
-        """The payload as if the chain already had all that the victims have submitted: so others get their room."""
+        """Build a payload without the victims' transactions; other clients' transactions fill the space."""
         before = parent.payload
         everything = self._honest(now_ns, EVERYTHING, parent).lanes
         theirs = {lane: (first, count) for lane, first, count in everything if lane // self.n in self.victims}
         if not any(count for _, count in theirs.values()):
             return self._honest(now_ns, max_bytes, parent)
-        # A replica may look at what there is to propose more than once.
+        # A replica may build a payload several times for one parent; count the censorship once.
         if parent.id != self._last:
             self._last = parent.id
             self.misbehaved()

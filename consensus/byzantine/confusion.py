@@ -1,4 +1,4 @@
-"""Adversaries that are confused: they forget, or live in another time."""
+"""Adversaries that lose their persisted state (`amnesia`) or have a wrong clock (`clock_skew`)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ FORGET = "forget"
 
 
 class Amnesia(Byzantine):
-    """An adversary that starts anew without its promises: they are persisted under names, blocks under hashes."""
+    """An adversary that periodically restarts its replica with its blocks but without its votes and locks."""
 
     name = "amnesia"
     suits = "leaders"
@@ -63,7 +63,7 @@ class ClockSkew(Byzantine):
         honest = part.seat.payloads
 
         def payloads(shown_ns: int, max_bytes: int, parent: Block) -> AnyPayload:
-            # Whatever its clock says, it cannot have what has not arrived.
+            # Use the true time: the replica cannot propose transactions that have not arrived.
             return honest(self.now_ns, max_bytes, parent)
 
         super().__init__(part._replace(seat=replace(part.seat, payloads=payloads)))
@@ -83,7 +83,7 @@ class ClockSkew(Byzantine):
         return [self._hurried(effect) if isinstance(effect, SetTimer) else effect for effect in super().edit(effects)]
 
     def _show(self, now_ns: int) -> int:
-        """The time that its clock shows, which never goes back."""
+        """Record the true time `now_ns` and return the time on the skewed clock, which never goes back."""
         self.now_ns = now_ns
         if self.active:
             now_ns += self._skew_ns + (now_ns - self._adversary.begin_ns)

@@ -1,7 +1,7 @@
-"""What a replica has heard, sorted by what it proves.
+"""The assembler's collection of received messages and signatures, indexed by the certificates that they can form.
 
-No protocol is named here. The types of a message's fields say what it is made of, and a certificate says which
-statements its signatures cover (`evidence`), so that whoever hears these statements one by one can make it.
+This module knows no protocol. Type annotations give the structure of each message, and `Certificate.evidence` gives the
+statements that a certificate's signatures cover. A certificate can thus be built from individually received statements.
 """
 
 from __future__ import annotations
@@ -19,27 +19,28 @@ from quorbit.consensus.messages import GENESIS, Block, Certificate, Message
 from quorbit.consensus.types import BlockId, Committee, ReplicaId, View
 
 REMEMBERED = 256
-"""Number of claims, statements, blocks, and places of each kind of message that are remembered."""
+"""Size limit of each cache: certificate templates, statements, blocks, and views per message type."""
 LOOKED_INTO = 8
-"""Number of items of a list in a message that are looked into."""
+"""Number of items of each tuple in a message that are searched for certificates and blocks."""
 
 Shares = dict[ReplicaId, tuple[Any, ...]]
-"""For each signer its part of a certificate: one value for each list that the certificate has."""
+"""Each signer's contribution to a certificate: its signature, and its value for each further per-signer field."""
 
 
 class Provable(NamedTuple):
-    """A certificate that one has or can make."""
+    """A certificate that was received, or that can be built from the collected signatures."""
 
     view: View
     phase: str
     """The phase of its votes, or ""."""
     make: Callable[[Random], Certificate]
-    """The certificate; chance says whose signatures it has, if there are more than enough."""
+    """Builds the certificate. The random generator picks the signers if there are more than enough."""
 
 
 @cache
 def fields(kind: type[Struct]) -> dict[str, Any]:
-    """The types of a struct's fields but its signature. Blocks come last, as they stand on what is proved beside."""
+    """Return the types of a struct's fields, without `signature`. Blocks come last: they depend on sibling
+    certificates."""
     hints = get_type_hints(kind)
     names = [name for name in kind.__struct_fields__ if name != "signature"]
     return {name: hints[name] for name in sorted(names, key=lambda name: hints[name] is Block)}
@@ -47,7 +48,7 @@ def fields(kind: type[Struct]) -> dict[str, Any]:
 
 @cache
 def structs_within(*types: Any) -> tuple[type[Struct], ...]:
-    """All structs that values of these types may have in them, always in the same order."""
+    """Return all struct types that are, or are nested in, one of `types`, in a deterministic order."""
     found: dict[type[Struct], None] = {}
     waiting = [*types]
     while waiting:
@@ -61,19 +62,21 @@ def structs_within(*types: Any) -> tuple[type[Struct], ...]:
 
 
 class Heard:
-    """Signatures by what they prove together, and the latest of everything else by its type."""
+    """An index of received messages: signatures grouped by the certificate that they can form, and recent
+    field values."""
 
     def __init__(self, messages: Sequence[type[Message]], committee: Committee, certificate_size: int) -> None:
         self._committee, self._enough = committee, certificate_size
         self._kinds = [kind for kind in structs_within(*messages) if issubclass(kind, Certificate)]
         self._gathered = {kind: _made_of(kind) for kind in messages if hasattr(kind, "certified")}
-        """Messages whose type says itself what a quorum of them makes, and the type of that."""
+        """For each message type with a `certified` method, the type of certificate that a quorum of them forms."""
         self._quoted = {part for kind in messages for part in structs_within(*fields(kind).values())}
         self._signatures: BoundedDict[bytes, None] = BoundedDict(16 * REMEMBERED)
         self._claims: BoundedDict[Message, list[tuple[Certificate, tuple[Any, ...]]]] = BoundedDict(REMEMBERED)
-        """What a signature under each statement helps to prove, and the signer's part of that but the signature."""
+        """For each statement, the certificates (without signers) that a signature on it counts towards, each with the
+        signer's other per-signer values."""
         self.shares: BoundedDict[Certificate, Shares] = BoundedDict(REMEMBERED)
-        """By certificate without signers, the parts of it that were heard."""
+        """The contributions received so far for each certificate, keyed by the certificate without signers."""
         self.certificates: dict[type[Struct], BoundedDict[Certificate, None]] = {
             kind: BoundedDict(REMEMBERED) for kind in self._kinds
         }
@@ -83,14 +86,14 @@ class Heard:
         self.blocks: BoundedDict[BlockId, Block] = BoundedDict(REMEMBERED)
         self.blocks.put(GENESIS.id, GENESIS)
         self.values: dict[str, Any] = {}
-        """The latest value of each field that is no struct, by its name."""
+        """The latest value of each field that is not a struct, by field name."""
         self.phases: dict[str, set[str]] = {}
         """The phases of the certificates that were seen in fields of each name."""
         self.view = View(0)
         """The view that the latest message was about."""
 
     def learn(self, sender: ReplicaId, message: Message) -> bool:
-        """Take everything out of a message; True if something can be proved that could not be before."""
+        """Index the contents and signatures of `message`. Returns True if a new certificate can now be built."""
         self._look_into(message, "")
         block = message.proposes()
         self.view = getattr(message, "view", self.view if block is None else block.view)
@@ -104,22 +107,23 @@ class Heard:
         return news
 
     def helps(self, message: Message) -> bool:
-        """True if one more signature under the same may prove something."""
+        """Return True if another signature on `message` could count towards a certificate or be quoted in a message."""
         return type(message) in self._quoted or type(message) in self._gathered or bool(self._proves(message))
 
     def suffices(self, signers: Sequence[ReplicaId]) -> bool:
-        """True if these replicas can make a certificate."""
+        """Return True if `signers` have enough votes for a certificate."""
         return self._committee.votes(signers) >= self._enough
 
     def some(self, chance: Random, signers: Sequence[ReplicaId]) -> list[ReplicaId]:
-        """As few of these replicas as can make a certificate, or all, in ascending order."""
+        """Return a random subset of `signers` just large enough for a certificate, sorted; all of them if they are too
+        few."""
         chosen = chance.sample(sorted(signers), len(signers))
         while chosen and self.suffices(chosen[1:]):
             del chosen[0]
         return sorted(chosen)
 
     def proofs(self, kind: type[Certificate]) -> Iterator[Provable]:
-        """Everything of a kind that can be proved."""
+        """Yield every certificate of type `kind` that was received or can be built."""
         for whole in self.certificates.get(kind, ()):
             yield Provable(whole.view, getattr(whole, "phase", ""), partial(_as_it_is, whole))
         for claim, shares in self.shares.items():
@@ -131,7 +135,7 @@ class Heard:
                     yield Provable(view, "", partial(self._certified, message, same))
 
     def quorum(self, chance: Random, same: Mapping[ReplicaId, Message]) -> dict[ReplicaId, Message]:
-        """What enough replicas have said of one view."""
+        """Select a random quorum from the given messages of one view, keyed by sender."""
         return {signer: same[signer] for signer in self.some(chance, [*same])}
 
     def _certified(self, message: Any, same: Mapping[ReplicaId, Message], chance: Random) -> Certificate:
@@ -147,7 +151,7 @@ class Heard:
         return sender not in signers and not self.suffices([*signers]) and self.suffices([*signers, sender])
 
     def _share(self, signer: ReplicaId, statement: Message, signature: bytes) -> bool:
-        """Put a signature to the others that prove the same; True if there are enough now."""
+        """Add a signature to every certificate that it counts towards. Returns True if it completes one."""
         complete = False
         for claim, own in self._proves(statement):
             shares = self.shares.keep(claim, {})
@@ -162,7 +166,7 @@ class Heard:
         return self._claims[statement]
 
     def _look_into(self, value: Any, name: str) -> None:
-        """Remember what a field of this name has in it."""
+        """Record the certificates, blocks and plain values found in `value`, the content of a field called `name`."""
         if isinstance(value, Certificate):
             self.phases.setdefault(name, set()).add(getattr(value, "phase", ""))
             self.certificates.setdefault(type(value), BoundedDict(REMEMBERED)).put(value, None)
@@ -183,23 +187,23 @@ def _as_it_is(certificate: Certificate, _: Random) -> Certificate:
 
 
 def _made_of(message: Any) -> Any:
-    """The type of certificate that a quorum of such messages makes."""
+    """Return the type of certificate that the `certified` method of the message type `message` builds."""
     return get_type_hints(message.certified)["return"]
 
 
 @cache
 def _lists(kind: type[Certificate]) -> tuple[str, ...]:
-    """The lists of a certificate that pair with one another: the signers, then the signatures, then what each said."""
+    """Return the names of a certificate type's per-signer tuples: signers, signatures, then any others."""
     more = [name for name, hint in fields(kind).items() if get_args(hint)[1:] == (...,)]
     return tuple(dict.fromkeys(["signers", "signatures", *more]))
 
 
 def _claim(kind: type[Certificate], statement: Message) -> tuple[Certificate, tuple[Any, ...]] | None:
-    """The certificate, without signers, that a signature under this statement is a part of, and what stands there
-    beside that signature; None if such certificates collect something else.
+    """Return the certificate of type `kind`, without signers, that a signature on `statement` counts towards, and the
+    signer's other per-signer values. Returns None if this type of certificate covers other statements.
 
-    What each signer said has the name of the statement's field in the plural. Where the statement has no such field, it
-    says which of two statements was signed.
+    A per-signer field is named after the statement's field, in the plural. If the statement has no such field, the
+    value is a flag for which of two statements was signed.
     """
     lists = _lists(kind)
     said: dict[str, Any] = {name: getattr(statement, name, None) for name in fields(kind) if name not in lists}

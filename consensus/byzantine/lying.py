@@ -1,4 +1,4 @@
-"""Adversaries that say what is false, or more than they should."""
+"""Adversaries that send false or extra messages: equivocation, double votes, forks, replays and floods."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ from quorbit.consensus.types import BlockId, Height, ReplicaId, View
 REMEMBERED = 64
 FORGED = bytes(64)
 INFLATION = 1000
-"""Rounds of all leaders by which an inflated view is ahead."""
+"""How far ahead an inflated view is, in full rotations of the leaders."""
 FLOOD = 8
-"""Views ahead that a flood covers."""
+"""Number of future views for which `flood` repeats each message."""
 
 
 class Equivocate(Byzantine):
@@ -61,7 +61,7 @@ class DoubleVote(Byzantine):
         self._votes: BoundedDict[tuple[str, View, Height], tuple[Send | Broadcast, set[BlockId]]] = BoundedDict(
             REMEMBERED
         )
-        """For each of the latest places, the first vote as it was sent, and all blocks voted for."""
+        """For each recent (phase, view, height), the effect that sent the first vote, and all blocks voted for."""
 
     def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
         effects = super().receive(sender, message, now_ns)
@@ -125,7 +125,7 @@ class Fork(Byzantine):
         return self.tell_all(words, rewritten(message, block=self._child(below, block), **self._proofs(message, below)))
 
     def _proofs(self, message: Message, below: Block) -> dict[str, object]:
-        """The fields that are to prove that a block on `below` is right."""
+        """Return the replacement fields of `message` that justify proposing on the block `below`."""
         changes: dict[str, object] = {}
         if "justify" in message.__struct_fields__:
             changes["justify"] = self._proof(below, getattr(message, "justify", None))
@@ -133,23 +133,24 @@ class Fork(Byzantine):
         if isinstance(chain, Chain):
             changes["chain"] = self._shortened(chain, below)
         if isinstance(gave_up, TipCertificate):
-            # As if nobody had reported anything newer.
+            # Pretend that no timeout reported anything newer.
             changes["timeout_certificate"] = msgspec.structs.replace(gave_up, high=changes["justify"], tip=None)
         return changes
 
     def _proof(self, below: Block, newest: QuorumCertificate | None) -> QuorumCertificate | None:
-        """The certificate to show for a block on `below`, where the replica inside would show `newest`."""
+        """Return the certificate to attach to a child of `below`; the honest one, `newest`, if none is known for
+        `below`."""
         return self._certificates.get(below.id, newest)
 
     def _shortened(self, chain: Chain, below: Block) -> Chain:
-        """The chain up to `below`, with one nullified view again and again for all that it leaves out."""
+        """Return a chain that ends at `below`, padded to the length of `chain` by repeating one nullification."""
         proof = self._proof(below, chain.notarization)
         if proof is None or self._dummy is None:
             return chain
         return Chain(proof, (self._dummy,) * (chain.length - proof.view))
 
     def _below(self, block: Block) -> Block | None:
-        """The block to propose on instead of this one's parent, if there is one."""
+        """Return the block to fork from in place of the parent of `block`, or None if no such block is known."""
         parent = self._blocks.get(block.parent)
         return None if parent is None else self._blocks.get(parent.parent)
 
@@ -169,7 +170,8 @@ class Fork(Byzantine):
 
 
 def _anew(message: Message) -> Message:
-    """A proposal whose block can be exchanged, where a message only says a reported one again; any other as it is."""
+    """Convert a MonadBFT `Reproposal` into a proposal whose block can be replaced; return any other message
+    unchanged."""
     if not isinstance(message, Reproposal) or (tip := message.timeout_certificate.tip) is None:
         return message
     block = msgspec.structs.replace(tip.block, view=message.view)
@@ -177,7 +179,7 @@ def _anew(message: Message) -> Message:
 
 
 class ForkBelowLocks(Fork):
-    """A fork that leaves the chain where the adversary's own final part ends: below whatever others are locked on."""
+    """An adversary that forks from its own last final block, which is below the locks of the honest replicas."""
 
     name = "deep_fork"
     does = "proposes on the last block that is final for it, with that block's certificate where there is one"
@@ -198,7 +200,8 @@ class ForkBelowLocks(Fork):
 
 
 class BorrowedCertificate(ForkBelowLocks):
-    """A fork that passes for a block on the newest certificate: it has its height, and its certificate."""
+    """An adversary that forks from its last final block, but gives the fork the honest block's height and
+    certificate."""
 
     name = "borrowed_certificate"
     does = "proposes on the last block that is final for it, with the height and the certificate of a newer one"
@@ -213,7 +216,7 @@ class BorrowedCertificate(ForkBelowLocks):
 
 
 class TwoChains(Fork):
-    """A fork that is never given up: whatever others agree to leave aside may still be certified, and come back."""
+    """An adversary that keeps extending an abandoned certified branch, so that the branch may be certified again."""
 
     name = "two_chains"
     does = "proposes on the newest certified block that is off the chain it should extend, or else makes a fork"

@@ -1,7 +1,7 @@
-"""Adversaries of the longest chain: miners who keep their blocks to themselves for a while.
+"""Attacks on longest-chain protocols: miners that withhold their blocks for a while.
 
-The miner inside does not hear of others' blocks before it is to build on them: it stays on its own branch, whatever it
-would do at a tie.
+The wrapper hides other miners' blocks from the wrapped miner until it should build on them. The miner therefore stays
+on its own branch, regardless of its rule for ties.
 """
 
 from __future__ import annotations
@@ -16,27 +16,28 @@ from quorbit.consensus.messages import GENESIS, Block, Message
 from quorbit.consensus.types import ReplicaId
 
 UNHEARD = 1024
-"""Blocks of others kept back from the miner inside; it fetches what is forgotten."""
+"""Limit on the public blocks hidden from the wrapped miner. It later fetches any that were dropped."""
 
 
 class SecretMiner(Byzantine, ABC):
-    """The common part of both attacks: a secret branch, and the length of the public chain."""
+    """The base of selfish mining and the private attack. It tracks a secret branch and the height of the
+    public chain."""
 
     suits = "mining"
 
     def __init__(self, part: Part) -> None:
         super().__init__(part)
         self.secret: deque[Broadcast] = deque()
-        """Own blocks that nobody has heard of, lowest first."""
+        """The withheld broadcasts of this miner's blocks, lowest first."""
         self.public = 0
         """The height of the longest chain that others know of."""
         self.tip = GENESIS
-        """The block that the miner inside builds on."""
+        """The block that the wrapped miner builds on."""
         self._unheard: deque[tuple[ReplicaId, Message]] = deque(maxlen=UNHEARD)
 
     @property
     def lead(self) -> int:
-        """The number of blocks by which one's own chain is longer than the public one."""
+        """The number of blocks by which this miner's chain is longer than the public one; negative if it is behind."""
         return self.tip.height - self.public
 
     def edit(self, effects: Sequence[Effect]) -> Sequence[Effect]:
@@ -44,7 +45,7 @@ class SecretMiner(Byzantine, ABC):
             if isinstance(effect, Adopted):
                 self.tip = effect.block
                 if self.tip.proposer != self.me:
-                    # The miner inside builds on another chain: its secrets are worth nothing.
+                    # The wrapped miner has switched chains, so the secret blocks are useless.
                     self.secret.clear()
         return super().edit(effects)
 
@@ -53,7 +54,7 @@ class SecretMiner(Byzantine, ABC):
             return (words,)
         self.misbehaved()
         self.secret.append(words)
-        # The miner inside hears of its own block, and builds on it.
+        # The wrapped miner must receive its own block in order to build on it.
         return (Send(self.me, words.message),)
 
     def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
@@ -69,14 +70,14 @@ class SecretMiner(Byzantine, ABC):
 
     @abstractmethod
     def surrenders(self) -> bool:
-        """True if the miner inside is to hear of others' blocks now, and to build on them."""
+        """Return True if the attack should abandon its branch now and pass the public blocks to the wrapped miner."""
 
     @abstractmethod
     def answer(self, lead: int) -> Iterable[Effect]:
-        """React to a public chain that has grown; `lead` is the one from before."""
+        """Return the effects in response to a new public block. `lead` is the attacker's lead before that block."""
 
     def own_turn(self) -> Iterable[Effect]:
-        """React to a block that the miner inside may have found."""
+        """Return the effects in response to a block that the wrapped miner may just have found."""
         return ()
 
     def _hear(self) -> Iterable[Effect]:
@@ -85,7 +86,7 @@ class SecretMiner(Byzantine, ABC):
         return [effect for words in unheard for effect in super(SecretMiner, self).receive(*words, self.now_ns)]
 
     def publish(self, count: int) -> Iterator[Effect]:
-        """Let others have the lowest secret blocks."""
+        """Send the lowest `count` secret blocks to the other miners."""
         for _ in range(min(count, len(self.secret))):
             words = self.secret.popleft()
             self.public = max(self.public, _height(words.message))
@@ -130,10 +131,11 @@ class PrivateAttack(SecretMiner):
         super().__init__(part)
         self._confirmations: int = getattr(part.seat.parameters, "confirmations", 6)
         self._since = 0
-        """The height at which its branch leaves the public one."""
+        """The height at which the secret branch forks from the public chain."""
 
     def surrenders(self) -> bool:
-        """Give up once further behind than others wait for; then a new attempt begins."""
+        """Abandon the secret branch and return True if it lags by more than `confirmations` blocks, or the attack is
+        inactive."""
         if self.active and -self.lead <= self._confirmations:
             return False
         self.secret.clear()
@@ -144,13 +146,13 @@ class PrivateAttack(SecretMiner):
         return self.own_turn()
 
     def own_turn(self) -> Iterable[Effect]:
-        """Publish once others think that their branch is final and it is not."""
+        """Publish the secret branch once the public branch has enough confirmations and the secret one is longer."""
         if self.secret and self.public - self._since >= self._confirmations and self.lead > 0:
             yield from self.publish(len(self.secret))
             self._since = self.public
 
 
 def _height(message: Message) -> int:
-    """The height of the block that a message brings; 0 if it brings none."""
+    """Return the height of the block that `message` proposes, or 0 if it proposes none."""
     block: Block | None = message.proposes()
     return 0 if block is None else block.height

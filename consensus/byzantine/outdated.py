@@ -1,4 +1,4 @@
-"""Adversaries with a long memory: as leaders they show proofs that were good once, in a view that needs newer ones."""
+"""Adversaries that, as leaders, justify a proposal with a valid but outdated certificate."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from quorbit.consensus.types import View
 
 
 class OldCertificate(ForkBelowLocks):
-    """A fork that hides nothing: it stands on an old certificate, beside all that proves that this view may begin."""
+    """An adversary that forks from an old certificate, but attaches the genuine proofs that its view may begin."""
 
     name = "old_certificate"
     does = "proposes on the last block that is final for it, with that block's certificate and the view's other proofs"
@@ -31,7 +31,8 @@ class OldCertificate(ForkBelowLocks):
 
 
 class OldTimeout(Fork):
-    """A leader that goes back to a view given up before, and proposes what its next leader could have proposed."""
+    """An adversary that reuses an old timeout certificate, and proposes what the leader after that timeout
+    could have."""
 
     name = "old_timeout"
     does = "proposes by an old timeout certificate: the block reported there, or a new one on the certificate reported"
@@ -59,7 +60,7 @@ class OldTimeout(Fork):
         return self.tell_all(words, rewritten(message, **changes))
 
     def _before(self, view: View) -> TimeoutCertificate | None:
-        """The newest timeout certificate that is too old to let this view begin, if it knows one."""
+        """Return the newest known timeout certificate that is too old to start `view`, or None."""
         old = [each for each in self._timeouts if each < view - 1]
         return self._timeouts[max(old)] if old else None
 

@@ -1,7 +1,7 @@
-"""Adversaries that prove too little: with certificates that are weak or stale, or by proposing out of turn.
+"""Adversaries that send insufficient proofs: weak or stale certificates, or proposals out of turn.
 
-None of them knows a protocol. They find certificates by their type, wherever a message has them, and leave it to the
-honest replica inside to speak the protocol.
+None of them knows a protocol. They find certificates by type, anywhere in a message, and leave the protocol's logic to
+the wrapped replica.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ from quorbit.consensus.types import Committee, ReplicaId, View
 
 
 class WeakCertificates(Byzantine):
-    """Makes certificates of f+1 votes, and names signers again until there seem to be enough.
+    """An adversary that builds certificates from f+1 votes, and repeats a signer until they look like a quorum.
 
-    It counts to f+1 all the time, whatever its window: only what it adds to its certificates has one.
+    The wrapped replica uses a quorum of f+1 throughout the run; only the padding is limited to the fault's window.
     """
 
     name = "weak_certificate"
@@ -51,7 +51,8 @@ class WeakCertificates(Byzantine):
 
 
 class StaleCertificates(Byzantine):
-    """Hides what it knows: where others show their newest certificate, it shows its oldest."""
+    """An adversary that broadcasts its oldest certificate of each phase where an honest replica would send
+    its newest."""
 
     name = "stale_certificate"
     does = "proves its progress by the oldest certificates that it has, except in proposals"
@@ -64,7 +65,7 @@ class StaleCertificates(Byzantine):
 
     def say(self, words: Send | Broadcast) -> Iterable[Effect]:
         if isinstance(words, Send) or words.message.proposes() is not None:
-            # What it answers is true: whoever is helped would otherwise be helped for ever.
+            # Direct replies stay truthful; otherwise peers would try to help this replica catch up for ever.
             return (words,)
         stale = with_certificates(words.message, self._stale, keep_lists=False)
         if stale is words.message:
@@ -78,7 +79,7 @@ class StaleCertificates(Byzantine):
 
 
 class OutOfTurn(Byzantine):
-    """Proposes in views that another replica leads."""
+    """An adversary that proposes in views that another replica leads."""
 
     name = "out_of_turn"
     does = "also leads the view after each of its own, whose leader is another"
@@ -100,7 +101,7 @@ class OutOfTurn(Byzantine):
 
         greedy = replace(seat, leaders=leaders, elect=None if seat.elect is None else elect)
         self._elected = set[View]()
-        """Views that others let it lead although it is not its turn."""
+        """The views for which this replica was legitimately elected among recent voters."""
         super().__init__(part._replace(seat=greedy))
         self._leaders = seat.leaders
 
@@ -115,10 +116,10 @@ class OutOfTurn(Byzantine):
 def with_certificates(
     message: Message, change: Callable[[Certificate], Certificate], keep_lists: bool = True
 ) -> Message:
-    """The message with other certificates in it, not signed yet; the same message if nothing changes.
+    """Return an unsigned copy of `message` with `change` applied to each certificate; `message` itself if none changes.
 
-    Messages inside are left as they are, because others have signed them. Without `keep_lists`, lists of what carries
-    certificates are emptied.
+    Nested messages are left alone, because others have signed them. If `keep_lists` is False, tuples of structs are
+    emptied.
     """
     changes = _changes(message, change, keep_lists)
     return rewritten(message, **changes) if changes else message

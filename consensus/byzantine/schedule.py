@@ -1,14 +1,14 @@
 """Twins schedules: Bano et al., "Twins: BFT systems made robust", OPODIS 2021 (arXiv 2004.10617), sections 4 and 5.
 
 One replica exists in two copies with one key. A schedule gives every round a leader and a partition of the n+1 nodes:
-nodes 0 to n-1 are the replicas, node n is the second copy. After its last round everybody hears everybody and leaders
-take turns.
+nodes 0 to n-1 are the replicas, node n is the second copy. After the last round there is no partition, and leaders
+rotate round robin.
 
-The round of a message is the turn of leading that it belongs to (`Replica.turn`); if it does not say, the one that its
-receiver is in or, if a copy says it, the copy. The last votes that go from all to all belong to the round after that:
-otherwise whoever hears a proposal would hear all votes on it too, and nobody would ever know a certificate that others
-lack. Blocks can be had from everybody: a partition hides what is said, not what is known by name. It is lifted, at the
-latest, `round_ns` times the round's number after the start, as nobody may be left to end a round that it cut in pieces.
+A message's round is the leader's turn to which it belongs (`Replica.turn`). A message without a view gets its
+receiver's current round or, if a twin copy sends it, that copy's. All-to-all votes of the final phase count in the next
+round. Otherwise every node that receives a proposal would also receive all votes on it, and no node would ever have a
+certificate that others lack. Block fetches cross all partitions. The partition of round r ends at time r · `round_ns`
+at the latest, because no side of it may be able to finish the round.
 """
 
 from __future__ import annotations
@@ -26,26 +26,26 @@ TIMEOUTS_PER_VIEW = 2
 """Number of view timeouts that a round is given for each of its views."""
 
 Partition = tuple[tuple[int, ...], ...]
-"""The groups of nodes that hear each other."""
+"""A partition of the nodes into groups; messages pass only within a group."""
 
 
 class Schedule(msgspec.Struct, frozen=True):
     """The leader and the partition of every round; the first round is number 1.
 
-    Where views outlast blocks, a view's leader is the one of the round of its first block.
+    If one view can commit many blocks, as in PBFT, a view's leader is that of the round of its first block.
     """
 
     leaders: tuple[int, ...]
     partitions: tuple[Partition, ...]
-    """The groups of each round; as many as leaders."""
+    """The partition of each round; one per entry of `leaders`."""
     round_ns: int
     votes_reach: tuple[Partition, ...] = ()
-    """For each round the groups of nodes that hear each other's votes, where they are not those of `partitions`. The
-    first group hears all votes."""
+    """For each round, a separate partition for votes; if empty, `partitions` applies. The first group receives all
+    votes."""
 
 
 class Rounds:
-    """A schedule, by the rules of one protocol and for one committee."""
+    """A Twins schedule applied to one protocol and committee: it maps views and messages to rounds."""
 
     def __init__(self, schedule: Schedule, protocol: type[Replica], committee: Committee) -> None:
         self._schedule = schedule
@@ -55,20 +55,20 @@ class Rounds:
         self._last_phase = None if isinstance(protocol.facts.shape, Chained) else protocol.facts.final_phase
 
     def leader(self, committee: Committee, view: View) -> ReplicaId:
-        """The `Leaders` of this schedule."""
+        """Return the scheduled leader of `view`, or the round-robin leader after the schedule ends."""
         number, leaders = self.place(view, 1), self._schedule.leaders
         if 1 <= number <= len(leaders):
             return ReplicaId(leaders[number - 1])
         return self._facts.leaders()(committee, view)
 
     def place(self, view: int, height: int) -> int:
-        """The round of a place in the protocol."""
+        """Return the schedule's round for a view and a height."""
         number = self._turn(self._committee, view, height)
         assert number is not None, "a view and a height are a place in any protocol"
         return number
 
     def round_of(self, message: Message) -> int | None:
-        """The round that a message says it belongs to; None if it does not say."""
+        """Return the round to which `message` belongs, or None if its fields do not determine one."""
         if type(message) is Vote:
             number = self._turn(self._committee, message.view, message.height)
             return number + 1 if number is not None and message.phase == self._last_phase else number
@@ -79,7 +79,7 @@ class Rounds:
         return None if view is None else self._turn(self._committee, view, height)
 
     def passes(self, number: int, speaker: int, listener: int, message: Message, now_ns: int) -> bool:
-        """True if a message of a round gets from one node to another."""
+        """Return True if the partition of round `number` lets `message` pass between the two nodes at `now_ns`."""
         partitions, votes_reach = self._schedule.partitions, self._schedule.votes_reach
         if not 1 <= number <= len(partitions) or now_ns >= number * self._schedule.round_ns:
             return True
@@ -92,7 +92,7 @@ class Rounds:
 
 
 class Standpoint:
-    """The round that one node is in, as its own facts tell, and so the nodes that it hears."""
+    """One node's current round, tracked from its facts, and the partition that follows for its messages."""
 
     def __init__(self, rounds: Rounds, node: int) -> None:
         self.node = node
@@ -100,18 +100,18 @@ class Standpoint:
         self._view = self._final = 0
 
     def note(self, effect: Effect) -> None:
-        """Move on with the node, if this is a fact that says so."""
+        """Update the node's view or final height if `effect` is an `Entered` or `Committed` fact."""
         if type(effect) is Entered:
             self._view = effect.view
         elif type(effect) is Committed:
             self._final = effect.block.height
 
     def hears(self, other: int, message: Message, now_ns: int) -> bool:
-        """True if a message of another node reaches this one."""
+        """Return True if `message` from the node `other` reaches this node."""
         return self._passes(other, self.node, message, now_ns)
 
     def reaches(self, other: int, message: Message, now_ns: int) -> bool:
-        """True if a message of this node reaches another one."""
+        """Return True if `message` from this node reaches the node `other`."""
         return self._passes(self.node, other, message, now_ns)
 
     def _passes(self, speaker: int, listener: int, message: Message, now_ns: int) -> bool:
@@ -124,7 +124,10 @@ class Standpoint:
 
 
 class Listener:
-    """An honest replica that does not hear those from whom it is apart. What a copy says to it, it may hear."""
+    """A wrapper that drops an honest replica's incoming messages from across the partition.
+
+    The twin's messages always pass, because its copies filter them when sending.
+    """
 
     def __init__(self, honest: StateMachine, standpoint: Standpoint, twin: ReplicaId) -> None:
         self._honest = honest

@@ -1,4 +1,4 @@
-"""Split in two: one replica in two correct copies with one key, each of which talks to a part of the others.
+"""The `twins` adversary: two honest copies of a replica share one key, and each talks to a subset of the peers.
 
 Bano et al., "Twins: BFT systems made robust", OPODIS 2021: two copies equivocate, vote twice and forget each other's
 locks without a line of attacking code.
@@ -22,7 +22,7 @@ FIRST, SECOND = 0, 1
 
 
 def all_but_last(payloads: Payloads) -> Payloads:
-    """The transactions of the second copy: one less, so that on one parent the copies make two different blocks."""
+    """Wrap `payloads` to omit the last transaction, so that the second copy's block differs from the first copy's."""
 
     def fewer(now_ns: int, max_bytes: int, parent: Block) -> AnyPayload:
         found = payloads(now_ns, max_bytes, parent)
@@ -36,7 +36,8 @@ def all_but_last(payloads: Payloads) -> Payloads:
 
 
 class Twins(Byzantine):
-    """Two correct copies with one key. Outside the adversary's window only the first one speaks."""
+    """An adversary that runs two honest copies of a replica with one key. Outside the fault's window only the first
+    sends."""
 
     name = "twins"
     does = (
@@ -49,23 +50,23 @@ class Twins(Byzantine):
         super().__init__(part)
         self.second = part.make(replace(part.seat, payloads=all_but_last(part.seat.payloads)))
         self._own: deque[tuple[bool, bool]] = deque()
-        """Two flags for each message on its way back from the host: if the first copy hears it, and if the second
+        """For each pending message to this replica itself, whether the first copy receives it and whether the second
         does."""
 
     def hears(self, copy: int, sender: ReplicaId, message: Message) -> bool:
-        """True if a message of another replica reaches this copy."""
+        """Return True if `message` from the replica `sender` is delivered to `copy` (`FIRST` or `SECOND`)."""
         return not self.active or (copy == SECOND) == (sender in self.victims)
 
     def reaches(self, copy: int, to: ReplicaId, message: Message) -> bool:
-        """True if a message of this copy reaches another replica."""
+        """Return True if `message` from `copy` (`FIRST` or `SECOND`) is sent to the replica `to`."""
         return (copy == SECOND) == (self.active and to in self.victims)
 
     def overhears(self, copy: int, message: Message) -> bool:
-        """True if the other copy also hears the messages that a copy sends to itself or to all."""
+        """Return True if the other copy also receives `message`, which `copy` sends to itself or broadcasts."""
         return False
 
     def note(self, copy: int, effect: Effect) -> None:
-        """Take note of an effect that a copy has asked for."""
+        """Observe an effect of `copy`. Subclasses override this to track each copy's round."""
 
     def start(self, recovered: Recovered, now_ns: int) -> Sequence[Effect]:
         self.now_ns = now_ns
@@ -101,7 +102,8 @@ class Twins(Byzantine):
         return said
 
     def _other(self, effects: Sequence[Effect]) -> list[Effect]:
-        """Carry on the effects of the second copy, whose promises and facts are dropped."""
+        """Translate the second copy's effects: route its messages, prefix its timers, and drop its `Persist`s and
+        facts."""
         said: list[Effect] = []
         for effect in effects:
             self.note(SECOND, effect)
@@ -130,7 +132,8 @@ class Twins(Byzantine):
 
 
 class ScheduledTwins(Twins):
-    """Both copies hear, and are heard by, whoever is in their group of the schedule's round; also each other."""
+    """Twins whose copies exchange messages with the nodes on their side of each round's partition, including each
+    other."""
 
     def __init__(self, part: Part) -> None:
         super().__init__(part)
@@ -144,7 +147,7 @@ class ScheduledTwins(Twins):
         return self._standpoints[copy].reaches(to, message, self.now_ns)
 
     def overhears(self, copy: int, message: Message) -> bool:
-        """True if both are in one group. They stand side by side, so this takes no time."""
+        """Return True if both copies are on the same side of the partition. Messages between them take no time."""
         return self._standpoints[copy].reaches(self._standpoints[1 - copy].node, message, self.now_ns)
 
     def note(self, copy: int, effect: Effect) -> None:

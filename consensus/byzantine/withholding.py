@@ -1,4 +1,4 @@
-"""Adversaries that say nothing false, but not everything, not to everybody, or not in time."""
+"""Adversaries that send only valid messages, but omit some of them, skip some recipients, or send late."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from quorbit.consensus.effects import Broadcast, Effect, Send
 from quorbit.consensus.messages import QuorumCertificate, Vote
 
 JUST_UNDER = 0.9
-"""The share of a view's timeout by which a slow replica is late."""
+"""The default delay of a `slow` replica, as a fraction of the view timeout."""
 
 
 class Silent(Byzantine):
@@ -42,8 +42,10 @@ class WithholdBlock(Byzantine):
 
 
 class WithholdCommit(Byzantine):
-    """Gives only one victim the votes that make a block final, so that it may decide alone: go-f3's withhold-commit
-    attack."""
+    """An adversary that sends its final-phase votes to only one victim, so that the victim may decide alone.
+
+    This is go-f3's withhold-commit attack.
+    """
 
     name = "withhold_commit"
     does = "lets only the victims (the next replica) have the votes and certificates that make a block final"

@@ -1,7 +1,7 @@
-"""The base of all adversaries: a wrapper around a replica that edits the effects it asks for.
+"""The base of all adversaries: a wrapper around a replica that edits the replica's effects.
 
-The replica inside is the honest one and knows nothing of it. The facts that a Byzantine replica states count for
-nothing and are dropped: only what it sends, to whom and when, can be seen by others.
+The wrapped replica runs the honest code and is unaware of the wrapper. A Byzantine replica's facts cannot be trusted
+and are dropped; only its messages, their recipients and their timing are observable.
 """
 
 from __future__ import annotations
@@ -21,34 +21,34 @@ from quorbit.consensus.types import ReplicaId
 
 
 class Adversary(msgspec.Struct, frozen=True, kw_only=True):
-    """A misbehaviour of some replicas during one window of time, or several. Times are in ns."""
+    """The configuration of one Byzantine fault: a behaviour, its replicas, and its time windows in ns."""
 
     number: int
-    """The number that tells the adversaries of a run apart."""
+    """The fault's number, unique within a run."""
     behaviour: str
     replicas: tuple[int, ...]
     begin_ns: int
     end_ns: int | None
     again_ns: tuple[tuple[int, int | None], ...] = ()
-    """The later windows in which it misbehaves again, each with its begin and its end."""
+    """Further (begin, end) windows in which the fault is active."""
     victims: tuple[int, ...] | None = None
-    """The replicas it is aimed at, or the clients, numbered after the replicas; None leaves that to the behaviour."""
+    """The targeted replicas, or clients (numbered after the replicas); None selects the behaviour's default."""
     delay_ns: int | None = None
-    """The time by which it is late, or ahead; None leaves that to the behaviour."""
+    """The behaviour's delay, clock offset or period; None selects its default."""
     schedule: Schedule | None = None
     """The leaders and partitions of each round, for twins that follow a schedule."""
     habits: tuple[str, ...] = ()
-    """The habits of one that assembles, as texts; without any it draws its own."""
+    """The attacks of an `assembler`, as texts for `Habit.read`; if empty, it draws them at random."""
 
     def active(self, now_ns: int) -> bool:
-        """True while it misbehaves."""
+        """Return True if `now_ns` lies within one of the fault's windows."""
         if self.begin_ns <= now_ns and (self.end_ns is None or now_ns < self.end_ns):
             return True
         return any(begin <= now_ns and (end is None or now_ns < end) for begin, end in self.again_ns)
 
 
 class Part(NamedTuple):
-    """Everything that one corrupted replica is made of."""
+    """The arguments with which a `Byzantine` wrapper is created."""
 
     seat: Seat
     protocol: type[Replica]
@@ -56,32 +56,33 @@ class Part(NamedTuple):
     misbehaviours: Counter[int]
     """The number of misbehaviours so far, by the adversary's number."""
     make: Callable[[Seat], StateMachine]
-    """Makes the replica that is to be corrupted."""
+    """The factory of the replica to wrap."""
     outermost: bool = True
-    """True if nobody wraps this one in turn: then it lets no facts out."""
+    """True if no other wrapper surrounds this one; it then drops the replica's facts."""
     rounds: Rounds | None = None
     """The adversary's schedule, if it has one."""
 
 
 class Byzantine:
-    """Base of all adversaries: passes everything on. A behaviour overrides `say`, or an event."""
+    """The base of all adversaries, which changes no message. A behaviour overrides `say` or an event handler."""
 
     name: ClassVar[str]
     does: ClassVar[str]
     """The misbehaviour, as a sentence without its subject."""
     suits: ClassVar[Literal["all", "leaders", "mining"]] = "all"
-    """The protocols in which it has a meaning."""
+    """The protocols to which the behaviour applies: all, leader-based ones, or mining."""
     drawn_alone: ClassVar[bool] = False
-    """True if fuzzing draws it with dice of its own: campaigns from before it was there repeat what they drew."""
+    """True if the fuzzer draws this behaviour from a separate random stream, so that older campaigns stay
+    repeatable."""
     only_aimed: ClassVar[bool] = False
-    """True if fuzzing has it in aimed schedules alone, for the same reason."""
+    """True if the fuzzer uses this behaviour only in targeted schedules, so that older campaigns stay repeatable."""
     aims_at: ClassVar[Literal["replicas", "clients"]] = "replicas"
-    """What its victims are. Whoever is aimed at clients must be told at which."""
+    """The kind of its victims. A behaviour that targets clients has no default victims."""
     groups_apart: ClassVar[bool] = True
-    """True if it misbehaves in each group (`consensus/groups.py`) as in a committee; then what is said there is left as
-    it is here. False if that is the whole replica's affair."""
+    """True if the behaviour wraps the replica separately in each group (`consensus/groups.py`); the outer wrapper then
+    leaves group messages unchanged. False if it applies to the replica as a whole."""
     takes: ClassVar[tuple[str, ...]] = ()
-    """The keys of its own that a scenario may give."""
+    """The behaviour-specific keys that a scenario may set."""
 
     def __init__(self, part: Part) -> None:
         self.inner = part.make(part.seat)
@@ -96,29 +97,29 @@ class Byzantine:
 
     @property
     def active(self) -> bool:
-        """True while it misbehaves."""
+        """True while the current time is within one of the fault's windows."""
         return self._adversary.active(self.now_ns)
 
     @property
     def victims(self) -> frozenset[int]:
-        """The replicas it is aimed at: as the scenario says, or every second one of the others."""
+        """The targeted replicas: those that the scenario names, or by default every second other replica."""
         chosen = self._adversary.victims
         others = [i for i in range(self.n) if i != self.me]
         return frozenset(others[::2] if chosen is None else chosen)
 
     @property
     def patience_ns(self) -> int:
-        """The time after which others give a view up, or Δ where there are no views."""
+        """The honest replicas' view timeout, or Δ if the protocol has no views."""
         seat = self._part.seat
         if seat.timeout_ns is not None:
             return seat.timeout_ns
         return round(seat.delta_ns * (self._part.protocol.facts.timeout_deltas or 1))
 
     def misbehaved(self) -> None:
-        """Count one thing done that an honest replica would not have done."""
+        """Count one deviation from the honest protocol."""
         self._part.misbehaviours[self._adversary.number] += 1
 
-    # What the host drives
+    # Events from the host
 
     def start(self, recovered: Recovered, now_ns: int) -> Sequence[Effect]:
         self.now_ns = now_ns
@@ -134,10 +135,10 @@ class Byzantine:
             return self._waiting.pop(timer)
         return self.edit(self.inner.fire(timer, now_ns))
 
-    # What a behaviour edits with
+    # Hooks and helpers for behaviours
 
     def edit(self, effects: Sequence[Effect]) -> Sequence[Effect]:
-        """Turn the effects that the replica inside asks for into those that the host carries out."""
+        """Convert the wrapped replica's effects into those that the host carries out."""
         if not effects:
             return NOTHING
         kept: list[Effect] = []
@@ -150,17 +151,18 @@ class Byzantine:
         return kept
 
     def say(self, words: Send | Broadcast) -> Iterable[Effect]:
-        """Turn a message that the replica inside wants to send into other effects, while this misbehaves."""
+        """Return the effects that replace one outgoing message of the wrapped replica. Called only while the fault is
+        active."""
         return (words,)
 
     def hearers(self, words: Send | Broadcast) -> list[ReplicaId]:
-        """The replicas that a message is meant for, oneself included."""
+        """Return the intended recipients of a `Send` or `Broadcast`, which may include this replica."""
         if isinstance(words, Send):
             return [words.to]
         return [ReplicaId(i) for i in range(self.n)] if words.to is None else [*words.to]
 
     def only_to(self, words: Send | Broadcast, chosen: Callable[[ReplicaId], bool]) -> Iterator[Effect]:
-        """Send the same message, but only to those chosen, and to oneself."""
+        """Send an outgoing message only to this replica and the recipients for which `chosen` is true."""
         for to in self.hearers(words):
             if to == self.me or chosen(to):
                 yield Send(to, words.message)
@@ -168,19 +170,19 @@ class Byzantine:
                 self.misbehaved()
 
     def tell_all(self, words: Send | Broadcast, message: Message) -> Iterator[Effect]:
-        """Send another message to the same hearers."""
+        """Send `message` in place of an outgoing message, to the same recipients."""
         self.misbehaved()
         yield Send(words.to, message) if isinstance(words, Send) else Broadcast(message, words.to)
 
     def tell_others(self, words: Send | Broadcast, message: Message) -> Iterator[Effect]:
-        """Send another message to the same hearers but oneself."""
+        """Send `message` to the recipients of an outgoing message, except this replica."""
         for to in self.hearers(words):
             if to != self.me:
                 self.misbehaved()
                 yield Send(to, message)
 
     def later(self, delay_ns: int, effects: list[Effect]) -> SetTimer:
-        """A timer that brings these effects after a while."""
+        """Return a `SetTimer` whose expiry releases `effects` after `delay_ns`."""
         self._timers_set += 1
         timer = f"{self._timer}{self._timers_set}"
         self._waiting[timer] = effects
@@ -188,11 +190,11 @@ class Byzantine:
 
 
 def rewritten(message: Message, **changes: object) -> Message:
-    """A copy of a message with other fields, not signed yet."""
+    """Return an unsigned copy of `message` with the fields in `changes` replaced."""
     return msgspec.structs.replace(message, signature=b"", **changes)
 
 
 def proposed_block(message: Message) -> Block | None:
-    """The block that a message proposes and that can be exchanged for another one."""
+    """Return the block that `message` proposes, if it is in a replaceable field called `block`; otherwise None."""
     block = message.proposes()
     return block if block is not None and "block" in message.__struct_fields__ else None
