@@ -36,7 +36,7 @@ MISSING_LIMIT = 1024
 ORPHAN_LIMIT = 16 * MISSING_LIMIT
 """Limit on the number of blocks kept without their parents. A longer gap is fetched in parts, lowest first: the evicted
 higher blocks are fetched again when a message next refers to them."""
-MADE_ROOM = 16
+EVICTION_DIVISOR = 16
 """A full table evicts 1 in this many entries at once, because choosing them requires a scan of the whole table."""
 
 _FETCH = "fetch"
@@ -79,16 +79,16 @@ class _FetchState:
     """The time at which the fetch timer fires."""
 
 
-def _to_drop(room: Mapping[BlockId, _Missing]) -> list[BlockId]:
+def _choose_evictions(table: Mapping[BlockId, _Missing]) -> list[BlockId]:
     """Choose the ids to evict from a full table of missing or orphan blocks.
 
     Each entry is ranked by the one of its referrers that has the fewest entries in the table, and the highest counts
     are evicted, oldest first. So invented ids go before a block that an honest replica needs, even if attackers
     collude.
     """
-    load = Counter(replica for each in room.values() for replica in each.named_by)
-    lightest = {name: min(load[replica] for replica in each.named_by) for name, each in room.items()}
-    return sorted(lightest, key=lightest.__getitem__, reverse=True)[: len(room) // MADE_ROOM]
+    load = Counter(replica for each in table.values() for replica in each.named_by)
+    lightest = {name: min(load[replica] for replica in each.named_by) for name, each in table.items()}
+    return sorted(lightest, key=lightest.__getitem__, reverse=True)[: len(table) // EVICTION_DIVISOR]
 
 
 def blocks_in(recovered: Recovered) -> list[Block]:
@@ -201,7 +201,7 @@ class ChainReplica(Replica):
             if not self._missing or due_ns < self._fetching.timer_ns:
                 self._set_fetch_timer(due_ns)
             if len(self._missing) >= MISSING_LIMIT:
-                for name in _to_drop(self._missing):
+                for name in _choose_evictions(self._missing):
                     self._forget_missing(name)
             missing = self._missing[block_id] = _Missing({source: height}, Request(self._seat, source, due_ns))
         elif source not in missing.named_by:
@@ -331,7 +331,7 @@ class ChainReplica(Replica):
 
     def _drop_orphans(self) -> None:
         """Evict orphan blocks when their table is full. A chain's highest blocks arrived first, so they go first."""
-        for name in _to_drop(self._orphans):
+        for name in _choose_evictions(self._orphans):
             orphan = self._orphans.get(name)
             if orphan is None or orphan.parent is None:  # already evicted with an ancestor
                 continue

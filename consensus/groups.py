@@ -36,7 +36,7 @@ from quorbit.consensus.types import Committee, ReplicaId
 Inner = TypeVar("Inner", bound=Message)
 """The messages of the protocol that a group runs."""
 
-GROUPS = "group/"
+GROUP_PREFIX = "group/"
 """The prefix of the timer names and persisted keys of all groups."""
 
 
@@ -100,7 +100,7 @@ class Group:
         """
         self.members = tuple(members)
         self._name = name
-        self._prefix = f"{GROUPS}{name.hex()}/"
+        self._prefix = f"{GROUP_PREFIX}{name.hex()}/"
         self._within = within
         facts = protocol.facts_with(seat.parameters)
         if isinstance(facts.shape, Dag | Lottery):
@@ -121,7 +121,7 @@ class Group:
     def start(self, recovered: Recovered, now_ns: int) -> list[Effect]:
         """Start or restart the group's protocol. `recovered` is all of the replica's persisted state, not only the
         group's."""
-        return self._outside(self.replica.start(dict(self._own(recovered)), now_ns))
+        return self._translate_effects(self.replica.start(dict(self._own_state(recovered)), now_ns))
 
     def receive(self, sender: ReplicaId, within: Within[Any], now_ns: int) -> list[Effect]:
         """Pass a wrapped message to the group's protocol and return its effects. `sender` is a global replica
@@ -132,21 +132,21 @@ class Group:
         if not known or within.signers != tuple(self.members[signer] for signer in signers):
             return [Rejected(sender, Reason.MALFORMED)]
         signed = msgspec.structs.replace(message, signature=within.signature)
-        return self._outside(self.replica.receive(ReplicaId(self.members.index(sender)), signed, now_ns))
+        return self._translate_effects(self.replica.receive(ReplicaId(self.members.index(sender)), signed, now_ns))
 
     def fire(self, timer: str, now_ns: int) -> list[Effect]:
         """Fire the group's timer with the prefixed name `timer`. Returns no effects if the timer is not this
         group's."""
         if not timer.startswith(self._prefix):
             return []
-        return self._outside(self.replica.fire(timer.removeprefix(self._prefix), now_ns))
+        return self._translate_effects(self.replica.fire(timer.removeprefix(self._prefix), now_ns))
 
     # Translating the inner replica's effects into those of the outer replica
 
-    def _outside(self, effects: Sequence[Effect]) -> list[Effect]:
-        return [outside for effect in effects if (outside := self._translated(effect)) is not None]
+    def _translate_effects(self, effects: Sequence[Effect]) -> list[Effect]:
+        return [outside for effect in effects if (outside := self._translate_effect(effect)) is not None]
 
-    def _translated(self, effect: Effect) -> Effect | None:
+    def _translate_effect(self, effect: Effect) -> Effect | None:
         match effect:
             case Send():
                 return Send(self.members[effect.to], self._wrapped(effect.message), effect.second_copy)
@@ -158,7 +158,7 @@ class Group:
             case CancelTimer():
                 return CancelTimer(self._prefix + effect.timer)
             case Persist():
-                return Persist(self._prefix + _written(effect.key), effect.value)
+                return Persist(self._prefix + _encode_key(effect.key), effect.value)
             case Rejected():
                 return Rejected(self.members[effect.sender], effect.reason)
             case Committed():
@@ -169,17 +169,17 @@ class Group:
         signers = tuple(self.members[signer] for signer, _, _ in message.evidence())
         return self._within(message, signers)
 
-    def _own(self, recovered: Recovered) -> Iterator[tuple[str | bytes, Any]]:
+    def _own_state(self, recovered: Recovered) -> Iterator[tuple[str | bytes, Any]]:
         for key, value in recovered.items():
             if isinstance(key, str) and key.startswith(self._prefix):
-                yield _read(key.removeprefix(self._prefix)), value
+                yield _decode_key(key.removeprefix(self._prefix)), value
 
 
-def _written(key: str | bytes) -> str:
+def _encode_key(key: str | bytes) -> str:
     """Encode a persisted key as text. A key left as bytes would be mistaken for a block id of the outer replica."""
     return f"text/{key}" if isinstance(key, str) else f"bytes/{key.hex()}"
 
 
-def _read(key: str) -> str | bytes:
+def _decode_key(key: str) -> str | bytes:
     kind, _, text = key.partition("/")
     return text if kind == "text" else bytes.fromhex(text)

@@ -32,7 +32,7 @@ Elect = Callable[[Block, tuple[ReplicaId, ...], Iterable[Block]], ReplicaId]
 `voters` are the signers of the certificate that the block carries. `ancestors` are the block's, newest first.
 """
 
-_REMEMBERED = 64
+_CACHE_SIZE = 64
 """Size of the cache of elected leaders. It can be small, because all replicas of a process ask about the same
 blocks."""
 
@@ -40,12 +40,12 @@ blocks."""
 @lru_cache(maxsize=4)
 def among_recent_voters(committee: Committee, first: int = 0) -> Elect:
     """Return the election rule for `committee`. `first` offsets the random seed, as it offsets round-robin leaders."""
-    known: BoundedDict[tuple[BlockId, tuple[ReplicaId, ...]], ReplicaId] = BoundedDict(_REMEMBERED)
+    known: BoundedDict[tuple[BlockId, tuple[ReplicaId, ...]], ReplicaId] = BoundedDict(_CACHE_SIZE)
 
     def elect(block: Block, voters: tuple[ReplicaId, ...], ancestors: Iterable[Block]) -> ReplicaId:
         leader = known.get((block.id, voters))
         if leader is None:
-            led = _last(committee, (each.proposer for each in chain((block,), ancestors)))
+            led = _recent_proposers(committee, (each.proposer for each in chain((block,), ancestors)))
             # With a quorum smaller than is safe, there may be no other voters.
             candidates = [voter for voter in voters if voter not in led] or voters
             ends = [*accumulate(committee.votes((each,)) for each in candidates)]
@@ -56,7 +56,7 @@ def among_recent_voters(committee: Committee, first: int = 0) -> Elect:
     return elect
 
 
-def _last(committee: Committee, proposers: Iterable[ReplicaId]) -> set[ReplicaId]:
+def _recent_proposers(committee: Committee, proposers: Iterable[ReplicaId]) -> set[ReplicaId]:
     """Return the first distinct `proposers`, stopping before their votes together would exceed f."""
     found: set[ReplicaId] = set()
     votes = 0

@@ -10,10 +10,10 @@ from quorbit.consensus.messages import QuorumCertificate, Timeout, TimeoutCertif
 from quorbit.consensus.types import BlockId, Height, ReplicaId, View
 
 _Slot = tuple[str, View, Height, BlockId]
-Place = TypeVar("Place")
-Said = TypeVar("Said")
+Slot = TypeVar("Place")
+VoteValue = TypeVar("Said")
 
-OPENED = 1024
+MAX_OPEN_SLOTS = 1024
 """Number of voting slots that one replica may open by voting first. No honest replica stays that far ahead for long."""
 
 
@@ -22,10 +22,10 @@ def may_open(places: Collection[Collection[ReplicaId]], sender: ReplicaId) -> bo
 
     `places` holds the voters of each open slot (a view, for example), in the order in which they voted.
     """
-    return len(places) < OPENED or sum(next(iter(voters), None) == sender for voters in places) < OPENED
+    return len(places) < MAX_OPEN_SLOTS or sum(next(iter(voters), None) == sender for voters in places) < MAX_OPEN_SLOTS
 
 
-class Votes(Generic[Place, Said]):
+class Votes(Generic[Slot, VoteValue]):
     """A generic vote counter. It keeps each replica's first vote in each slot, such as a view, and ignores later ones.
 
     `stakes` gives each replica's voting weight, as in `Committee`; if it is None, each replica has one vote.
@@ -34,11 +34,11 @@ class Votes(Generic[Place, Said]):
     def __init__(self, quorum: int, stakes: Sequence[int] | None = None) -> None:
         self._quorum = quorum
         self._stakes = stakes
-        self._votes: dict[Place, dict[ReplicaId, Said]] = {}
-        self._staked: dict[Place, int] = {}
+        self._votes: dict[Slot, dict[ReplicaId, VoteValue]] = {}
+        self._staked: dict[Slot, int] = {}
         """The stake that has voted in each slot. Empty without stakes, because the number of voters then suffices."""
 
-    def _count(self, sender: ReplicaId, place: Place, said: Said) -> dict[ReplicaId, Said] | None:
+    def _count(self, sender: ReplicaId, place: Slot, said: VoteValue) -> dict[ReplicaId, VoteValue] | None:
         """Record the vote `said` of `sender` in the slot `place`.
 
         Returns the slot's votes, sorted by replica, if this vote completes the quorum; otherwise None.
@@ -57,7 +57,7 @@ class Votes(Generic[Place, Said]):
             now = self._staked[place] = before + self._stakes[sender]
         return dict(sorted(votes.items())) if before < self._quorum <= now else None
 
-    def _keep(self, wanted: Callable[[Place], bool]) -> None:
+    def _keep(self, wanted: Callable[[Slot], bool]) -> None:
         """Drop the votes of every slot for which `wanted` returns False."""
         self._votes = {place: votes for place, votes in self._votes.items() if wanted(place)}
         self._staked = {place: votes for place, votes in self._staked.items() if wanted(place)}

@@ -57,7 +57,7 @@ class Committee:
         if n < 1:
             raise ValueError(f"a committee needs at least one replica, not {n}")
         if planes:
-            weights, by_stake = representing(weights or (1.0,) * n, planes), True
+            weights, by_stake = representative_weights(weights or (1.0,) * n, planes), True
         stakes = tuple(map(int, weights)) if by_stake and weights and len(set(weights)) > 1 else None
         votes = sum(stakes) if stakes else n
         f = 0 if resilience == 2 else (votes - 1) // resilience
@@ -99,7 +99,7 @@ class Committee:
         return votes - self.votes((sender,)) < self.quorum <= votes
 
 
-def representing(weights: tuple[float, ...], planes: Planes) -> tuple[float, ...]:
+def representative_weights(weights: tuple[float, ...], planes: Planes) -> tuple[float, ...]:
     """Return `weights` with zero for every replica except the first of each plane, its representative."""
     first = {plane[0] for plane in planes}
     return tuple(weight if replica in first else 0.0 for replica, weight in enumerate(weights))
@@ -121,11 +121,11 @@ def round_robin(committee: Committee, view: View) -> ReplicaId:
     """
     if committee.stakes is None:
         return ReplicaId(view % committee.n)
-    ends = _ends(committee.stakes)
+    ends = _cumulative_stakes(committee.stakes)
     return ReplicaId(bisect_right(ends, (view * GOLDEN % 2**64) * ends[-1] >> 64))
 
 
 @lru_cache(maxsize=8)
-def _ends(stakes: tuple[int, ...]) -> tuple[int, ...]:
+def _cumulative_stakes(stakes: tuple[int, ...]) -> tuple[int, ...]:
     """Return the cumulative sums of `stakes`."""
     return tuple(accumulate(stakes))

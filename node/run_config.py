@@ -14,7 +14,13 @@ from typing import Any, Final, Literal
 import msgspec
 import numpy as np
 
-from quorbit.consensus.byzantine import Adversary, Rounds, corrupted, corrupted_member, listening
+from quorbit.consensus.byzantine import (
+    Adversary,
+    Rounds,
+    byzantine_member_factory,
+    wrap_in_adversaries,
+    wrap_in_partitions,
+)
 from quorbit.consensus.recent_voters import Elect, among_recent_voters
 from quorbit.consensus.replica import Dag, Payloads, ProtocolFacts, Replica, Seat, StateMachine, honest_member
 from quorbit.consensus.tally import MakeBallots, MakeTally, Tally, brought_one_by_one
@@ -138,11 +144,11 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         # Each adversary wraps the previous one, so the call stack grows with their number.
         sys.setrecursionlimit(max(sys.getrecursionlimit(), _BASE_RECURSION_LIMIT + _FRAMES_PER_ADVERSARY * len(mine)))
         elect = self.elect
-        make = corrupted(protocol, protocol, mine, misbehaviours)
-        member = corrupted_member(mine, misbehaviours) if mine else honest_member
+        make = wrap_in_adversaries(protocol, protocol, mine, misbehaviours)
+        member = byzantine_member_factory(mine, misbehaviours) if mine else honest_member
         scheduled, rounds, leaders = self.scheduled, self.rounds(protocol), self.leaders(protocol)
         if scheduled is not None and rounds is not None and me not in scheduled.replicas:
-            make = listening(make, rounds, ReplicaId(scheduled.replicas[0]))
+            make = wrap_in_partitions(make, rounds, ReplicaId(scheduled.replicas[0]))
 
         def spawn() -> StateMachine:
             seat = Seat(

@@ -12,9 +12,9 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from quorbit.consensus.byzantine.assembling import Assembler
+from quorbit.consensus.byzantine.amnesia_and_skew import Amnesia, ClockSkew
 from quorbit.consensus.byzantine.censoring import Censor
-from quorbit.consensus.byzantine.confusion import Amnesia, ClockSkew
+from quorbit.consensus.byzantine.invalid_proofs import OutOfTurn, StaleCertificates, WeakCertificates
 from quorbit.consensus.byzantine.lying import (
     BorrowedCertificate,
     DoubleVote,
@@ -27,11 +27,18 @@ from quorbit.consensus.byzantine.lying import (
     TwoChains,
     WrongSignature,
 )
+from quorbit.consensus.byzantine.message_assembler import Assembler
 from quorbit.consensus.byzantine.mining import PrivateAttack, SelfishMining
-from quorbit.consensus.byzantine.outdated import OldCertificate, OldTimeout
-from quorbit.consensus.byzantine.proving import OutOfTurn, StaleCertificates, WeakCertificates
-from quorbit.consensus.byzantine.schedule import TIMEOUTS_PER_VIEW, Listener, Partition, Rounds, Schedule, Standpoint
-from quorbit.consensus.byzantine.split import ScheduledTwins, Twins, all_but_last
+from quorbit.consensus.byzantine.old_certificates import OldCertificate, OldTimeout
+from quorbit.consensus.byzantine.twins import ScheduledTwins, Twins, all_but_last
+from quorbit.consensus.byzantine.twins_schedule import (
+    TIMEOUTS_PER_VIEW,
+    Partition,
+    PartitionedReplica,
+    Rounds,
+    RoundTracker,
+    Schedule,
+)
 from quorbit.consensus.byzantine.withholding import SendLate, Silent, SilentLeader, WithholdBlock, WithholdCommit
 from quorbit.consensus.byzantine.wrapper import Adversary, Byzantine, Part
 from quorbit.consensus.replica import MakeMember, Replica, Seat, StateMachine
@@ -47,9 +54,9 @@ __all__ = [
     "Rounds",
     "Schedule",
     "all_but_last",
-    "corrupted",
-    "corrupted_member",
-    "listening",
+    "byzantine_member_factory",
+    "wrap_in_adversaries",
+    "wrap_in_partitions",
 ]
 
 BEHAVIOURS: dict[str, type[Byzantine]] = {
@@ -86,7 +93,7 @@ BEHAVIOURS: dict[str, type[Byzantine]] = {
 }
 
 
-def corrupted(
+def wrap_in_adversaries(
     make: Callable[[Seat], StateMachine],
     protocol: type[Replica],
     adversaries: Sequence[Adversary],
@@ -103,7 +110,7 @@ def corrupted(
     return make
 
 
-def corrupted_member(adversaries: Sequence[Adversary], misbehaviours: Counter[int]) -> MakeMember:
+def byzantine_member_factory(adversaries: Sequence[Adversary], misbehaviours: Counter[int]) -> MakeMember:
     """Build the `Seat.member` factory of a Byzantine replica, which applies its `adversaries` inside groups too.
 
     The adversaries' replicas and victims are renumbered for each group.
@@ -120,7 +127,7 @@ def corrupted_member(adversaries: Sequence[Adversary], misbehaviours: Counter[in
             for each in adversaries
             if BEHAVIOURS[each.behaviour].groups_apart
         ]
-        return corrupted(protocol, protocol, inside, misbehaviours, within_group=True)(seat)
+        return wrap_in_adversaries(protocol, protocol, inside, misbehaviours, within_group=True)(seat)
 
     return member
 
@@ -139,10 +146,12 @@ def _wrap(
     return ScheduledTwins(part._replace(rounds=Rounds(adversary.schedule, protocol, seat.committee)))
 
 
-def listening(make: Callable[[Seat], StateMachine], rounds: Rounds, twin: ReplicaId) -> Callable[[Seat], StateMachine]:
+def wrap_in_partitions(
+    make: Callable[[Seat], StateMachine], rounds: Rounds, twin: ReplicaId
+) -> Callable[[Seat], StateMachine]:
     """Wrap the factory `make` so that its honest replicas drop messages that the Twins schedule `rounds` partitions
     off.
 
     Messages from the replica `twin` always pass, because its copies filter what they send.
     """
-    return lambda seat: Listener(make(seat), Standpoint(rounds, seat.me), twin)
+    return lambda seat: PartitionedReplica(make(seat), RoundTracker(rounds, seat.me), twin)

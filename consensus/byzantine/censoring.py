@@ -46,7 +46,7 @@ class Censor(Byzantine):
         # A replica may build a payload several times for one parent; count the censorship once.
         if parent.id != self._last:
             self._last = parent.id
-            self.misbehaved()
+            self.count_deviation()
         others = [span for span in before.lanes if span[0] not in theirs]
         done = [(lane, first + count, 0) for lane, (first, count) in theirs.items()]
         pretended = LanePayload(before.first, before.count, before.size_bytes, tuple(sorted(others + done)))

@@ -16,7 +16,7 @@ from quorbit.consensus.notarizing import Chain, Nullification
 from quorbit.consensus.protocols.monadbft import Reproposal, TipCertificate
 from quorbit.consensus.types import BlockId, Height, ReplicaId, View
 
-REMEMBERED = 64
+CACHE_SIZE = 64
 FORGED = bytes(64)
 INFLATION = 1000
 """How far ahead an inflated view is, in full rotations of the leaders."""
@@ -32,20 +32,20 @@ class Equivocate(Byzantine):
     )
     takes = ("victims",)
 
-    def say(self, words: Send | Broadcast) -> Iterable[Effect]:
-        block = proposed_block(words.message)
+    def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
+        block = proposed_block(outgoing.message)
         if block is None or not block.payload.count:
-            return (words,)
-        other = rewritten(words.message, block=_with_payload(block, block.payload.emptied()))
-        return self._split(words, other)
+            return (outgoing,)
+        other = rewritten(outgoing.message, block=_with_payload(block, block.payload.emptied()))
+        return self._split(outgoing, other)
 
-    def _split(self, words: Send | Broadcast, other: Message) -> Iterator[Effect]:
-        for to in self.hearers(words):
+    def _split(self, outgoing: Send | Broadcast, other: Message) -> Iterator[Effect]:
+        for to in self.recipients(outgoing):
             accomplice = to in self._adversary.replicas
             if accomplice or to not in self.victims:
-                yield Send(to, words.message)
+                yield Send(to, outgoing.message)
             if to != self.me and (accomplice or to in self.victims):
-                self.misbehaved()
+                self.count_deviation()
                 yield Send(to, other)
 
 
@@ -56,36 +56,36 @@ class DoubleVote(Byzantine):
 
     def __init__(self, part: Part) -> None:
         super().__init__(part)
-        self._blocks: BoundedDict[View, list[BlockId]] = BoundedDict(REMEMBERED)
+        self._blocks: BoundedDict[View, list[BlockId]] = BoundedDict(CACHE_SIZE)
         """The blocks proposed in each of the latest views."""
         self._votes: BoundedDict[tuple[str, View, Height], tuple[Send | Broadcast, set[BlockId]]] = BoundedDict(
-            REMEMBERED
+            CACHE_SIZE
         )
         """For each recent (phase, view, height), the effect that sent the first vote, and all blocks voted for."""
 
     def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
         effects = super().receive(sender, message, now_ns)
         self._learn(message)
-        if not self.active or type(message) is not Vote or _place(message) not in self._votes:
+        if not self.active or type(message) is not Vote or _vote_slot(message) not in self._votes:
             return effects
-        words, voted = self._votes[_place(message)]
-        return effects if message.block in voted else (*effects, *self._also(words, voted, message.block))
+        outgoing, voted = self._votes[_vote_slot(message)]
+        return effects if message.block in voted else (*effects, *self._vote_also_for(outgoing, voted, message.block))
 
-    def say(self, words: Send | Broadcast) -> Iterable[Effect]:
-        yield words
-        vote = words.message
+    def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
+        yield outgoing
+        vote = outgoing.message
         self._learn(vote)
-        if not isinstance(vote, Vote) or _place(vote) in self._votes:
+        if not isinstance(vote, Vote) or _vote_slot(vote) in self._votes:
             return
         voted = {vote.block}
-        self._votes.put(_place(vote), (words, voted))
+        self._votes.put(_vote_slot(vote), (outgoing, voted))
         rivals = [block for block in self._blocks.get(vote.view, ()) if block != vote.block]
         for block in rivals or [BlockId(blake2b(vote.block, digest_size=32).digest())]:
-            yield from self._also(words, voted, block)
+            yield from self._vote_also_for(outgoing, voted, block)
 
-    def _also(self, words: Send | Broadcast, voted: set[BlockId], block: BlockId) -> Iterator[Effect]:
+    def _vote_also_for(self, outgoing: Send | Broadcast, voted: set[BlockId], block: BlockId) -> Iterator[Effect]:
         voted.add(block)
-        return self.tell_others(words, rewritten(words.message, block=block))
+        return self.send_to_others(outgoing, rewritten(outgoing.message, block=block))
 
     def _learn(self, message: Message) -> None:
         block = message.proposes()
@@ -96,7 +96,7 @@ class DoubleVote(Byzantine):
                 self._blocks[block.view].append(block.id)
 
 
-def _place(vote: Vote) -> tuple[str, View, Height]:
+def _vote_slot(vote: Vote) -> tuple[str, View, Height]:
     return vote.phase, vote.view, vote.height
 
 
@@ -107,22 +107,24 @@ class Fork(Byzantine):
 
     def __init__(self, part: Part) -> None:
         super().__init__(part)
-        self._blocks: BoundedDict[BlockId, Block] = BoundedDict(REMEMBERED)
-        self._certificates: BoundedDict[BlockId, QuorumCertificate] = BoundedDict(REMEMBERED)
+        self._blocks: BoundedDict[BlockId, Block] = BoundedDict(CACHE_SIZE)
+        self._certificates: BoundedDict[BlockId, QuorumCertificate] = BoundedDict(CACHE_SIZE)
         self._dummy: Nullification | None = None
 
     def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
         self._learn(message)
         return super().receive(sender, message, now_ns)
 
-    def say(self, words: Send | Broadcast) -> Iterable[Effect]:
-        self._learn(words.message)
-        message = _anew(words.message)
+    def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
+        self._learn(outgoing.message)
+        message = _as_fresh_proposal(outgoing.message)
         block = proposed_block(message)
         below = None if block is None else self._below(block)
         if block is None or below is None:
-            return (words,)
-        return self.tell_all(words, rewritten(message, block=self._child(below, block), **self._proofs(message, below)))
+            return (outgoing,)
+        return self.send_instead(
+            outgoing, rewritten(message, block=self._child(below, block), **self._proofs(message, below))
+        )
 
     def _proofs(self, message: Message, below: Block) -> dict[str, object]:
         """Return the replacement fields of `message` that justify proposing on the block `below`."""
@@ -169,7 +171,7 @@ class Fork(Byzantine):
                 self._dummy = certificate
 
 
-def _anew(message: Message) -> Message:
+def _as_fresh_proposal(message: Message) -> Message:
     """Convert a MonadBFT `Reproposal` into a proposal whose block can be replaced; return any other message
     unchanged."""
     if not isinstance(message, Reproposal) or (tip := message.timeout_certificate.tip) is None:
@@ -239,23 +241,23 @@ class Replay(Byzantine):
 
     def __init__(self, part: Part) -> None:
         super().__init__(part)
-        self._said: deque[Message] = deque(maxlen=REMEMBERED)
+        self._said: deque[Message] = deque(maxlen=CACHE_SIZE)
 
-    def say(self, words: Send | Broadcast) -> Iterable[Effect]:
-        yield words
+    def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
+        yield outgoing
         if self._said:
-            yield from self.tell_others(words, self._said[0])
-        self._said.append(words.message)
+            yield from self.send_to_others(outgoing, self._said[0])
+        self._said.append(outgoing.message)
 
 
 class WrongSignature(Byzantine):
     name = "wrong_signature"
     does = "puts a wrong signature on whatever it sends"
 
-    def say(self, words: Send | Broadcast) -> Iterable[Effect]:
-        if self.me in self.hearers(words):
-            yield Send(self.me, words.message)
-        yield from self.tell_others(words, msgspec.structs.replace(words.message, signature=FORGED))
+    def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
+        if self.me in self.recipients(outgoing):
+            yield Send(self.me, outgoing.message)
+        yield from self.send_to_others(outgoing, msgspec.structs.replace(outgoing.message, signature=FORGED))
 
 
 class InflateView(Byzantine):
@@ -263,9 +265,9 @@ class InflateView(Byzantine):
     does = "repeats each message about a view for a view that is far ahead"
     suits = "leaders"
 
-    def say(self, words: Send | Broadcast) -> Iterable[Effect]:
-        yield words
-        yield from _ahead(self, words, [INFLATION * self.n])
+    def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
+        yield outgoing
+        yield from _repeat_in_later_views(self, outgoing, [INFLATION * self.n])
 
 
 class FloodCommittee(Byzantine):
@@ -273,16 +275,16 @@ class FloodCommittee(Byzantine):
     does = f"repeats each message about a view for each of the next {FLOOD} views"
     suits = "leaders"
 
-    def say(self, words: Send | Broadcast) -> Iterable[Effect]:
-        yield words
-        yield from _ahead(self, words, range(1, FLOOD + 1))
+    def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
+        yield outgoing
+        yield from _repeat_in_later_views(self, outgoing, range(1, FLOOD + 1))
 
 
-def _ahead(adversary: Byzantine, words: Send | Broadcast, ahead: Iterable[int]) -> Iterator[Effect]:
-    view = getattr(words.message, "view", None)
+def _repeat_in_later_views(adversary: Byzantine, outgoing: Send | Broadcast, ahead: Iterable[int]) -> Iterator[Effect]:
+    view = getattr(outgoing.message, "view", None)
     if isinstance(view, int):
         for more in ahead:
-            yield from adversary.tell_others(words, rewritten(words.message, view=View(view + more)))
+            yield from adversary.send_to_others(outgoing, rewritten(outgoing.message, view=View(view + more)))
 
 
 def _with_payload(block: Block, payload: AnyPayload) -> Block:

@@ -15,7 +15,7 @@ from quorbit.consensus.effects import Adopted, Broadcast, Effect, Send
 from quorbit.consensus.messages import GENESIS, Block, Message
 from quorbit.consensus.types import ReplicaId
 
-UNHEARD = 1024
+MAX_HIDDEN_BLOCKS = 1024
 """Limit on the public blocks hidden from the wrapped miner. It later fetches any that were dropped."""
 
 
@@ -33,7 +33,7 @@ class SecretMiner(Byzantine, ABC):
         """The height of the longest chain that others know of."""
         self.tip = GENESIS
         """The block that the wrapped miner builds on."""
-        self._unheard: deque[tuple[ReplicaId, Message]] = deque(maxlen=UNHEARD)
+        self._hidden: deque[tuple[ReplicaId, Message]] = deque(maxlen=MAX_HIDDEN_BLOCKS)
 
     @property
     def lead(self) -> int:
@@ -49,50 +49,50 @@ class SecretMiner(Byzantine, ABC):
                     self.secret.clear()
         return super().edit(effects)
 
-    def say(self, words: Send | Broadcast) -> Iterable[Effect]:
-        if not isinstance(words, Broadcast) or words.message.proposes() is None:
-            return (words,)
-        self.misbehaved()
-        self.secret.append(words)
+    def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
+        if not isinstance(outgoing, Broadcast) or outgoing.message.proposes() is None:
+            return (outgoing,)
+        self.count_deviation()
+        self.secret.append(outgoing)
         # The wrapped miner must receive its own block in order to build on it.
-        return (Send(self.me, words.message),)
+        return (Send(self.me, outgoing.message),)
 
     def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
         self.now_ns = now_ns
         height = _height(message)
         if sender == self.me or not height:
-            return (*super().receive(sender, message, now_ns), *self.own_turn())
+            return (*super().receive(sender, message, now_ns), *self.on_own_block())
         lead, grown = self.lead, height > self.public
         self.public = max(self.public, height)
-        self._unheard.append((sender, message))
-        heard = self._hear() if self.surrenders() else ()
-        return (*heard, *self.answer(lead)) if grown else tuple(heard)
+        self._hidden.append((sender, message))
+        heard = self._reveal_public_blocks() if self.should_give_up() else ()
+        return (*heard, *self.on_public_block(lead)) if grown else tuple(heard)
 
     @abstractmethod
-    def surrenders(self) -> bool:
+    def should_give_up(self) -> bool:
         """Return True if the attack should abandon its branch now and pass the public blocks to the wrapped miner."""
 
     @abstractmethod
-    def answer(self, lead: int) -> Iterable[Effect]:
+    def on_public_block(self, lead: int) -> Iterable[Effect]:
         """Return the effects in response to a new public block. `lead` is the attacker's lead before that block."""
 
-    def own_turn(self) -> Iterable[Effect]:
+    def on_own_block(self) -> Iterable[Effect]:
         """Return the effects in response to a block that the wrapped miner may just have found."""
         return ()
 
-    def _hear(self) -> Iterable[Effect]:
-        unheard = list(self._unheard)
-        self._unheard.clear()
-        return [effect for words in unheard for effect in super(SecretMiner, self).receive(*words, self.now_ns)]
+    def _reveal_public_blocks(self) -> Iterable[Effect]:
+        unheard = list(self._hidden)
+        self._hidden.clear()
+        return [effect for outgoing in unheard for effect in super(SecretMiner, self).receive(*outgoing, self.now_ns)]
 
     def publish(self, count: int) -> Iterator[Effect]:
         """Send the lowest `count` secret blocks to the other miners."""
         for _ in range(min(count, len(self.secret))):
-            words = self.secret.popleft()
-            self.public = max(self.public, _height(words.message))
-            for to in self.hearers(words):
+            outgoing = self.secret.popleft()
+            self.public = max(self.public, _height(outgoing.message))
+            for to in self.recipients(outgoing):
                 if to != self.me:
-                    yield Send(to, words.message)
+                    yield Send(to, outgoing.message)
 
 
 class SelfishMining(SecretMiner):
@@ -106,15 +106,15 @@ class SelfishMining(SecretMiner):
         self._racing = False
         """True while two public branches are equally long, and one of them is its own."""
 
-    def surrenders(self) -> bool:
+    def should_give_up(self) -> bool:
         return self.lead < 0
 
-    def answer(self, lead: int) -> Iterable[Effect]:
+    def on_public_block(self, lead: int) -> Iterable[Effect]:
         self._racing = lead == 1 and bool(self.secret)
         return self.publish(len(self.secret) if lead == 2 else min(lead, 1))
 
-    def say(self, words: Send | Broadcast) -> Iterable[Effect]:
-        yield from super().say(words)
+    def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
+        yield from super().edit_message(outgoing)
         if self._racing and self.secret:
             # It has won the race.
             self._racing = False
@@ -133,7 +133,7 @@ class PrivateAttack(SecretMiner):
         self._since = 0
         """The height at which the secret branch forks from the public chain."""
 
-    def surrenders(self) -> bool:
+    def should_give_up(self) -> bool:
         """Abandon the secret branch and return True if it lags by more than `confirmations` blocks, or the attack is
         inactive."""
         if self.active and -self.lead <= self._confirmations:
@@ -142,10 +142,10 @@ class PrivateAttack(SecretMiner):
         self._since = self.public
         return True
 
-    def answer(self, lead: int) -> Iterable[Effect]:
-        return self.own_turn()
+    def on_public_block(self, lead: int) -> Iterable[Effect]:
+        return self.on_own_block()
 
-    def own_turn(self) -> Iterable[Effect]:
+    def on_own_block(self) -> Iterable[Effect]:
         """Publish the secret branch once the public branch has enough confirmations and the secret one is longer."""
         if self.secret and self.public - self._since >= self._confirmations and self.lead > 0:
             yield from self.publish(len(self.secret))

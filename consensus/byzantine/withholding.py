@@ -8,7 +8,7 @@ from quorbit.consensus.byzantine.wrapper import Byzantine
 from quorbit.consensus.effects import Broadcast, Effect, Send
 from quorbit.consensus.messages import QuorumCertificate, Vote
 
-JUST_UNDER = 0.9
+SLOW_DELAY_SHARE = 0.9
 """The default delay of a `slow` replica, as a fraction of the view timeout."""
 
 
@@ -16,18 +16,18 @@ class Silent(Byzantine):
     name = "silent"
     does = "sends nothing"
 
-    def say(self, words: Send | Broadcast) -> Iterable[Effect]:
-        return self.only_to(words, lambda to: False)
+    def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
+        return self.send_only_to(outgoing, lambda to: False)
 
 
 class SilentLeader(Byzantine):
     name = "silent_leader"
     does = "proposes nothing, and votes as it should"
 
-    def say(self, words: Send | Broadcast) -> Iterable[Effect]:
-        if words.message.proposes() is None:
-            return (words,)
-        return self.only_to(words, lambda to: False)
+    def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
+        if outgoing.message.proposes() is None:
+            return (outgoing,)
+        return self.send_only_to(outgoing, lambda to: False)
 
 
 class WithholdBlock(Byzantine):
@@ -35,10 +35,10 @@ class WithholdBlock(Byzantine):
     does = "does not send its blocks to the victims (every second other replica)"
     takes = ("victims",)
 
-    def say(self, words: Send | Broadcast) -> Iterable[Effect]:
-        if words.message.proposes() is None:
-            return (words,)
-        return self.only_to(words, lambda to: to not in self.victims)
+    def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
+        if outgoing.message.proposes() is None:
+            return (outgoing,)
+        return self.send_only_to(outgoing, lambda to: to not in self.victims)
 
 
 class WithholdCommit(Byzantine):
@@ -56,13 +56,13 @@ class WithholdCommit(Byzantine):
     def victims(self) -> frozenset[int]:
         return super().victims if self._adversary.victims is not None else frozenset({(self.me + 1) % self.n})
 
-    def say(self, words: Send | Broadcast) -> Iterable[Effect]:
-        message, final = words.message, self._part.protocol.facts.final_phase
+    def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
+        message, final = outgoing.message, self._part.protocol.facts.final_phase
         votes = isinstance(message, Vote) and message.phase == final
         proofs = (each for each in message.certificates() if isinstance(each, QuorumCertificate) and each.signers)
         if not votes and not any(proof.phase == final for proof in proofs):
-            return (words,)
-        return self.only_to(words, lambda to: to in self.victims)
+            return (outgoing,)
+        return self.send_only_to(outgoing, lambda to: to in self.victims)
 
 
 class SendLate(Byzantine):
@@ -70,7 +70,9 @@ class SendLate(Byzantine):
     does = "sends everything late, by `delay_ms` (by default 0.9 of a view's timeout)"
     takes = ("delay_ms",)
 
-    def say(self, words: Send | Broadcast) -> Iterable[Effect]:
-        self.misbehaved()
+    def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
+        self.count_deviation()
         delay_ns = self._adversary.delay_ns
-        return (self.later(round(JUST_UNDER * self.patience_ns) if delay_ns is None else delay_ns, [words]),)
+        return (
+            self.later(round(SLOW_DELAY_SHARE * self.view_timeout_ns) if delay_ns is None else delay_ns, [outgoing]),
+        )

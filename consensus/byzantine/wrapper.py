@@ -12,7 +12,7 @@ from typing import ClassVar, Literal, NamedTuple
 
 import msgspec
 
-from quorbit.consensus.byzantine.schedule import Rounds, Schedule
+from quorbit.consensus.byzantine.twins_schedule import Rounds, Schedule
 from quorbit.consensus.effects import Broadcast, Effect, Fact, Send, SetTimer
 from quorbit.consensus.groups import Within
 from quorbit.consensus.messages import Block, Message
@@ -64,7 +64,7 @@ class Part(NamedTuple):
 
 
 class Byzantine:
-    """The base of all adversaries, which changes no message. A behaviour overrides `say` or an event handler."""
+    """The pass-through base of all adversaries. A behaviour overrides `edit_message` or an event handler."""
 
     name: ClassVar[str]
     does: ClassVar[str]
@@ -108,14 +108,14 @@ class Byzantine:
         return frozenset(others[::2] if chosen is None else chosen)
 
     @property
-    def patience_ns(self) -> int:
+    def view_timeout_ns(self) -> int:
         """The honest replicas' view timeout, or Δ if the protocol has no views."""
         seat = self._part.seat
         if seat.timeout_ns is not None:
             return seat.timeout_ns
         return round(seat.delta_ns * (self._part.protocol.facts.timeout_deltas or 1))
 
-    def misbehaved(self) -> None:
+    def count_deviation(self) -> None:
         """Count one deviation from the honest protocol."""
         self._part.misbehaviours[self._adversary.number] += 1
 
@@ -145,40 +145,40 @@ class Byzantine:
         for effect in effects:
             if isinstance(effect, Send | Broadcast):
                 elsewhere = self.groups_apart and isinstance(effect.message, Within)
-                kept.extend(self.say(effect) if self.active and not elsewhere else (effect,))
+                kept.extend(self.edit_message(effect) if self.active and not elsewhere else (effect,))
             elif not (self._part.outermost and isinstance(effect, Fact)):
                 kept.append(effect)
         return kept
 
-    def say(self, words: Send | Broadcast) -> Iterable[Effect]:
+    def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
         """Return the effects that replace one outgoing message of the wrapped replica. Called only while the fault is
         active."""
-        return (words,)
+        return (outgoing,)
 
-    def hearers(self, words: Send | Broadcast) -> list[ReplicaId]:
+    def recipients(self, outgoing: Send | Broadcast) -> list[ReplicaId]:
         """Return the intended recipients of a `Send` or `Broadcast`, which may include this replica."""
-        if isinstance(words, Send):
-            return [words.to]
-        return [ReplicaId(i) for i in range(self.n)] if words.to is None else [*words.to]
+        if isinstance(outgoing, Send):
+            return [outgoing.to]
+        return [ReplicaId(i) for i in range(self.n)] if outgoing.to is None else [*outgoing.to]
 
-    def only_to(self, words: Send | Broadcast, chosen: Callable[[ReplicaId], bool]) -> Iterator[Effect]:
+    def send_only_to(self, outgoing: Send | Broadcast, chosen: Callable[[ReplicaId], bool]) -> Iterator[Effect]:
         """Send an outgoing message only to this replica and the recipients for which `chosen` is true."""
-        for to in self.hearers(words):
+        for to in self.recipients(outgoing):
             if to == self.me or chosen(to):
-                yield Send(to, words.message)
+                yield Send(to, outgoing.message)
             else:
-                self.misbehaved()
+                self.count_deviation()
 
-    def tell_all(self, words: Send | Broadcast, message: Message) -> Iterator[Effect]:
+    def send_instead(self, outgoing: Send | Broadcast, message: Message) -> Iterator[Effect]:
         """Send `message` in place of an outgoing message, to the same recipients."""
-        self.misbehaved()
-        yield Send(words.to, message) if isinstance(words, Send) else Broadcast(message, words.to)
+        self.count_deviation()
+        yield Send(outgoing.to, message) if isinstance(outgoing, Send) else Broadcast(message, outgoing.to)
 
-    def tell_others(self, words: Send | Broadcast, message: Message) -> Iterator[Effect]:
+    def send_to_others(self, outgoing: Send | Broadcast, message: Message) -> Iterator[Effect]:
         """Send `message` to the recipients of an outgoing message, except this replica."""
-        for to in self.hearers(words):
+        for to in self.recipients(outgoing):
             if to != self.me:
-                self.misbehaved()
+                self.count_deviation()
                 yield Send(to, message)
 
     def later(self, delay_ns: int, effects: list[Effect]) -> SetTimer:

@@ -38,7 +38,7 @@ from typing import Any
 
 from quorbit.consensus.chain import blocks_in
 from quorbit.consensus.effects import Broadcast, Effect, Persist, Reason, Send, Settled
-from quorbit.consensus.groups import GROUPS, Group, Within
+from quorbit.consensus.groups import GROUP_PREFIX, Group, Within
 from quorbit.consensus.messages import Ancestors, Block, Evidence, Fetch, Message, Vote
 from quorbit.consensus.pacemaker import timeout_ns
 from quorbit.consensus.protocols.pbft import (
@@ -177,7 +177,7 @@ class OrbitBft(Pbft):
             super().on_message(sender, message)
 
     def on_timer(self, timer: str) -> None:
-        if self._plane is None or not timer.startswith(GROUPS):
+        if self._plane is None or not timer.startswith(GROUP_PREFIX):
             super().on_timer(timer)
             return
         for agreement in list(self._plane.agreements.values()):

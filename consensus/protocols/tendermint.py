@@ -48,7 +48,7 @@ from quorbit.consensus.messages import (
 )
 from quorbit.consensus.pacemaker import BftParameters, ProposalPace, timeout_ns
 from quorbit.consensus.replica import AllToAll, ProtocolFacts, Recovered, Seat
-from quorbit.consensus.tally import OPENED, Ballot, may_open
+from quorbit.consensus.tally import MAX_OPEN_SLOTS, Ballot, may_open
 from quorbit.consensus.types import BlockId, Committee, Height, ReplicaId, View
 
 PROPOSE, PREVOTE, PRECOMMIT = STEPS = ("propose", "prevote", "precommit")
@@ -446,7 +446,10 @@ class Tendermint(ChainReplica):
     def _has_room(self, leader: ReplicaId) -> bool:
         """Return True if another proposal of `leader` may be buffered. The limit is per leader, so none can crowd out
         others."""
-        return len(self.proposals) < OPENED or sum(self.leader(view) == leader for view in self.proposals) < OPENED
+        return (
+            len(self.proposals) < MAX_OPEN_SLOTS
+            or sum(self.leader(view) == leader for view in self.proposals) < MAX_OPEN_SLOTS
+        )
 
     def _is_well_formed(self, message: TendermintProposal) -> bool:
         block, valid_view = message.block, message.valid_view

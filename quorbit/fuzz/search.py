@@ -1,6 +1,6 @@
 """A search for habits with which one replica stops a protocol, or keeps another one out of it.
 
-An assembler (see `consensus.byzantine.assembling`) has one or two habits for a whole short run. Whatever lets the
+An assembler (`consensus.byzantine.message_assembler`) has one or two habits for a whole short run. Whatever lets the
 others commit least is varied, and compared with a silent replica in the same place: a protocol that is as slow as with
 a dead leader has not been harmed. All delays are below Δ and nothing is lost, so that whoever commits nothing for long
 has been stopped.
@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from quorbit.consensus.byzantine.assembling import Habit
+from quorbit.consensus.byzantine.message_assembler import Habit
 from quorbit.consensus.messages import Block
 from quorbit.consensus.replica import Replica
 from quorbit.consensus.types import ReplicaId

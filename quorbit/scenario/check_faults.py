@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from quorbit.consensus.byzantine import BEHAVIOURS
-from quorbit.consensus.byzantine.assembling import Habit
+from quorbit.consensus.byzantine.message_assembler import Habit
 from quorbit.network.menu import keys_of
 from quorbit.network.space.conditions import CONDITIONS, Belt
 from quorbit.node.protocol_menu import load_protocol

@@ -11,7 +11,7 @@ from math import ceil, lcm
 from typing import Final
 
 from quorbit.consensus.replica import ProtocolFacts
-from quorbit.consensus.types import Committee, Planes, representing
+from quorbit.consensus.types import Committee, Planes, representative_weights
 
 MOST_VOTES: Final = 2**62
 """Number of votes that a whole committee may have: 64 bits hold any sum of them."""
@@ -25,7 +25,7 @@ def committee_with(
     With `planes`, only the first replica of each has votes.
     """
     if planes:
-        weights = representing(weights, planes)
+        weights = representative_weights(weights, planes)
     votes, scale = _votes(weights) if facts.by_stake and len(set(weights)) > 1 else (weights, Fraction(1))
     committee = Committee.of(
         len(weights),

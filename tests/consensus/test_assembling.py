@@ -6,8 +6,8 @@ from random import Random
 
 import pytest
 
-from quorbit.consensus.byzantine.assembling import Assembler, Habit
-from quorbit.consensus.byzantine.heard import Heard
+from quorbit.consensus.byzantine.message_assembler import Assembler, Habit
+from quorbit.consensus.byzantine.signature_pool import SignaturePool
 from quorbit.consensus.messages import Timeout, TimeoutCertificate, TimeoutVote
 from quorbit.consensus.notarizing import NOTARIZE, Notarized, Nullification, Nullify
 from quorbit.consensus.protocols.alpenglow import NOTARIZE as NOTARIZE_SLOT
@@ -47,10 +47,10 @@ def signed(message: Message, signer: int) -> Message:
     )
 
 
-def heard(protocol: type[Replica], *said: Message, n: int = 4) -> Heard:
+def heard(protocol: type[Replica], *said: Message, n: int = 4) -> SignaturePool:
     """What a replica knows when each of the others has said one of these."""
     committee = Committee.of(n, resilience=protocol.facts.resilience, two_rounds=protocol.facts.two_rounds)
-    found = Heard(protocol.messages, committee, protocol.facts.certificate_size(committee))
+    found = SignaturePool(protocol.messages, committee, protocol.facts.certificate_size(committee))
     for signer, message in enumerate(said):
         found.learn(ReplicaId(signer), signed(message, signer))
     return found

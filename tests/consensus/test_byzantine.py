@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from quorbit.consensus.byzantine import BEHAVIOURS, Adversary, corrupted
+from quorbit.consensus.byzantine import BEHAVIOURS, Adversary, wrap_in_adversaries
 from quorbit.consensus.byzantine.lying import FLOOD, INFLATION
 from quorbit.consensus.notarizing import NOTARIZE, Chain, Nullification, Propose
 from quorbit.consensus.protocols.hotstuff import HotStuff
@@ -101,7 +101,7 @@ class Stage:
             )
             for number, name in enumerate(behaviours)
         ]
-        self.adversary = corrupted(Puppet, protocol, adversaries, self.misbehaviours)(seat)
+        self.adversary = wrap_in_adversaries(Puppet, protocol, adversaries, self.misbehaviours)(seat)
         self.puppet = Puppet.made[0]
 
     def says(self, *wants: Effect, now_ns: int = 0) -> list[Effect]:

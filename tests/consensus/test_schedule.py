@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorbit.consensus.byzantine import Partition, Rounds, Schedule, listening
+from quorbit.consensus.byzantine import Partition, Rounds, Schedule, wrap_in_partitions
 from quorbit.consensus.notarizing import NOTARIZE, Chain, Notarized
 from quorbit.consensus.protocols.hotstuff import HotStuff
 from quorbit.consensus.protocols.pbft import COMMIT, PREPARE, Pbft, PrePrepare
@@ -121,7 +121,7 @@ def test_votes_may_have_groups_of_their_own_the_first_of_which_hears_all() -> No
 def test_an_honest_replica_hears_its_group_itself_and_its_twin() -> None:
     Puppet.made = []
     seat = Stage("silent").puppet.seat
-    listener = listening(Puppet, rounds(HotStuff), ReplicaId(3))(seat)
+    listener = wrap_in_partitions(Puppet, rounds(HotStuff), ReplicaId(3))(seat)
     puppet = Puppet.made[-1]
     assert seat.me == ME
     for sender in (0, 1, 2, 3):
@@ -135,7 +135,7 @@ def test_an_honest_replica_hears_its_group_itself_and_its_twin() -> None:
 
 def test_what_does_not_say_its_round_is_of_the_round_that_its_hearer_is_in() -> None:
     Puppet.made = []
-    listener = listening(Puppet, rounds(Simplex), ReplicaId(3))(Stage("silent").puppet.seat)
+    listener = wrap_in_partitions(Puppet, rounds(Simplex), ReplicaId(3))(Stage("silent").puppet.seat)
     puppet, silent = Puppet.made[-1], Notarized(Chain(genesis_certificate(NOTARIZE)))
     heard: list[int] = []
     for view in (1, 2, 3):
@@ -149,7 +149,7 @@ def test_what_does_not_say_its_round_is_of_the_round_that_its_hearer_is_in() -> 
 
 def test_in_protocols_whose_views_outlast_blocks_a_commit_moves_it_on() -> None:
     Puppet.made = []
-    listener = listening(Puppet, rounds(Pbft), ReplicaId(3))(Stage("silent").puppet.seat)
+    listener = wrap_in_partitions(Puppet, rounds(Pbft), ReplicaId(3))(Stage("silent").puppet.seat)
     puppet = Puppet.made[-1]
     lacks_height = Timeout(View(0), HIGH, None)
     listener.receive(ReplicaId(2), lacks_height, 5)

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorbit.consensus.notarizing import Nullify, NullifyTally
-from quorbit.consensus.tally import OPENED
+from quorbit.consensus.tally import MAX_OPEN_SLOTS
 from quorbit.consensus.types import round_robin
 from quorbit.protocol import (
     GENESIS,
@@ -126,26 +126,26 @@ def test_timeouts_become_a_certificate_with_their_views() -> None:
 
 def test_one_replica_cannot_open_more_places_than_so_many_and_others_still_can() -> None:
     tally = Tally(2)
-    for view in range(2 * OPENED):
+    for view in range(2 * MAX_OPEN_SLOTS):
         tally.add(ReplicaId(3), Vote("vote", View(view), Height(1), BlockId(b"x")))
-    assert len(tally._votes) == OPENED
-    late = Vote("vote", View(2 * OPENED), Height(1), BlockId(b"x"))
+    assert len(tally._votes) == MAX_OPEN_SLOTS
+    late = Vote("vote", View(2 * MAX_OPEN_SLOTS), Height(1), BlockId(b"x"))
     assert tally.add(ReplicaId(3), late) is None
     assert tally.add(ReplicaId(1), late) is None
     # Where somebody else has been first, its vote counts as any other.
     assert tally.add(ReplicaId(3), late) is not None
     # And what is over makes room.
-    tally.forget_views(View(2 * OPENED))
-    assert tally.add(ReplicaId(3), Vote("vote", View(2 * OPENED + 1), Height(1), BlockId(b"x"))) is None
+    tally.forget_views(View(2 * MAX_OPEN_SLOTS))
+    assert tally.add(ReplicaId(3), Vote("vote", View(2 * MAX_OPEN_SLOTS + 1), Height(1), BlockId(b"x"))) is None
     assert len(tally._votes) == 2
 
 
 def test_the_same_holds_for_timeouts_and_for_nullify_votes() -> None:
     timeouts, nullifies = TimeoutTally(2), NullifyTally(2)
     high = genesis_certificate("vote")
-    for view in range(OPENED + 10):
+    for view in range(MAX_OPEN_SLOTS + 10):
         timeouts.add(ReplicaId(3), Timeout(View(view), high))
         nullifies.add(ReplicaId(3), Nullify(View(view)))
-    assert len(timeouts._votes) == len(nullifies._votes) == OPENED
-    assert timeouts.add(ReplicaId(1), Timeout(View(OPENED + 5), high)) is None
-    assert timeouts.add(ReplicaId(3), Timeout(View(OPENED + 5), high)) is not None
+    assert len(timeouts._votes) == len(nullifies._votes) == MAX_OPEN_SLOTS
+    assert timeouts.add(ReplicaId(1), Timeout(View(MAX_OPEN_SLOTS + 5), high)) is None
+    assert timeouts.add(ReplicaId(3), Timeout(View(MAX_OPEN_SLOTS + 5), high)) is not None

@@ -19,7 +19,7 @@ from quorbit.consensus.protocols.tendermint import (
     TendermintPromise,
     TendermintProposal,
 )
-from quorbit.consensus.tally import OPENED
+from quorbit.consensus.tally import MAX_OPEN_SLOTS
 from quorbit.protocol import (
     GENESIS,
     Adopted,
@@ -291,9 +291,9 @@ def test_only_the_proposer_proposes() -> None:
 
 def test_who_votes_in_every_round_there_is_does_not_fill_the_memory_of_others() -> None:
     replica = started(2)
-    for round_number in range(1, OPENED + 50):
+    for round_number in range(1, MAX_OPEN_SLOTS + 50):
         hear(replica, ballot(PREVOTE, round_number, None), 3)
-    assert len(replica.ballots) <= OPENED + 2  # its own two, still empty
+    assert len(replica.ballots) <= MAX_OPEN_SLOTS + 2  # its own two, still empty
     # Another one is heard there all the same, and f+1 of them are followed.
     hear(replica, ballot(PREVOTE, 9, None), 0)
     assert replica.view == at(1, 9)
@@ -554,7 +554,7 @@ def test_proposals_for_far_rounds_leave_room_for_those_of_other_leaders() -> Non
     for number in rounds:
         far = Block(GENESIS.id, Height(1), View(at(1, number)), ReplicaId(1), Payload(0, 0, 0))
         tell(replica, 1, TendermintProposal(far.view, far))
-    assert len(replica.proposals) == OPENED < len(rounds)
+    assert len(replica.proposals) == MAX_OPEN_SLOTS < len(rounds)
     view = View(at(1, 1))
     near = Block(GENESIS.id, Height(1), view, replica.leader(view), Payload(0, 0, 0))
     tell(replica, near.proposer, TendermintProposal(view, near))

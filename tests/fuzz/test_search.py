@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from quorbit.cli import main
-from quorbit.consensus.byzantine.assembling import Habit
+from quorbit.consensus.byzantine.message_assembler import Habit
 from quorbit.fuzz import campaign as campaign_module
 from quorbit.fuzz.search import Search, Stop, play_search
 from quorbit.fuzz.trial import attempt

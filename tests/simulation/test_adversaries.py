@@ -330,7 +330,7 @@ def attack_succeeds(share: float, confirmations: int) -> float:
 @pytest.mark.validate
 def test_private_attacks_succeed_as_often_as_a_race_of_two_poisson_processes(monkeypatch: pytest.MonkeyPatch) -> None:
     attempts: Counter[bool] = Counter()
-    surrenders, publish = PrivateAttack.surrenders, PrivateAttack.publish
+    surrenders, publish = PrivateAttack.should_give_up, PrivateAttack.publish
 
     def gives_up(self: PrivateAttack) -> bool:
         found = surrenders(self)
@@ -342,7 +342,7 @@ def test_private_attacks_succeed_as_often_as_a_race_of_two_poisson_processes(mon
         found: list[Effect] = list(publish(self, count))
         return found
 
-    monkeypatch.setattr(PrivateAttack, "surrenders", gives_up)
+    monkeypatch.setattr(PrivateAttack, "should_give_up", gives_up)
     monkeypatch.setattr(PrivateAttack, "publish", succeeds)
     result = mine("private_attack", 0.35, blocks=6000, confirmations=2)
     expected, count = attack_succeeds(0.35, 2), attempts.total()

@@ -21,7 +21,7 @@ from quorbit.checks.invariants import (
     NoDoubleVote,
     Validity,
 )
-from quorbit.consensus.byzantine import BEHAVIOURS, Adversary, corrupted, corrupted_member
+from quorbit.consensus.byzantine import BEHAVIOURS, Adversary, byzantine_member_factory, wrap_in_adversaries
 from quorbit.consensus.effects import Broadcast, Committed, Effect, Fact, Persist, Send, Settled
 from quorbit.consensus.messages import GENESIS, Block, Message, Payload
 from quorbit.consensus.replica import NOTHING, Dag, Lottery, Recovered, Seat, StateMachine
@@ -208,9 +208,9 @@ class Node:
         seat = Seat(
             *(self.me, cluster.committee, DELTA_NS, None, random.Random(script.seed * cluster.n + self.me)),
             *(self._payload, 1 << 10, cluster.parameters, cluster.leader),
-            member=corrupted_member(adversaries, Counter()),
+            member=byzantine_member_factory(adversaries, Counter()),
         )
-        self._replica = corrupted(cluster.protocol, cluster.protocol, adversaries, Counter())(seat)
+        self._replica = wrap_in_adversaries(cluster.protocol, cluster.protocol, adversaries, Counter())(seat)
         return self
 
     def _payload(self, now_ns: int, max_bytes: int, parent: Block) -> Payload:

@@ -2,7 +2,7 @@
 
 Rules of this file:
 
-- A play is what a run of the same schedule would be. The rules are those of `consensus.byzantine.schedule`, and what
+- A play is what a run of the same schedule would be. The rules are in `consensus.byzantine.twins_schedule`, and what
   honest replicas commit here is what they commit in a run on a laboratory network; a test compares the two.
 - Every message takes equally long. So messages arrive in the order in which they were sent, and the network is a queue.
 - Nobody signs, because nobody forges: what the copies say beyond honest code they do not sign for others.

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from quorbit.consensus.byzantine import Rounds
-from quorbit.consensus.byzantine.split import Twins
+from quorbit.consensus.byzantine.twins import Twins
 from quorbit.consensus.effects import Adopted, Committed, Entered, Held, Reason, Rejected
 from quorbit.consensus.messages import Ancestors, Block, Fetch, Message, Vote
 from quorbit.consensus.types import BlockId, ReplicaId, View
@@ -86,7 +86,7 @@ class Twinned:
         return 1 + envelope.second_copy if envelope.sender in self._twins else None
 
     def deaf(self, envelope: Envelope, listener: int, due_ns: int) -> bool:
-        """True if an honest replica does not hear this from another one: see `consensus.byzantine.schedule`."""
+        """True if an honest replica does not hear this from another one: see `consensus.byzantine.twins_schedule`."""
         message = envelope.message
         if self._rounds is None or isinstance(message, Fetch | Ancestors) or {envelope.sender, listener} & self._twins:
             return False

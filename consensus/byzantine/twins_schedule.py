@@ -78,7 +78,7 @@ class Rounds:
             view, height = block.view if view is None else view, block.height
         return None if view is None else self._turn(self._committee, view, height)
 
-    def passes(self, number: int, speaker: int, listener: int, message: Message, now_ns: int) -> bool:
+    def passes(self, number: int, sender: int, receiver: int, message: Message, now_ns: int) -> bool:
         """Return True if the partition of round `number` lets `message` pass between the two nodes at `now_ns`."""
         partitions, votes_reach = self._schedule.partitions, self._schedule.votes_reach
         if not 1 <= number <= len(partitions) or now_ns >= number * self._schedule.round_ns:
@@ -86,12 +86,12 @@ class Rounds:
         groups = partitions[number - 1]
         if votes_reach and votes_reach[number - 1] and type(message) is Vote:
             groups = votes_reach[number - 1]
-            if listener in groups[0]:
+            if receiver in groups[0]:
                 return True
-        return any(speaker in group and listener in group for group in groups)
+        return any(sender in group and receiver in group for group in groups)
 
 
-class Standpoint:
+class RoundTracker:
     """One node's current round, tracked from its facts, and the partition that follows for its messages."""
 
     def __init__(self, rounds: Rounds, node: int) -> None:
@@ -114,31 +114,31 @@ class Standpoint:
         """Return True if `message` from this node reaches the node `other`."""
         return self._passes(self.node, other, message, now_ns)
 
-    def _passes(self, speaker: int, listener: int, message: Message, now_ns: int) -> bool:
+    def _passes(self, sender: int, receiver: int, message: Message, now_ns: int) -> bool:
         if isinstance(message, Fetch | Ancestors):
             return True
         number = self._rounds.round_of(message)
         if number is None:
             number = self._rounds.place(self._view, self._final + 1)
-        return self._rounds.passes(number, speaker, listener, message, now_ns)
+        return self._rounds.passes(number, sender, receiver, message, now_ns)
 
 
-class Listener:
+class PartitionedReplica:
     """A wrapper that drops an honest replica's incoming messages from across the partition.
 
     The twin's messages always pass, because its copies filter them when sending.
     """
 
-    def __init__(self, honest: StateMachine, standpoint: Standpoint, twin: ReplicaId) -> None:
+    def __init__(self, honest: StateMachine, tracker: RoundTracker, twin: ReplicaId) -> None:
         self._honest = honest
-        self._standpoint = standpoint
-        self._unhindered = (twin, standpoint.node)
+        self._tracker = tracker
+        self._unhindered = (twin, tracker.node)
 
     def start(self, recovered: Recovered, now_ns: int) -> Sequence[Effect]:
         return self._noted(self._honest.start(recovered, now_ns))
 
     def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
-        if sender in self._unhindered or self._standpoint.hears(sender, message, now_ns):
+        if sender in self._unhindered or self._tracker.hears(sender, message, now_ns):
             return self._noted(self._honest.receive(sender, message, now_ns))
         return NOTHING
 
@@ -147,5 +147,5 @@ class Listener:
 
     def _noted(self, effects: Sequence[Effect]) -> Sequence[Effect]:
         for effect in effects:
-            self._standpoint.note(effect)
+            self._tracker.note(effect)
         return effects

@@ -18,9 +18,9 @@ from quorbit.consensus.bounded import BoundedDict
 from quorbit.consensus.messages import GENESIS, Block, Certificate, Message
 from quorbit.consensus.types import BlockId, Committee, ReplicaId, View
 
-REMEMBERED = 256
+CACHE_SIZE = 256
 """Size limit of each cache: certificate templates, statements, blocks, and views per message type."""
-LOOKED_INTO = 8
+MAX_ITEMS_SEARCHED = 8
 """Number of items of each tuple in a message that are searched for certificates and blocks."""
 
 Shares = dict[ReplicaId, tuple[Any, ...]]
@@ -61,29 +61,29 @@ def structs_within(*types: Any) -> tuple[type[Struct], ...]:
     return tuple(found)
 
 
-class Heard:
+class SignaturePool:
     """An index of received messages: signatures grouped by the certificate that they can form, and recent
     field values."""
 
     def __init__(self, messages: Sequence[type[Message]], committee: Committee, certificate_size: int) -> None:
         self._committee, self._enough = committee, certificate_size
         self._kinds = [kind for kind in structs_within(*messages) if issubclass(kind, Certificate)]
-        self._gathered = {kind: _made_of(kind) for kind in messages if hasattr(kind, "certified")}
+        self._gathered = {kind: _certificate_type(kind) for kind in messages if hasattr(kind, "certified")}
         """For each message type with a `certified` method, the type of certificate that a quorum of them forms."""
         self._quoted = {part for kind in messages for part in structs_within(*fields(kind).values())}
-        self._signatures: BoundedDict[bytes, None] = BoundedDict(16 * REMEMBERED)
-        self._claims: BoundedDict[Message, list[tuple[Certificate, tuple[Any, ...]]]] = BoundedDict(REMEMBERED)
+        self._signatures: BoundedDict[bytes, None] = BoundedDict(16 * CACHE_SIZE)
+        self._claims: BoundedDict[Message, list[tuple[Certificate, tuple[Any, ...]]]] = BoundedDict(CACHE_SIZE)
         """For each statement, the certificates (without signers) that a signature on it counts towards, each with the
         signer's other per-signer values."""
-        self.shares: BoundedDict[Certificate, Shares] = BoundedDict(REMEMBERED)
+        self.shares: BoundedDict[Certificate, Shares] = BoundedDict(CACHE_SIZE)
         """The contributions received so far for each certificate, keyed by the certificate without signers."""
         self.certificates: dict[type[Struct], BoundedDict[Certificate, None]] = {
-            kind: BoundedDict(REMEMBERED) for kind in self._kinds
+            kind: BoundedDict(CACHE_SIZE) for kind in self._kinds
         }
         self.said: dict[type[Struct], BoundedDict[View, dict[ReplicaId, Message]]] = {
-            kind: BoundedDict(REMEMBERED) for kind in messages
+            kind: BoundedDict(CACHE_SIZE) for kind in messages
         }
-        self.blocks: BoundedDict[BlockId, Block] = BoundedDict(REMEMBERED)
+        self.blocks: BoundedDict[BlockId, Block] = BoundedDict(CACHE_SIZE)
         self.blocks.put(GENESIS.id, GENESIS)
         self.values: dict[str, Any] = {}
         """The latest value of each field that is not a struct, by field name."""
@@ -94,7 +94,7 @@ class Heard:
 
     def learn(self, sender: ReplicaId, message: Message) -> bool:
         """Index the contents and signatures of `message`. Returns True if a new certificate can now be built."""
-        self._look_into(message, "")
+        self._index_value(message, "")
         block = message.proposes()
         self.view = getattr(message, "view", self.view if block is None else block.view)
         same = self.said[type(message)].keep(self.view, {})
@@ -103,7 +103,7 @@ class Heard:
         for signer, statement, signature in (sender, message.statement(), message.signature), *message.evidence():
             if signature not in self._signatures:
                 self._signatures.put(signature, None)
-                news |= self._share(signer, statement, signature)
+                news |= self._add_signature(signer, statement, signature)
         return news
 
     def helps(self, message: Message) -> bool:
@@ -114,10 +114,10 @@ class Heard:
         """Return True if `signers` have enough votes for a certificate."""
         return self._committee.votes(signers) >= self._enough
 
-    def some(self, chance: Random, signers: Sequence[ReplicaId]) -> list[ReplicaId]:
+    def pick_signers(self, rng: Random, signers: Sequence[ReplicaId]) -> list[ReplicaId]:
         """Return a random subset of `signers` just large enough for a certificate, sorted; all of them if they are too
         few."""
-        chosen = chance.sample(sorted(signers), len(signers))
+        chosen = rng.sample(sorted(signers), len(signers))
         while chosen and self.suffices(chosen[1:]):
             del chosen[0]
         return sorted(chosen)
@@ -134,23 +134,23 @@ class Heard:
                 if self.suffices([*same]):
                     yield Provable(view, "", partial(self._certified, message, same))
 
-    def quorum(self, chance: Random, same: Mapping[ReplicaId, Message]) -> dict[ReplicaId, Message]:
+    def quorum(self, rng: Random, messages: Mapping[ReplicaId, Message]) -> dict[ReplicaId, Message]:
         """Select a random quorum from the given messages of one view, keyed by sender."""
-        return {signer: same[signer] for signer in self.some(chance, [*same])}
+        return {signer: messages[signer] for signer in self.pick_signers(rng, [*messages])}
 
-    def _certified(self, message: Any, same: Mapping[ReplicaId, Message], chance: Random) -> Certificate:
-        made: Certificate = message.certified(self.quorum(chance, same))
+    def _certified(self, message: Any, same: Mapping[ReplicaId, Message], rng: Random) -> Certificate:
+        made: Certificate = message.certified(self.quorum(rng, same))
         return made
 
-    def _signed(self, claim: Certificate, chance: Random) -> Certificate:
+    def _signed(self, claim: Certificate, rng: Random) -> Certificate:
         shares = self.shares[claim]
-        parts = [(signer, *shares[signer]) for signer in self.some(chance, [*shares])]
-        return replace(claim, **dict(zip(_lists(type(claim)), zip(*parts, strict=True), strict=True)))
+        parts = [(signer, *shares[signer]) for signer in self.pick_signers(rng, [*shares])]
+        return replace(claim, **dict(zip(_per_signer_fields(type(claim)), zip(*parts, strict=True), strict=True)))
 
     def _completes(self, signers: Mapping[ReplicaId, Any], sender: ReplicaId) -> bool:
         return sender not in signers and not self.suffices([*signers]) and self.suffices([*signers, sender])
 
-    def _share(self, signer: ReplicaId, statement: Message, signature: bytes) -> bool:
+    def _add_signature(self, signer: ReplicaId, statement: Message, signature: bytes) -> bool:
         """Add a signature to every certificate that it counts towards. Returns True if it completes one."""
         complete = False
         for claim, own in self._proves(statement):
@@ -161,51 +161,51 @@ class Heard:
 
     def _proves(self, statement: Message) -> list[tuple[Certificate, tuple[Any, ...]]]:
         if statement not in self._claims:
-            found = [_claim(kind, statement) for kind in self._kinds]
+            found = [_certificate_template(kind, statement) for kind in self._kinds]
             self._claims.put(statement, [each for each in found if each is not None])
         return self._claims[statement]
 
-    def _look_into(self, value: Any, name: str) -> None:
+    def _index_value(self, value: Any, name: str) -> None:
         """Record the certificates, blocks and plain values found in `value`, the content of a field called `name`."""
         if isinstance(value, Certificate):
             self.phases.setdefault(name, set()).add(getattr(value, "phase", ""))
-            self.certificates.setdefault(type(value), BoundedDict(REMEMBERED)).put(value, None)
+            self.certificates.setdefault(type(value), BoundedDict(CACHE_SIZE)).put(value, None)
         elif isinstance(value, Block):
             self.blocks.keep(value.id, value)
         elif isinstance(value, Struct):
             for field in fields(type(value)):
-                self._look_into(getattr(value, field), field)
+                self._index_value(getattr(value, field), field)
         elif value is not None:
             self.values[name] = value
-            for each in value[:LOOKED_INTO] if isinstance(value, tuple) else ():
+            for each in value[:MAX_ITEMS_SEARCHED] if isinstance(value, tuple) else ():
                 if isinstance(each, Struct):
-                    self._look_into(each, name)
+                    self._index_value(each, name)
 
 
 def _as_it_is(certificate: Certificate, _: Random) -> Certificate:
     return certificate
 
 
-def _made_of(message: Any) -> Any:
+def _certificate_type(message: Any) -> Any:
     """Return the type of certificate that the `certified` method of the message type `message` builds."""
     return get_type_hints(message.certified)["return"]
 
 
 @cache
-def _lists(kind: type[Certificate]) -> tuple[str, ...]:
+def _per_signer_fields(kind: type[Certificate]) -> tuple[str, ...]:
     """Return the names of a certificate type's per-signer tuples: signers, signatures, then any others."""
     more = [name for name, hint in fields(kind).items() if get_args(hint)[1:] == (...,)]
     return tuple(dict.fromkeys(["signers", "signatures", *more]))
 
 
-def _claim(kind: type[Certificate], statement: Message) -> tuple[Certificate, tuple[Any, ...]] | None:
+def _certificate_template(kind: type[Certificate], statement: Message) -> tuple[Certificate, tuple[Any, ...]] | None:
     """Return the certificate of type `kind`, without signers, that a signature on `statement` counts towards, and the
     signer's other per-signer values. Returns None if this type of certificate covers other statements.
 
     A per-signer field is named after the statement's field, in the plural. If the statement has no such field, the
     value is a flag for which of two statements was signed.
     """
-    lists = _lists(kind)
+    lists = _per_signer_fields(kind)
     said: dict[str, Any] = {name: getattr(statement, name, None) for name in fields(kind) if name not in lists}
     if any(value is None for value in said.values()):
         return None

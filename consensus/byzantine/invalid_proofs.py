@@ -34,9 +34,9 @@ class WeakCertificates(Byzantine):
         super().__init__(part._replace(seat=replace(part.seat, committee=weak)))
         self._committee = committee
 
-    def say(self, words: Send | Broadcast) -> Iterable[Effect]:
-        padded = with_certificates(words.message, self._padded)
-        return (words,) if padded is words.message else self.tell_all(words, padded)
+    def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
+        padded = with_certificates(outgoing.message, self._padded)
+        return (outgoing,) if padded is outgoing.message else self.send_instead(outgoing, padded)
 
     def _padded(self, certificate: Certificate) -> Certificate:
         signed = self._committee.votes(certificate.signers)
@@ -63,14 +63,14 @@ class StaleCertificates(Byzantine):
         super().__init__(part)
         self._oldest: dict[str, QuorumCertificate] = {}
 
-    def say(self, words: Send | Broadcast) -> Iterable[Effect]:
-        if isinstance(words, Send) or words.message.proposes() is not None:
+    def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
+        if isinstance(outgoing, Send) or outgoing.message.proposes() is not None:
             # Direct replies stay truthful; otherwise peers would try to help this replica catch up for ever.
-            return (words,)
-        stale = with_certificates(words.message, self._stale, keep_lists=False)
-        if stale is words.message:
-            return (words,)
-        return self.tell_all(words, stale)
+            return (outgoing,)
+        stale = with_certificates(outgoing.message, self._stale, keep_lists=False)
+        if stale is outgoing.message:
+            return (outgoing,)
+        return self.send_instead(outgoing, stale)
 
     def _stale(self, certificate: Certificate) -> Certificate:
         if not isinstance(certificate, QuorumCertificate):
@@ -105,12 +105,12 @@ class OutOfTurn(Byzantine):
         super().__init__(part._replace(seat=greedy))
         self._leaders = seat.leaders
 
-    def say(self, words: Send | Broadcast) -> Iterable[Effect]:
-        block = words.message.proposes()
+    def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
+        block = outgoing.message.proposes()
         entitled = block is None or block.view in self._elected
         if block is not None and not entitled and self._leaders(self._part.seat.committee, block.view) != self.me:
-            self.misbehaved()
-        return (words,)
+            self.count_deviation()
+        return (outgoing,)
 
 
 def with_certificates(

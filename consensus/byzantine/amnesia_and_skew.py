@@ -28,7 +28,7 @@ class Amnesia(Byzantine):
     def __init__(self, part: Part) -> None:
         super().__init__(part)
         self._kept: dict[str | bytes, msgspec.Struct] = {}
-        self._every_ns = self.patience_ns if part.adversary.delay_ns is None else part.adversary.delay_ns
+        self._every_ns = self.view_timeout_ns if part.adversary.delay_ns is None else part.adversary.delay_ns
 
     def start(self, recovered: Recovered, now_ns: int) -> Sequence[Effect]:
         self._kept.update(recovered)
@@ -41,7 +41,7 @@ class Amnesia(Byzantine):
         self.now_ns = now_ns
         if not self.active:
             return ()
-        self.misbehaved()
+        self.count_deviation()
         self.inner = self._part.make(self._part.seat)
         blocks = {key: value for key, value in self._kept.items() if isinstance(key, bytes) or key == "final"}
         return (SetTimer(timer, self._every_ns), *self.edit(self.inner.start(blocks, now_ns)))
@@ -67,22 +67,24 @@ class ClockSkew(Byzantine):
             return honest(self.now_ns, max_bytes, parent)
 
         super().__init__(part._replace(seat=replace(part.seat, payloads=payloads)))
-        self._skew_ns = self.patience_ns if part.adversary.delay_ns is None else part.adversary.delay_ns
+        self._skew_ns = self.view_timeout_ns if part.adversary.delay_ns is None else part.adversary.delay_ns
         self._shown_ns = 0
 
     def start(self, recovered: Recovered, now_ns: int) -> Sequence[Effect]:
-        return self.edit(self.inner.start(recovered, self._show(now_ns)))
+        return self.edit(self.inner.start(recovered, self._skewed_time_ns(now_ns)))
 
     def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
-        return self.edit(self.inner.receive(sender, message, self._show(now_ns)))
+        return self.edit(self.inner.receive(sender, message, self._skewed_time_ns(now_ns)))
 
     def fire(self, timer: str, now_ns: int) -> Sequence[Effect]:
-        return self.edit(self.inner.fire(timer, self._show(now_ns)))
+        return self.edit(self.inner.fire(timer, self._skewed_time_ns(now_ns)))
 
     def edit(self, effects: Sequence[Effect]) -> Sequence[Effect]:
-        return [self._hurried(effect) if isinstance(effect, SetTimer) else effect for effect in super().edit(effects)]
+        return [
+            self._halve_delay(effect) if isinstance(effect, SetTimer) else effect for effect in super().edit(effects)
+        ]
 
-    def _show(self, now_ns: int) -> int:
+    def _skewed_time_ns(self, now_ns: int) -> int:
         """Record the true time `now_ns` and return the time on the skewed clock, which never goes back."""
         self.now_ns = now_ns
         if self.active:
@@ -90,9 +92,9 @@ class ClockSkew(Byzantine):
         self._shown_ns = max(self._shown_ns, now_ns)
         return self._shown_ns
 
-    def _hurried(self, timer: SetTimer) -> SetTimer:
+    def _halve_delay(self, timer: SetTimer) -> SetTimer:
         if not self.active:
             return timer
-        self.misbehaved()
+        self.count_deviation()
         # Rounded up: a timer of 1 ns that takes no time would be set again and again.
         return SetTimer(timer.timer, (timer.delay_ns + 1) // 2)

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Sequence
 from dataclasses import replace
 
-from quorbit.consensus.byzantine.schedule import Standpoint
+from quorbit.consensus.byzantine.twins_schedule import RoundTracker
 from quorbit.consensus.byzantine.wrapper import Byzantine, Part
 from quorbit.consensus.effects import Broadcast, CancelTimer, Effect, Fact, Persist, Send, SetTimer
 from quorbit.consensus.messages import AnyPayload, Block, Message, Payload
@@ -70,7 +70,10 @@ class Twins(Byzantine):
 
     def start(self, recovered: Recovered, now_ns: int) -> Sequence[Effect]:
         self.now_ns = now_ns
-        return [*self._first(self.inner.start(recovered, now_ns)), *self._other(self.second.start({}, now_ns))]
+        return [
+            *self._first_copy_effects(self.inner.start(recovered, now_ns)),
+            *self._second_copy_effects(self.second.start({}, now_ns)),
+        ]
 
     def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
         self.now_ns = now_ns
@@ -80,35 +83,35 @@ class Twins(Byzantine):
             to_first, to_second = self.hears(FIRST, sender, message), self.hears(SECOND, sender, message)
         effects: list[Effect] = []
         if to_first:
-            effects += self._first(self.inner.receive(sender, message, now_ns))
+            effects += self._first_copy_effects(self.inner.receive(sender, message, now_ns))
         if to_second:
-            effects += self._other(self.second.receive(sender, message, now_ns))
+            effects += self._second_copy_effects(self.second.receive(sender, message, now_ns))
         return effects
 
     def fire(self, timer: str, now_ns: int) -> Sequence[Effect]:
         self.now_ns = now_ns
         if timer.startswith(self._timer + _SECOND):
-            return self._other(self.second.fire(timer.removeprefix(self._timer + _SECOND), now_ns))
-        return self._first(self.inner.fire(timer, now_ns))
+            return self._second_copy_effects(self.second.fire(timer.removeprefix(self._timer + _SECOND), now_ns))
+        return self._first_copy_effects(self.inner.fire(timer, now_ns))
 
-    def _first(self, effects: Sequence[Effect]) -> list[Effect]:
+    def _first_copy_effects(self, effects: Sequence[Effect]) -> list[Effect]:
         said: list[Effect] = []
         for effect in effects:
             self.note(FIRST, effect)
             if isinstance(effect, Send | Broadcast):
-                said += self._say(effect, FIRST)
+                said += self._route(effect, FIRST)
             elif not (self._part.outermost and isinstance(effect, Fact)):
                 said.append(effect)
         return said
 
-    def _other(self, effects: Sequence[Effect]) -> list[Effect]:
+    def _second_copy_effects(self, effects: Sequence[Effect]) -> list[Effect]:
         """Translate the second copy's effects: route its messages, prefix its timers, and drop its `Persist`s and
         facts."""
         said: list[Effect] = []
         for effect in effects:
             self.note(SECOND, effect)
             if isinstance(effect, Send | Broadcast):
-                said += self._say(effect, SECOND)
+                said += self._route(effect, SECOND)
             elif isinstance(effect, SetTimer):
                 said.append(SetTimer(self._timer + _SECOND + effect.timer, effect.delay_ns))
             elif isinstance(effect, CancelTimer):
@@ -117,10 +120,10 @@ class Twins(Byzantine):
                 assert isinstance(effect, Persist | Fact), "nothing else can be asked for"
         return said
 
-    def _say(self, words: Send | Broadcast, copy: int) -> list[Effect]:
-        message = words.message
+    def _route(self, outgoing: Send | Broadcast, copy: int) -> list[Effect]:
+        message = outgoing.message
         said: list[Effect] = []
-        for to in self.hearers(words):
+        for to in self.recipients(outgoing):
             if to == self.me:
                 overheard = self.overhears(copy, message)
                 self._own.append((copy == FIRST or overheard, copy == SECOND or overheard))
@@ -138,17 +141,17 @@ class ScheduledTwins(Twins):
     def __init__(self, part: Part) -> None:
         super().__init__(part)
         assert part.rounds is not None, "whose copies follow a schedule has one"
-        self._standpoints = tuple(Standpoint(part.rounds, node) for node in (self.me, self.n))
+        self._trackers = tuple(RoundTracker(part.rounds, node) for node in (self.me, self.n))
 
     def hears(self, copy: int, sender: ReplicaId, message: Message) -> bool:
-        return self._standpoints[copy].hears(sender, message, self.now_ns)
+        return self._trackers[copy].hears(sender, message, self.now_ns)
 
     def reaches(self, copy: int, to: ReplicaId, message: Message) -> bool:
-        return self._standpoints[copy].reaches(to, message, self.now_ns)
+        return self._trackers[copy].reaches(to, message, self.now_ns)
 
     def overhears(self, copy: int, message: Message) -> bool:
         """Return True if both copies are on the same side of the partition. Messages between them take no time."""
-        return self._standpoints[copy].reaches(self._standpoints[1 - copy].node, message, self.now_ns)
+        return self._trackers[copy].reaches(self._trackers[1 - copy].node, message, self.now_ns)
 
     def note(self, copy: int, effect: Effect) -> None:
-        self._standpoints[copy].note(effect)
+        self._trackers[copy].note(effect)

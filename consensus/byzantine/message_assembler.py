@@ -15,13 +15,13 @@ from msgspec import Meta, Struct
 from msgspec.structs import replace
 
 from quorbit.consensus.bounded import BoundedDict
-from quorbit.consensus.byzantine.heard import REMEMBERED, Heard, fields, structs_within
+from quorbit.consensus.byzantine.signature_pool import CACHE_SIZE, SignaturePool, fields, structs_within
 from quorbit.consensus.byzantine.wrapper import Byzantine, Part, rewritten
 from quorbit.consensus.effects import Broadcast, Effect, Send
 from quorbit.consensus.messages import Ancestors, Block, Certificate, Fetch, Message
 from quorbit.consensus.types import Height, ReplicaId, View
 
-FLOOD = 1024
+MAX_COPIES = 1024
 """The maximum number of copies of a message: as many as a `ChainReplica` buffers for one missing block."""
 
 
@@ -37,7 +37,7 @@ class Habit(Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
     possible."""
     late: Annotated[float, Meta(ge=0, le=100)] = 0.0
     """The delay before sending, as a fraction of the view timeout."""
-    copies: Annotated[int, Meta(ge=1, le=FLOOD)] = 1
+    copies: Annotated[int, Meta(ge=1, le=MAX_COPIES)] = 1
     invents: bool = False
     """True if each copy refers to different blocks that do not exist."""
     coins: int = 0
@@ -62,21 +62,21 @@ class Habit(Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
         return " ".join([self.says, *told])
 
     @classmethod
-    def drawn(cls, dice: Random, messages: Sequence[type[Message]]) -> Habit:
+    def drawn(cls, rng: Random, messages: Sequence[type[Message]]) -> Habit:
         """Draw a random habit for a protocol with these `messages`, favouring types that carry certificates
         or blocks."""
         said = [kind for kind in messages if kind not in (Fetch, Ancestors)]
         proving = [kind for kind in said if structs_within(*fields(kind).values())]
-        copies, invents = dice.choice([*[(1, False)] * 12, (1, True), (1, True), (100, True), (FLOOD, False)])
+        copies, invents = rng.choice([*[(1, False)] * 12, (1, True), (1, True), (100, True), (MAX_COPIES, False)])
         return cls(
-            says=dice.choice([*said, *proving, *proving]).__name__,
-            to=dice.choice(["one", "one", "follower", "leader", "all"]),
-            chance=dice.choice([0, 0, 0, 0.1]),
-            late=dice.choice([0, 0, 0, round(dice.random(), 2)]),
+            says=rng.choice([*said, *proving, *proving]).__name__,
+            to=rng.choice(["one", "one", "follower", "leader", "all"]),
+            chance=rng.choice([0, 0, 0, 0.1]),
+            late=rng.choice([0, 0, 0, round(rng.random(), 2)]),
             copies=copies,
             invents=invents,
-            coins=dice.getrandbits(16),
-            manners=dice.getrandbits(16),
+            coins=rng.getrandbits(16),
+            manners=rng.getrandbits(16),
         )
 
 
@@ -93,47 +93,47 @@ class Assembler(Byzantine):
     def __init__(self, part: Part) -> None:
         super().__init__(part)
         protocol, committee = part.protocol, part.seat.committee
-        self._moods, self._coins, self._names = (Random(part.seat.random.getrandbits(64)) for _ in range(3))
-        drawn = [Habit.drawn(self._moods, protocol.messages) for _ in range(self._moods.randint(1, 2))]
+        self._habit_rng, self._choice_rng, self._id_rng = (Random(part.seat.random.getrandbits(64)) for _ in range(3))
+        drawn = [Habit.drawn(self._habit_rng, protocol.messages) for _ in range(self._habit_rng.randint(1, 2))]
         self.habits = [*map(Habit.read, part.adversary.habits)] or drawn
         self._messages = {kind.__name__: kind for kind in protocol.messages}
-        self._heard = Heard(protocol.messages, committee, protocol.facts.certificate_size(committee))
-        self._signed: BoundedDict[Message, bool] = BoundedDict(REMEMBERED)
+        self._heard = SignaturePool(protocol.messages, committee, protocol.facts.certificate_size(committee))
+        self._signed: BoundedDict[Message, bool] = BoundedDict(CACHE_SIZE)
         """The statements that the adversary sent to itself to get them signed; True until the signed copy
         comes back."""
-        self._manners: dict[str, frozenset[int]] = {}
+        self._recipients_by_kind: dict[str, frozenset[int]] = {}
         """For each kind of message, the replicas that the wrapped replica may send it to. The wrapped replica receives
         that kind from others only if it is in the set itself."""
         self._rests_until_ns: dict[Habit, int] = {}
 
-    def say(self, words: Send | Broadcast) -> Iterable[Effect]:
-        return self.only_to(words, self._hearers(words.message.kind).__contains__)
+    def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
+        return self.send_only_to(outgoing, self._allowed_recipients(outgoing.message.kind).__contains__)
 
     def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
         self.now_ns = now_ns
         effects: list[Effect] = []
         if sender == self.me and self._signed.get(message.statement()):
             self._signed[message.statement()] = False
-        elif sender == self.me or not self.active or self.me in self._hearers(message.kind):
+        elif sender == self.me or not self.active or self.me in self._allowed_recipients(message.kind):
             effects += super().receive(sender, message, now_ns)
         news = self._heard.learn(sender, message)
         if self.active:
             if sender != self.me:
                 effects += self._sign_too(message)
             for habit in self.habits:
-                if (self._moods.random() < habit.chance if habit.chance else news) and self._rested(habit):
-                    effects += self._follow(habit)
+                if (self._habit_rng.random() < habit.chance if habit.chance else news) and self._may_run(habit):
+                    effects += self._run_habit(habit)
         return effects
 
-    def _hearers(self, kind: str) -> frozenset[int]:
+    def _allowed_recipients(self, kind: str) -> frozenset[int]:
         """Return the replicas that get the wrapped replica's messages of this `kind`: all, a random subset, or none."""
-        if kind not in self._manners:
+        if kind not in self._recipients_by_kind:
             seed, everybody = self.habits[0].manners if self.habits else 0, range(self.n)
-            dice = Random(f"{seed}/{kind}")
-            some = dice.sample(everybody, dice.randint(1, self.n))
-            chosen = dice.choice([everybody, everybody, some, [*some, self.me], [self.me]]) if seed else everybody
-            self._manners[kind] = frozenset(chosen)
-        return self._manners[kind]
+            rng = Random(f"{seed}/{kind}")
+            some = rng.sample(everybody, rng.randint(1, self.n))
+            chosen = rng.choice([everybody, everybody, some, [*some, self.me], [self.me]]) if seed else everybody
+            self._recipients_by_kind[kind] = frozenset(chosen)
+        return self._recipients_by_kind[kind]
 
     def _sign_too(self, message: Message) -> Iterator[Effect]:
         """Sign a copy of a peer's `message` and send it only to this replica, which gains one more signature for a
@@ -148,39 +148,39 @@ class Assembler(Byzantine):
 
     # Carrying out habits
 
-    def _rested(self, habit: Habit) -> bool:
+    def _may_run(self, habit: Habit) -> bool:
         """Return True if `habit` may run now. A habit that sends many copies runs at most once per quarter of a view
         timeout."""
         if self._rests_until_ns.get(habit, 0) > self.now_ns:
             return False
-        self._rests_until_ns[habit] = self.now_ns + (self.patience_ns // 4 if habit.copies > 1 else 0)
+        self._rests_until_ns[habit] = self.now_ns + (self.view_timeout_ns // 4 if habit.copies > 1 else 0)
         return True
 
-    def _follow(self, habit: Habit) -> Iterator[Effect]:
+    def _run_habit(self, habit: Habit) -> Iterator[Effect]:
         """Build and send the message of `habit`. Nothing is sent if the collected material does not suffice yet."""
-        self._coins.seed(habit.coins)
-        view = self._view()
+        self._choice_rng.seed(habit.coins)
+        view = self._choose_view()
         try:
-            made = self._value(self._messages[habit.says], "", view, {})
+            made = self._build_value(self._messages[habit.says], "", view, {})
         except (LookupError, ValueError):
             return
-        hearers = self._chosen(habit, view)
-        copies = [self._invented(made) if habit.invents else made for _ in range(habit.copies)]
-        words: list[Effect] = [Send(to, message) for message in copies for to in hearers]
-        self.misbehaved()
-        yield from [self.later(round(habit.late * self.patience_ns), words)] if habit.late else words
+        hearers = self._choose_recipients(habit, view)
+        copies = [self._with_random_ids(made) if habit.invents else made for _ in range(habit.copies)]
+        outgoing: list[Effect] = [Send(to, message) for message in copies for to in hearers]
+        self.count_deviation()
+        yield from [self.later(round(habit.late * self.view_timeout_ns), outgoing)] if habit.late else outgoing
 
     def _leader(self, view: int) -> ReplicaId:
         return self._part.seat.leaders(self._part.seat.committee, View(view))
 
-    def _view(self) -> View:
+    def _choose_view(self) -> View:
         """Choose the view for a new message: usually the current one, else an adjacent one or one that this replica
         leads."""
         view, turns = self._heard.view, self.n * self._part.protocol.facts.views_per_turn
         own = [each for each in range(max(0, view - turns), view + turns) if self._leader(each) == self.me] or [view]
-        return View(self._coins.choice([view, view, view, view + 1, max(0, view - 1), own[0], own[-1]]))
+        return View(self._choice_rng.choice([view, view, view, view + 1, max(0, view - 1), own[0], own[-1]]))
 
-    def _chosen(self, habit: Habit, view: View) -> Sequence[ReplicaId]:
+    def _choose_recipients(self, habit: Habit, view: View) -> Sequence[ReplicaId]:
         others = [ReplicaId(each) for each in range(self.n) if each != self.me]
         followers = [each for each in others if each != self._leader(view)]
         if habit.to == "all":
@@ -192,7 +192,7 @@ class Assembler(Byzantine):
 
     # Building values from their type annotations
 
-    def _value(self, hint: Any, name: str, view: View, beside: dict[str, Any]) -> Any:
+    def _build_value(self, hint: Any, name: str, view: View, beside: dict[str, Any]) -> Any:
         """Build a value of type `hint` for the field `name` of a message in `view`, given the sibling fields in
         `beside`.
 
@@ -200,37 +200,37 @@ class Assembler(Byzantine):
         """
         choices = get_args(hint)
         if type(None) in choices:
-            return None if self._coins.random() < 0.3 else self._value(choices[0], name, view, beside)
+            return None if self._choice_rng.random() < 0.3 else self._build_value(choices[0], name, view, beside)
         if get_origin(hint) is tuple:
-            return self._list(choices[0], name, view, beside)
+            return self._build_tuple(choices[0], name, view, beside)
         if hint is View:
-            return view if name == "view" else View(max(0, view - self._coins.choice([1, 1, 2])))
+            return view if name == "view" else View(max(0, view - self._choice_rng.choice([1, 1, 2])))
         if hint is ReplicaId:
             return self.me
         if not (isinstance(hint, type) and issubclass(hint, Struct)):
             return self._heard.values[name]
         if issubclass(hint, Certificate):
-            return self._proof(hint, name, range(view + 1))
+            return self._build_certificate(hint, name, range(view + 1))
         if hint is Block:
-            return self._block(view, beside)
+            return self._build_block(view, beside)
         if issubclass(hint, Message) and not structs_within(*fields(hint).values()):
             votes = [*self._heard.said[hint].values()][-4:]
-            return rewritten(self._coins.choice([*self._coins.choice(votes).values()]))
+            return rewritten(self._choice_rng.choice([*self._choice_rng.choice(votes).values()]))
         values: dict[str, Any] = {}
         for field, inner in fields(hint).items():
-            values[field] = self._value(inner, field, view, values)
+            values[field] = self._build_value(inner, field, view, values)
         return hint(**values)
 
-    def _block(self, view: View, beside: dict[str, Any]) -> Block:
+    def _build_block(self, view: View, beside: dict[str, Any]) -> Block:
         """Build a block on the one certified in the sibling fields `beside`, or else on one of the four
         latest blocks."""
         seat, blocks = self._part.seat, self._heard.blocks
         named = [each.block for each in _certificates(beside) if hasattr(each, "block")]
-        parent = blocks[named[0]] if named else self._coins.choice([*blocks.values()][-4:])
+        parent = blocks[named[0]] if named else self._choice_rng.choice([*blocks.values()][-4:])
         payload = seat.payloads(self.now_ns, seat.block_max_bytes, parent)
         return Block(parent.id, Height(parent.height + 1), view, self.me, payload)
 
-    def _proof(self, kind: type[Certificate], name: str, views: range) -> Certificate:
+    def _build_certificate(self, kind: type[Certificate], name: str, views: range) -> Certificate:
         """Build a certificate of type `kind` for one of `views`, usually one of the two newest.
 
         Phases that peers have sent in a field called `name` are preferred.
@@ -238,33 +238,36 @@ class Assembler(Byzantine):
         known = sorted((each for each in self._heard.proofs(kind) if each[0] in views), key=lambda each: each[0])
         phases = self._heard.phases.get(name, ())
         fits = [each for each in known if each[1] in phases] or known
-        _, _, make = self._coins.choice(fits[-2 if self._coins.random() < 0.7 else 0 :])
-        return make(self._coins)
+        _, _, make = self._choice_rng.choice(fits[-2 if self._choice_rng.random() < 0.7 else 0 :])
+        return make(self._choice_rng)
 
-    def _list(self, item: Any, name: str, view: View, beside: dict[str, Any]) -> tuple[Any, ...]:
+    def _build_tuple(self, item: Any, name: str, view: View, beside: dict[str, Any]) -> tuple[Any, ...]:
         """Build a tuple of `item`: certificates of consecutive views, a quorum's messages, or the value last seen in
         `name`."""
         if isinstance(item, type) and issubclass(item, Certificate):
-            first = 1 + max((each.view for each in _certificates(beside)), default=view - self._coins.choice([2, 3]))
+            first = 1 + max(
+                (each.view for each in _certificates(beside)), default=view - self._choice_rng.choice([2, 3])
+            )
             return tuple(
-                self._proof(item, name, range(each, each + 1)) for each in range(max(first, view - self.n), view)
+                self._build_certificate(item, name, range(each, each + 1))
+                for each in range(max(first, view - self.n), view)
             )
         if isinstance(item, type) and issubclass(item, Message):
-            return tuple(self._heard.quorum(self._coins, self._heard.said[item][view]).values())
+            return tuple(self._heard.quorum(self._choice_rng, self._heard.said[item][view]).values())
         known = self._heard.values.get(name, ())
         return known if isinstance(known, tuple) else ()
 
-    def _invented(self, value: Any) -> Any:
+    def _with_random_ids(self, value: Any) -> Any:
         """Return a copy of `value` with its block ids replaced by random bytes, except inside certificates and
         payloads."""
         if isinstance(value, bytes):
-            return self._names.randbytes(len(value) or 32)
+            return self._id_rng.randbytes(len(value) or 32)
         if isinstance(value, tuple):
-            return tuple(map(self._invented, value))
+            return tuple(map(self._with_random_ids, value))
         if not isinstance(value, Struct) or isinstance(value, Certificate):
             return value
         names = [name for name in fields(type(value)) if name != "payload"]
-        return replace(value, **{name: self._invented(getattr(value, name)) for name in names})
+        return replace(value, **{name: self._with_random_ids(getattr(value, name)) for name in names})
 
 
 def _certificates(values: dict[str, Any]) -> Iterator[Certificate]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from quorbit.consensus.bounded import BoundedDict
-from quorbit.consensus.byzantine.lying import REMEMBERED, Fork, ForkBelowLocks
+from quorbit.consensus.byzantine.lying import CACHE_SIZE, Fork, ForkBelowLocks
 from quorbit.consensus.byzantine.wrapper import Part, rewritten
 from quorbit.consensus.effects import Broadcast, Effect, Send
 from quorbit.consensus.messages import Block, Message, Proposal, TimeoutCertificate
@@ -40,24 +40,24 @@ class OldTimeout(Fork):
 
     def __init__(self, part: Part) -> None:
         super().__init__(part)
-        self._timeouts: BoundedDict[View, TimeoutCertificate] = BoundedDict(REMEMBERED)
+        self._timeouts: BoundedDict[View, TimeoutCertificate] = BoundedDict(CACHE_SIZE)
 
-    def say(self, words: Send | Broadcast) -> Iterable[Effect]:
-        message = words.message
+    def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
+        message = outgoing.message
         self._learn(message)
         block = message.proposes()
         view = message.view if isinstance(message, Reproposal) else View(0) if block is None else block.view
         gave_up = self._before(view)
         if isinstance(gave_up, TipCertificate) and gave_up.tip is not None:
-            return self.tell_all(words, Reproposal(view, gave_up))
+            return self.send_instead(outgoing, Reproposal(view, gave_up))
         if gave_up is None or not isinstance(message, Proposal):
-            return (words,)
+            return (outgoing,)
         reported = [each for each in self._certificates.values() if each.view == max(gave_up.high_views)]
         if not reported or reported[0].block not in self._blocks:
-            return (words,)
+            return (outgoing,)
         below = self._blocks[reported[0].block]
         changes = {"block": self._child(below, message.block), "justify": reported[0], "timeout_certificate": gave_up}
-        return self.tell_all(words, rewritten(message, **changes))
+        return self.send_instead(outgoing, rewritten(message, **changes))
 
     def _before(self, view: View) -> TimeoutCertificate | None:
         """Return the newest known timeout certificate that is too old to start `view`, or None."""
