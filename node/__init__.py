@@ -1,7 +1,6 @@
-"""Node: "I carry. I decide nothing."
+"""The runtime around a replica, in virtual time or as a process: its host, keys, storage, encoding and modelled CPU.
 
-What runs a replica, in virtual time or as a process: its host, keys, storage, encoding and modelled CPU. This package
-knows which replica sits at which endpoint. It must not know protocol rules or geometry.
+This package knows which replica is at which endpoint. It must not know protocol rules or geometry.
 """
 
 if __name__ == "node":

@@ -1,4 +1,4 @@
-"""`quorbit node`, which is `python -m quorbit.node`: one replica as a process of its own, over a broker."""
+"""`quorbit node` (also `python -m quorbit.node`): runs one replica as a separate process, over an MQTT broker."""
 
 from __future__ import annotations
 
@@ -25,7 +25,10 @@ E = TypeVar("E", bound=BaseException)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run a node until its run is over; returns 0, 1 if it failed, or 2 for a mistake of the user's or the protocol."""
+    """Run a node until the run ends.
+
+    Returns the exit code: 0 on success, 1 if the node or the broker failed, 2 for an error of the user or the protocol.
+    """
     try:
         assignment = _assignment(_parser().parse_args(arguments))
     except ValueError as error:
@@ -70,7 +73,8 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _assignment(given: argparse.Namespace) -> NodeAssignment:
-    """Read the arguments and the files that they name. Raises ValueError with one sentence."""
+    """Build the node's assignment from the arguments and the files that they name. Raises `ValueError` for
+    bad input."""
     if given.replica < 0:
         raise ValueError(f"--replica {given.replica}: must be 0 or more")
     try:
@@ -102,7 +106,7 @@ async def _run_node(assignment: NodeAssignment) -> int:
     loop = asyncio.get_running_loop()
     for signum in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(signum, node.shut_down)
-    # Everything loaded by now stays to the end: the garbage collector need not look at it again and again.
+    # Everything loaded so far lives until the end, so the garbage collector need not scan it.
     gc.freeze()
     await node.run()
     return DONE

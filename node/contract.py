@@ -1,9 +1,9 @@
-"""The rules that a host holds its replica to, and the error that ends a run when a protocol breaks.
+"""The rules that a host enforces on its replica, and the error that ends a run when a protocol breaks them.
 
-A protocol may come from anybody. Whatever goes wrong in its code ends the run with one `ProtocolError` that names the
-protocol, the replica, the handler and the time; what goes wrong in ours stays the exception it is. A run that goes
-well pays next to nothing for that: of each type that a protocol sends or persists, one value is looked at closely, and
-everything else only after something has failed.
+A protocol may be third-party code. Any failure in it ends the run with one `ProtocolError` that names the protocol, the
+replica, the handler and the time. A failure in Quorbit's own code remains an ordinary exception. The checks are almost
+free: only the first value of each type that a protocol sends or persists is validated, and any other only after a
+failure.
 """
 
 from __future__ import annotations
@@ -22,21 +22,21 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.node.effect_validation import Grammar, shown
 
 TRACEBACK = "QUORBIT_TRACEBACK"
-"""Name of the environment variable that has the whole traceback of a protocol's exception printed."""
+"""Name of the environment variable that enables printing the full traceback of a protocol's exception."""
 RAISED = (Exception, SystemExit, GeneratorExit)
-"""Exceptions that are a protocol's fault if its code raises them. Ctrl-C is nobody's."""
+"""The exceptions that are blamed on a protocol if its code raises them. `KeyboardInterrupt` is not among them."""
 
 
 end_process = os._exit
-"""Ends this process at once, also inside `exits_heard`."""
+"""The original `os._exit`, which ends the process at once even inside `exits_heard`."""
 
 
 @contextmanager
 def exits_heard() -> Iterator[None]:
-    """Make `os._exit` raise `SystemExit` in here, as `sys.exit` does.
+    """Within this context, make `os._exit` raise `SystemExit`, as `sys.exit` does.
 
-    A protocol that called it would end the run without a word, and with the exit code of a good one if it liked.
-    Processes that it has forked may use it as ever.
+    Otherwise a protocol could end the run silently, even with exit code 0. Forked child processes keep the real
+    `os._exit`.
     """
     own = os.getpid()
 
@@ -53,11 +53,12 @@ def exits_heard() -> Iterator[None]:
 
 
 class ProtocolError(Exception):
-    """A protocol broke, in one sentence that names it; `__cause__` is what its code raised, if it did."""
+    """A protocol's code failed or broke the host's rules. `__cause__` is the exception that it raised, if any."""
 
 
 def printable(error: ProtocolError, environment: Mapping[str, str]) -> str:
-    """The text to print for an error: its sentence, after the whole traceback where the environment asks for it."""
+    """Format `error` for the terminal, preceded by the full traceback if `QUORBIT_TRACEBACK` is set in
+    `environment`."""
     cause = error.__cause__
     if cause is None or not environment.get(TRACEBACK):
         return str(error)
@@ -65,41 +66,44 @@ def printable(error: ProtocolError, environment: Mapping[str, str]) -> str:
 
 
 class BreachError(Exception):
-    """An effect of a replica's cannot be carried out or recorded, in words that go after the replica's name."""
+    """A replica emitted an invalid effect. The message is a phrase that follows the replica's name in a
+    `ProtocolError`."""
 
 
 class Contract:
-    """The rules for the replicas of one protocol in a committee of `n`; all hosts of a process share them."""
+    """Validates the effects of one protocol's `n` replicas and builds their errors. All hosts of a process
+    share one."""
 
     def __init__(self, name: str, protocol: type[Replica], n: int) -> None:
-        """`name` is what the scenario calls the protocol."""
+        """Create the contract for `protocol`. `name` is the protocol's name in the scenario, used in error messages."""
         self.n = n
         self.checked: set[type] = set()
-        """Types of which a message or a persisted value has been looked at closely."""
+        """The types of messages and persisted values of which one instance has been validated."""
         self._name = name
         self._grammar = Grammar(protocol.messages, n)
         self._file = getattr(sys.modules.get(protocol.__module__), "__file__", None)
 
     def fault_in(self, effect: Effect) -> str | None:
-        """Say what is wrong with an effect, in words that go after the replica's name; None if nothing is."""
+        """Return a phrase such as "emitted X, which …" that describes why `effect` is invalid; None if it is valid."""
         fault = self._grammar.fault_in(effect)
         return None if fault is None else f"emitted {shown(effect)}, {fault}"
 
     def check(self, effect: Effect) -> None:
-        """Look closely at an effect. Raises `BreachError`."""
+        """Validate `effect`. Raises `BreachError` if it is invalid."""
         fault = self.fault_in(effect)
         if fault is not None:
             raise BreachError(fault)
 
     def error(self, me: ReplicaId, handler: str, now_ns: int, fault: str) -> ProtocolError:
-        """The error that says who did it, in which handler, when, and what."""
+        """Build a `ProtocolError` that names the protocol, the replica `me`, the handler, the time and the `fault`."""
         time = f"{now_ns / 1e9:.9f}".rstrip("0").rstrip(".")
         return ProtocolError(f"protocol {self._name}, replica {me}, {handler} at {time} s: {fault}")
 
     def place(self, called: Sequence[FrameSummary], verb: str) -> str:
-        """Say, in brackets, where the code that a host has called stands: the last line of the protocol's own file.
+        """Format the innermost frame of the protocol's own file in the stack `called`, as " (file:line, in function)".
 
-        If it had called something else, that line comes after `verb`. Empty if the protocol's file is not among them.
+        If that frame called into another file, the innermost line is added after `verb`, such as "raised at". Returns
+        "" if no frame is in the protocol's file.
         """
         own = next((frame for frame in reversed(called) if frame.filename == self._file), None)
         if own is None:
@@ -110,11 +114,11 @@ class Contract:
 
 
 def error_text(error: BaseException) -> str:
-    """An exception on one line."""
+    """Format an exception's type and message on one line."""
     text = " ".join(str(error).split())
     return f"{type(error).__name__}: {text}" if text else type(error).__name__
 
 
 def _short(file: str) -> str:
-    """A file's path relative to the working directory, if the file is below it."""
+    """Return `file` relative to the working directory if it is below it; otherwise unchanged."""
     return file.removeprefix(os.getcwd() + os.sep)

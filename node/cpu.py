@@ -1,8 +1,8 @@
 """The modelled CPU of a replica: one server with one queue, first come, first served.
 
 It verifies a message before the replica receives it, signs a message before it leaves, and executes a block after the
-replica has committed it. Transactions that clients send and replicas share, it hashes before they enter the mempool.
-All of that takes modelled time, whatever this machine needs. Messages and timers that come meanwhile wait, so the load
+replica has committed it. It also hashes incoming transactions before they enter the mempool. All of that takes modelled
+time, independent of the machine that runs the simulation. Messages and timers that arrive meanwhile wait, so the load
 shows in finality.
 
 Three rules are our own and from no paper:
@@ -11,7 +11,7 @@ Three rules are our own and from no paper:
   carry the time at which the protocol decided. Implementations do the same, and send their votes before they execute;
   otherwise a result would depend on where in its list of effects a protocol puts the commit. Execution comes before the
   next event, also before messages to oneself, because there is one CPU.
-- A signature that was seen lately, alone or in a certificate, is not verified again.
+- A signature that was seen recently, alone or in a certificate, is not verified again.
 - An aggregate cannot be verified in part: it is free if every signature in it was seen, because the receiver could
   build the same aggregate itself, and otherwise costs for all its signers. Building one is free; so is the difference
   between a certificate on one statement and one on several.
@@ -30,12 +30,12 @@ from quorbit.network.arrays import AFTER_ANY_RUN_NS, IntArray
 from quorbit.node.wire import Envelope
 
 SIGNATURES_REMEMBERED = 1 << 12
-"""At least this many of the newest signatures, and at most twice as many, are not verified again."""
+"""Size of the cache of verified signatures: it holds at least this many of the newest, and at most twice as many."""
 _PS_PER_NS = 1000
 
 Size = TypeVar("Size", int, IntArray)
 Verification = Literal["single", "batch", "aggregate"]
-"""Ways to verify several signatures in one message: one by one, all together, or each certificate as a whole."""
+"""Methods of verifying a message's signatures: one by one, all in one batch, or one aggregate per certificate."""
 
 
 class Cpu(msgspec.Struct, frozen=True, kw_only=True):
@@ -74,7 +74,7 @@ class Cpu(msgspec.Struct, frozen=True, kw_only=True):
         return bool(self.sign_ns or self.verifies or self.hash_ps_per_byte or self.execute_ns)
 
     def verifying_ns(self, envelope: Envelope, unseen: Set[bytes]) -> int:
-        """Cost of verifying those of an envelope's signatures that are `unseen`."""
+        """Return the cost of verifying the envelope's `unseen` signatures, which are those not in the cache."""
         if self.verification == "aggregate":
             return self._aggregates_ns(envelope, unseen)
         if self.verification == "batch" and len(unseen) > 1:
@@ -82,7 +82,7 @@ class Cpu(msgspec.Struct, frozen=True, kw_only=True):
         return self.verify_ns * len(unseen)
 
     def _aggregates_ns(self, envelope: Envelope, unseen: Set[bytes]) -> int:
-        """Cost of verifying each certificate as a whole, and the other signatures, such as the message's, alone."""
+        """Return the cost of verifying each certificate as one aggregate, and every other `unseen` signature singly."""
         cost_ns, alone = 0, set(unseen)
         for signatures in {signatures for _, signatures in envelope.aggregates}:
             if not unseen.isdisjoint(signatures):
@@ -91,19 +91,19 @@ class Cpu(msgspec.Struct, frozen=True, kw_only=True):
         return cost_ns + self.verify_ns * len(alone)
 
     def hashing_ns(self, size_bytes: Size) -> Size:
-        """Cost of hashing `size_bytes`, to the nearest nanosecond."""
+        """Return the cost of hashing `size_bytes`, to the nearest nanosecond."""
         return (self.hash_ps_per_byte * size_bytes + _PS_PER_NS // 2) // _PS_PER_NS
 
 
 class Work(msgspec.Struct, kw_only=True):
-    """Work that a modelled CPU was given, in ns of its time."""
+    """The work given to a modelled CPU, in ns by kind, and the time that messages queued for it."""
 
     sign_ns: int = 0
     verify_ns: int = 0
     hash_ns: int = 0
     execute_ns: int = 0
     undone_ns: int = 0
-    """The part of all this that was not done, because the replica crashed or the run ended before."""
+    """The part of the work that was never finished, because the replica crashed or the run ended first."""
     messages: int = 0
     """Number of messages received."""
     queued_ns: int = 0
@@ -117,16 +117,16 @@ class Work(msgspec.Struct, kw_only=True):
         return self.sign_ns + self.verify_ns + self.hash_ns + self.execute_ns - self.undone_ns
 
     def __add__(self, other: Work) -> Work:
-        """Add the work of another incarnation of the same CPU."""
+        """Sum the work of two CPUs or incarnations; `queued_max_ns` is the larger of the two."""
         most_ns = max(self.queued_max_ns, other.queued_max_ns)
         sums = {field: getattr(self, field) + getattr(other, field) for field in self.__struct_fields__}
         return Work(**(sums | {"queued_max_ns": most_ns}))
 
 
 class Processor:
-    """The CPU of one replica: remembers the signatures seen lately, and adds up its work. Memory does not grow.
+    """The modelled CPU of one replica. It charges for work, keeps totals, and caches recently verified signatures.
 
-    Methods that take `now_ns`, when the work can begin, return when it is done.
+    Methods that take `now_ns`, the time at which the work can begin, return the time at which it finishes.
     """
 
     __slots__ = (
@@ -164,10 +164,10 @@ class Processor:
         self._seen: set[bytes] = set()
         self._seen_before: set[bytes] = set()
         self._new = 0
-        """Number of signatures in `_seen` that were verified since the last time that some were forgotten."""
+        """Number of signatures verified since the cache last evicted its older half."""
 
     def check(self, envelope: Envelope, due_ns: int, now_ns: int) -> int:
-        """Verify and hash a message that arrived at `due_ns`."""
+        """Charge for verifying and hashing a message that arrived at `due_ns`. Returns the finishing time."""
         self._messages += 1
         queued_ns = now_ns - due_ns
         if queued_ns:
@@ -175,7 +175,7 @@ class Processor:
         if self._verifies:
             seen, unseen = self._seen, envelope.signatures
             if not (seen.isdisjoint(unseen) and self._seen_before.isdisjoint(unseen)):
-                # Seen lately, alone or in a certificate.
+                # Skip signatures that were seen recently, alone or in a certificate.
                 unseen = unseen - seen - self._seen_before
             if unseen:
                 cost_ns = self._each_ns * len(unseen) or self._cpu.verifying_ns(envelope, unseen)
@@ -186,11 +186,10 @@ class Processor:
         return self._hash(envelope.size_bytes, now_ns) if self.hashes else now_ns
 
     def check_many(self, due_ns: IntArray, verify_ns: IntArray, hash_ns: IntArray) -> IntArray:
-        """Verify and hash messages as `check` does, given when they arrived, in order, and what each of them costs.
-        Returns when each of them is done.
+        """Charge for many messages at once, as `check` does for one. Returns the finishing time of each.
 
-        All three are int64[messages]. A message begins when the CPU has done all that came before, or later: after the
-        cost of those before it, counted from the latest time at which one of them came less what had been done by then.
+        The arguments are int64[messages], in order of arrival. Each message starts when it has arrived and the previous
+        one is done. That recurrence is solved with a running maximum of (arrival time - cost of all earlier messages).
         """
         cost_ns = verify_ns + hash_ns
         done_ns = cost_ns.cumsum()
@@ -207,29 +206,29 @@ class Processor:
         return done_ns
 
     def ready_ns(self, now_ns: int) -> int:
-        """The time at which the CPU gets to a timer that fires when its host's own clock shows `now_ns`."""
+        """Return the time at which the CPU can handle a timer that fires at `now_ns` on the host's clock."""
         return now_ns
 
     @property
     def room(self) -> int:
-        """The number of new signatures with which the oldest are forgotten."""
+        """The number of further verified signatures at which the cache evicts its older half."""
         return SIGNATURES_REMEMBERED + 1 - self._new
 
     def _remember(self, verified: int) -> None:
-        """Count signatures that were verified just now; with enough new ones, the oldest are forgotten."""
+        """Count `verified` new signatures in the cache, and evict its older half if the newer half is full."""
         self._new += verified
         if self._new > SIGNATURES_REMEMBERED:
             self._seen, self._seen_before, self._new = set(), self._seen, 0
 
     def seal(self, envelope: Envelope, now_ns: int) -> int:
-        """Hash and sign a message that is about to leave."""
+        """Charge for signing and hashing an outgoing message. Returns the finishing time."""
         if self._cpu.sign_ns:
             self._sign_ns += self._cpu.sign_ns
             self.busy_until_ns = now_ns = now_ns + self._cpu.sign_ns
         return self._hash(envelope.size_bytes, now_ns) if self.hashes else now_ns
 
     def take(self, size_bytes: int, due_ns: int, now_ns: int) -> int:
-        """Hash transactions that arrived at `due_ns` for the mempool; they carry no signatures."""
+        """Charge for hashing transactions that arrived at `due_ns` for the mempool. Returns the finishing time."""
         self._messages += 1
         if now_ns > due_ns:
             self._queue(now_ns - due_ns)
@@ -247,11 +246,11 @@ class Processor:
         return self.busy_until_ns
 
     def owe(self, block: Block) -> None:
-        """Add a committed block to those that are still to be executed."""
+        """Queue a committed block for execution: its cost is charged at the next call of `execute`."""
         self.owed_ns += self._cpu.execute_ns * block.payload.count
 
     def execute(self, now_ns: int) -> int:
-        """Execute all committed blocks that are still to be."""
+        """Charge for executing all queued committed blocks. Returns the finishing time."""
         cost_ns = min(self.owed_ns, max(0, AFTER_ANY_RUN_NS - now_ns))
         self._execute_ns += cost_ns
         self.busy_until_ns = now_ns + cost_ns
@@ -259,14 +258,14 @@ class Processor:
         return self.busy_until_ns
 
     def crash(self, at_ns: int) -> None:
-        """Drop all unfinished work, and forget the signatures seen."""
+        """Drop the work that is unfinished at `at_ns`, and clear the cache of signatures."""
         self._undone_ns += max(0, self.busy_until_ns - at_ns)
         self.busy_until_ns = min(self.busy_until_ns, at_ns)
         self.owed_ns = 0
         self._seen, self._seen_before, self._new = set(), set(), 0
 
     def work(self, by_ns: int) -> Work:
-        """Add up the work given so far; what is not done at `by_ns` counts as undone."""
+        """Return the totals of all work so far. Work that is unfinished at `by_ns` counts as undone."""
         return Work(
             sign_ns=self._sign_ns,
             verify_ns=self._verify_ns,

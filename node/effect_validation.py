@@ -1,6 +1,6 @@
-"""The grammar of effects: rules that say if a host can carry one out.
+"""Validation of a replica's effects: the rules that decide whether a host can carry one out.
 
-An effect is looked into when something broke, and once for each new type.
+An effect is validated after a failure, and once for each new type of message or persisted value.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _SHOWN = 120
 
 
 class Grammar:
-    """The effects that replicas of one protocol may ask for, in a committee of `n`."""
+    """A validator for the effects of a protocol with the given message types, in a committee of `n`."""
 
     def __init__(self, messages: Sequence[type[Message]], n: int) -> None:
         self._messages = messages
@@ -41,7 +41,7 @@ class Grammar:
         self._decode = decoder(messages).decode
 
     def fault_in(self, effect: object) -> str | None:
-        """Say what is wrong with an effect, in words that go after its own text; None if nothing is."""
+        """Return a clause such as "whose delay is negative" that says why `effect` is invalid; None if it is valid."""
         match effect:
             case Persist():
                 return self._fault_in_promise(effect)
@@ -89,7 +89,7 @@ class Grammar:
 
 
 def shown(value: object) -> str:
-    """A value in one line, cut if it is long; whatever its own `repr` does."""
+    """Return the `repr` of `value` on one line, truncated if it is long. A `repr` that raises is tolerated."""
     try:
         text = " ".join(repr(value).split())
     except Exception:
@@ -98,7 +98,8 @@ def shown(value: object) -> str:
 
 
 def _fault_in_answers(message: Message) -> str | None:
-    """Check that whatever hosts and observers ask of a message has an answer of the right kind."""
+    """Call each `Message` method that hosts rely on. Returns a clause on the first that fails or has a wrong type, or
+    None."""
     wanted: dict[str, tuple[Callable[[], object], type | UnionType]] = {
         "kind": (lambda: message.kind, str),
         "payload_bytes": (lambda: message.payload_bytes, int),
@@ -141,7 +142,8 @@ def _fault_in_block(block: object) -> str | None:
 
 
 def _fault_in_copy(value: msgspec.Struct) -> str | None:
-    """Whatever is written down must be read again as what it was."""
+    """Return a clause for an error message if `value` does not survive encoding and decoding unchanged;
+    otherwise None."""
     try:
         copy = msgspec.msgpack.decode(msgspec.msgpack.encode(value), type=type(value))
     except Exception as error:  # msgspec's, or whatever a __post_init__ raises
@@ -150,9 +152,9 @@ def _fault_in_copy(value: msgspec.Struct) -> str | None:
 
 
 def _in_words(error: Exception, kind: type[msgspec.Struct]) -> str:
-    """Say what msgspec found, with the field's name where it is one of `kind`.
+    """Reword a msgspec validation error so that it names the field of the struct type `kind`.
 
-    msgspec itself says "Expected `int`, got `float` - at `$[3]`".
+    msgspec itself gives only a position: "Expected `int`, got `float` - at `$[3]`".
     """
     found = re.fullmatch(r"Expected `(.+)`, got `(.+)` - at `\$\.?(\w*)(?:\[(\d+)\])?(.*)`", str(error))
     if found is None:

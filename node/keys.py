@@ -19,10 +19,10 @@ class SignatureScheme(Protocol):
     """A signature scheme with the keys of a whole committee."""
 
     def sign(self, replica: ReplicaId, statement: bytes) -> bytes:
-        """Sign a statement for a replica; returns 64 bytes."""
+        """Sign `statement` with the key of `replica`. Returns 64 bytes."""
 
     def verify(self, replica: ReplicaId, statement: bytes, signature: bytes) -> bool:
-        """Check a replica's signature over a statement."""
+        """Return True if `signature` is a valid signature of `replica` on `statement`."""
 
 
 def _secret(seed: bytes, replica: int) -> bytes:
@@ -30,7 +30,7 @@ def _secret(seed: bytes, replica: int) -> bytes:
 
 
 class Ed25519:
-    """Real signatures, with the public keys of all replicas and the private keys of those that sign here."""
+    """Real Ed25519 signatures, with the public keys of all replicas and the private keys of those in this process."""
 
     def __init__(self, private: Mapping[ReplicaId, SigningKey], public: Sequence[bytes]) -> None:
         self._private = private
@@ -66,7 +66,7 @@ class Modelled:
 
 
 class Notary:
-    """Signs for replicas and verifies envelopes; remembers the newest valid signatures."""
+    """Signs messages for replicas and verifies envelopes, with a cache of recently verified signatures."""
 
     def __init__(self, scheme: SignatureScheme, domain: bytes) -> None:
         self._scheme = scheme
@@ -76,11 +76,12 @@ class Notary:
         """Number of distinct signatures verified."""
 
     def sign(self, replica: ReplicaId, message: Message) -> bytes:
-        """Sign the message's statement for a replica."""
+        """Return the signature of `replica` on the statement of `message`."""
         return self._scheme.sign(replica, signed_bytes(message.statement(), self._domain))
 
     def check(self, envelope: Envelope) -> bool:
-        """Verify the sender's signature and every signature that the message carries, once per envelope."""
+        """Return True if the sender's signature and all signatures inside the message are valid. The envelope caches
+        the result."""
         if envelope.valid is None:
             message = envelope.message
             envelope.valid = self._is_valid(envelope.sender, message.statement(), message.signature) and all(
@@ -89,7 +90,7 @@ class Notary:
         return envelope.valid
 
     def vouches(self, evidence: Iterable[Evidence]) -> bool:
-        """Verify several signatures; returns whether all are valid."""
+        """Return True if every (signer, statement, signature) in `evidence` is valid."""
         return all(self._is_valid(*piece) for piece in evidence)
 
     def _is_valid(self, replica: ReplicaId, statement: Message, signature: bytes) -> bool:

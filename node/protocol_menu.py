@@ -1,5 +1,5 @@
-"""The menu of protocols: found by name, by `"package.module:Class"`, or through the entry-point group
-`quorbit.protocols`."""
+"""The protocol registry. It loads a protocol by built-in name, by `"package.module:Class"`, or through the entry-point
+group `quorbit.protocols`."""
 
 from __future__ import annotations
 
@@ -49,12 +49,13 @@ _KEPT_PATHS: dict[str, str] = {}
 
 
 def protocol_names(folder: Path | None = None) -> list[str]:
-    """List every name that a scenario may use, ours first. `folder` may hold a protocol that was kept with a run."""
+    """List every protocol name that a scenario may use, built-in ones first. `folder` may hold one stored
+    with a run."""
     return [*PROTOCOLS, *sorted({entry.name for entry in (*_entries(), *_kept_entries(folder))} - PROTOCOLS.keys())]
 
 
 def hidden_entries() -> list[str]:
-    """One sentence for each entry point that no name leads to, because one of ours has it."""
+    """Return a warning for each installed entry point that is shadowed by a built-in protocol of the same name."""
     return [
         f"the entry point {_described(entry)} is hidden by Quorbit's own {entry.name}; say {entry.value!r} instead"
         for entry in _entries()
@@ -85,13 +86,13 @@ def protocol_of(name: str, folder: Path | None) -> type[Replica]:
 def load_protocol(name: str) -> type[Replica]:
     """Load the protocol class of that name or of that `"package.module:Class"`.
 
-    Raises `LookupError` with one sentence for a name that leads nowhere, or to a class that is not yet a protocol.
+    Raises `LookupError` with one sentence if the name is unknown, or the class is not a complete protocol.
     """
     return _load(name, _path(name), None)
 
 
 def needs_import(name: str, folder: Path | None) -> bool:
-    """Tell if `protocol_of` would execute code: the protocol is neither on Quorbit's menu nor loaded already."""
+    """Return True if `protocol_of` could execute foreign code: the protocol is neither built in nor already loaded."""
     try:
         path = _path(name, folder)
     except LookupError:
@@ -100,7 +101,7 @@ def needs_import(name: str, folder: Path | None) -> bool:
 
 
 def is_kept_in(name: str, folder: Path) -> bool:
-    """Tell if a folder holds the copy of this protocol that was kept with a run."""
+    """Return True if `folder` holds a copy of the protocol `name` that was stored with a run."""
     if name in PROTOCOLS or not is_kept(folder):
         return False
     paths = [name] if ":" in name else [entry.value for entry in _kept_entries(folder) if entry.name == name]
@@ -140,7 +141,7 @@ def _load(name: str, path: str, folder: Path | None) -> type[Replica]:
 
 
 def _searched(module: str, class_name: str) -> str:
-    """Where a module was looked for in vain, and how to name one that lies in a subfolder of where the command runs."""
+    """Build the end of a "module not found" error: the folders searched, and a hint if the module is in a subfolder."""
     python = tuple(get_paths().values())
     folders = dict.fromkeys(os.path.abspath(each) for each in (*sys.path, ".") if os.path.isdir(each or "."))
     places = [*(each for each in folders if not each.startswith(python)), "the scenario's folder"]
@@ -150,9 +151,9 @@ def _searched(module: str, class_name: str) -> str:
 
 
 def files_of(name: str) -> list[Path]:
-    """List the files that decide what a protocol does: its module, and the modules of its folder that it imports.
+    """List a protocol's source files: its module, and the modules of the same folder that it imports.
 
-    Of Quorbit's own protocols it is the module alone.
+    For a built-in protocol, only its own module is listed.
     """
     protocol = load_protocol(name)
     if (source := loaded_source(_path(name).partition(":")[0])) is not None:
@@ -162,7 +163,7 @@ def files_of(name: str) -> list[Path]:
 
 
 def source_of(name: str, folder: Path | None) -> Source | None:
-    """Return the source of a protocol that is loaded and not Quorbit's own, without importing anything."""
+    """Return the source files of an already loaded third-party protocol, or None for any other. Nothing is imported."""
     if needs_import(name, folder):
         return None
     try:
@@ -173,7 +174,8 @@ def source_of(name: str, folder: Path | None) -> Source | None:
 
 
 def entry_point_of(name: str) -> str | None:
-    """`"package.module:Class"` for the name of an entry point; None for any other name of a protocol."""
+    """Return the `"package.module:Class"` of the entry point `name`; None if `name` is built in or is already such a
+    path."""
     return None if ":" in name or name in PROTOCOLS else _path(name)
 
 
@@ -182,7 +184,7 @@ def _entries() -> list[EntryPoint]:
 
 
 def _kept_entries(folder: Path | None) -> list[EntryPoint]:
-    """Read the entry point of a protocol that was kept with a run; a damaged file has none."""
+    """Return the entry points stored with a run in `folder`; an empty list if there are none or the file is damaged."""
     kept = distributions(path=[str(folder)]) if folder is not None and is_kept(folder) else ()
     try:
         return [entry for each in kept for entry in each.entry_points.select(group=ENTRY_POINT_GROUP)]
@@ -191,7 +193,7 @@ def _kept_entries(folder: Path | None) -> list[EntryPoint]:
 
 
 def _path(name: str, folder: Path | None = None) -> str:
-    """`"package.module:Class"` for a name; a name that leads nowhere stays as it is."""
+    """Resolve a protocol's name to `"package.module:Class"`. An unknown name is returned unchanged."""
     if name in PROTOCOLS or ":" in name:
         return PROTOCOLS.get(name, name)
     if kept := [entry.value for entry in _kept_entries(folder) if entry.name == name]:
@@ -214,7 +216,7 @@ def _described(entry: EntryPoint) -> str:
 def _fault_in_facts(facts: object) -> str | None:
     if not isinstance(facts, ProtocolFacts):
         return "no quorbit.protocol.ProtocolFacts"
-    # A msgspec struct does not look at what it is made of; whoever reads it does.
+    # msgspec does not validate the arguments of a struct's constructor, so check here.
     return None if facts.resilience in (2, 3, 5) else f"of resilience {facts.resilience!r}, which must be 2, 3 or 5"
 
 
@@ -243,7 +245,7 @@ _DECLARED: dict[str, Callable[[object], str | None]] = {
 
 
 def _in_words(error: BaseException) -> str:
-    """On one line; what is no mere failure to find something says which kind of error it is."""
+    """Format an exception on one line. The type is included except for `ImportError` and `AttributeError`."""
     text = " ".join(str(error).split())
     if isinstance(error, ImportError | AttributeError):
         return text

@@ -1,4 +1,4 @@
-"""The source of a protocol that is not Quorbit's own: where its modules are found, and which files belong to it.
+"""Importing third-party protocols: where their modules are found, and which source files belong to them.
 
 A protocol's folder and the working directory are on `sys.path` only while its module is imported. Otherwise any import
 of Quorbit or of a library, such as pyarrow's attempt to import pandas, could execute a file from there.
@@ -22,7 +22,7 @@ from types import ModuleType
 from typing import Final
 
 KEPT: Final = "quorbit_kept-0.dist-info"
-"""The folder that marks its parent as a copy of a protocol that was kept with a run."""
+"""The name of a marker folder. A folder that contains it is a copy of a protocol that was stored with a run."""
 _IMPORT_SYSTEM: Final = ("importlib", "_frozen_importlib")
 
 
@@ -38,7 +38,8 @@ class Source:
     """The `__spec__` of the modules that are loaded. Reloading a module replaces it."""
 
     def add(self, names: Iterable[str], belongs: Callable[[str], bool]) -> None:
-        """Add these modules and all that they import, as far as they are in `root` and their package `belongs`."""
+        """Record the modules `names` and their transitive imports, if they are in `root` and `belongs` accepts their
+        package."""
         waiting = list(names)
         while waiting:
             name = waiting.pop()
@@ -53,7 +54,7 @@ class Source:
                 waiting += _imports(name, *self.files[name])
 
     def is_current(self) -> bool:
-        """Tell if the modules are still the ones that were read."""
+        """Return True if none of the recorded modules has been reloaded or unloaded since."""
         return all(getattr(sys.modules.get(name), "__spec__", None) is spec for name, spec in self.specs.items())
 
 
@@ -62,12 +63,12 @@ _SOURCES: Final[dict[str, Source]] = {}
 
 
 def is_kept(folder: Path) -> bool:
-    """Tell if a folder holds a protocol that was kept with a run."""
+    """Return True if `folder` holds a copy of a protocol that was stored with a run."""
     return os.path.isdir(folder / KEPT)
 
 
 def is_ours(module: str) -> bool:
-    """Tell if a module is part of Quorbit."""
+    """Return True if `module` is part of Quorbit."""
     return module.partition(".")[0] == "quorbit"
 
 
@@ -92,10 +93,8 @@ def locate(module: str, folder: Path | None) -> Path | None:
 
 
 def import_protocol(module: str, folder: Path | None) -> ModuleType:
-    """Import the module of a protocol, and note its source.
-
-    A `folder` that was kept with a run is searched first, any other after Python's own path, and the working directory
-    last. Raises whatever the module raises.
+    """Import the module of a protocol, and record its source files. The search order is: `folder` if it is a copy
+    stored with a run, `sys.path`, any other `folder`, and the working directory. Raises whatever the module raises.
     """
     if is_ours(module):
         return import_module(module)
@@ -111,15 +110,18 @@ def import_protocol(module: str, folder: Path | None) -> ModuleType:
 
 
 def loaded_source(module: str) -> Source | None:
-    """Return the source of a module that `import_protocol` has loaded. Quorbit's own, notebooks and the running script
-    have none."""
+    """Return the recorded source of a module that `import_protocol` has loaded.
+
+    Returns None for Quorbit's own modules, for notebooks and for the running script.
+    """
     return _SOURCES.get(module)
 
 
 def find_other_version(module: str, folder: Path) -> tuple[Path, Path] | None:
-    """Find a file of the protocol in `folder` in whose place this process has loaded other code; return both files.
+    """Detect that this process has already loaded different code under the name of a protocol module in `folder`.
 
-    A copy that was kept with a run counts as the same code if its content is equal.
+    Returns (file in `folder`, loaded file), or None if there is no conflict. A copy stored with a run does not conflict
+    if its content is equal.
     """
     wanted, loaded = module_file(folder, module), _SOURCES.get(module)
     if wanted is None or loaded is None or module not in loaded.files:
@@ -163,7 +165,7 @@ def _searching(folder: Path | None) -> Iterator[None]:
 
 
 def _note_source(module: str, imported: Iterable[str]) -> None:
-    """Read the files of a loaded module. `imported` are the modules that were loaded with it."""
+    """Record the source files of the loaded `module`. `imported` are the modules that its import loaded."""
     _SOURCES.pop(module, None)
     file = getattr(sys.modules[module], "__file__", None)
     if file is None or module in ("__main__", "__mp_main__"):
@@ -177,7 +179,7 @@ def _note_source(module: str, imported: Iterable[str]) -> None:
 
 
 def _belonging(module: str, root: Path) -> Callable[[str], bool]:
-    """Make the test of whether a top-level package in `root` is part of the protocol in `module`."""
+    """Return a predicate that says whether a top-level package in `root` is part of the protocol in `module`."""
     own, owners_of = module.partition(".")[0], cache(packages_distributions)
 
     def belongs(package: str) -> bool:
@@ -217,11 +219,13 @@ def _imports(module: str, file: Path, content: bytes) -> Iterator[str]:
 
 
 class _LaterImports:
-    """Finds the modules that a loaded protocol imports later, as in a handler, when its folder is off `sys.path`."""
+    """An import finder for a protocol's delayed imports, as in a handler, when its folder is no longer on
+    `sys.path`."""
 
     @staticmethod
     def find_spec(name: str, path: Sequence[str] | None = None, target: object = None) -> ModuleSpec | None:
-        """Look in a protocol's folder if one of its own modules is importing; see `importlib.abc.MetaPathFinder`."""
+        """Search a protocol's folder for `name` if one of its modules is the importer; see
+        `importlib.abc.MetaPathFinder`."""
         frame = sys._getframe(1)
         while frame.f_back is not None and str(frame.f_globals.get("__name__")).startswith(_IMPORT_SYSTEM):
             frame = frame.f_back
@@ -238,6 +242,6 @@ class _LaterImports:
 
 
 def _is_elsewhere(package: str, root: Path) -> bool:
-    """Tell if Python's own path leads to another top-level module than the one in `root`."""
+    """Return True if `sys.path` resolves `package` to a different file than the one in `root`."""
     spec = PathFinder.find_spec(package)
     return spec is not None and spec.origin is not None and Path(spec.origin).absolute() != module_file(root, package)

@@ -1,7 +1,7 @@
 """Ed25519 keys and signatures (RFC 8032).
 
 libsodium signs and verifies: it verifies in half the time of OpenSSL, and a node spends most of its CPU time on that.
-`cryptography` reads and writes key files, and is loaded for them alone.
+`cryptography` reads and writes key files, and is imported only for that.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class SigningKey:
 
     @classmethod
     def from_pem(cls, pem: bytes) -> SigningKey:
-        """Read the key from the content of a PEM file. Raises ValueError with one sentence."""
+        """Read the key from the content of a PEM file. Raises `ValueError` unless it is an unencrypted Ed25519 key."""
         from cryptography.exceptions import UnsupportedAlgorithm
         from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
         from cryptography.hazmat.primitives.serialization import load_pem_private_key
@@ -43,7 +43,7 @@ class SigningKey:
         return cls(key.private_bytes_raw())
 
     def pem(self) -> bytes:
-        """The content of a key file: PKCS #8 in PEM, not encrypted."""
+        """Return the key as the content of a key file: unencrypted PKCS #8 in PEM."""
         from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
         from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
@@ -57,7 +57,7 @@ class SigningKey:
 
 
 def is_signed(content: bytes, signature: bytes, public: bytes) -> bool:
-    """Verify a signature over the content by a public key."""
+    """Return True if `signature` is a valid Ed25519 signature on `content` for the key `public`."""
     if len(signature) != SIGNATURE_BYTES or len(public) != PUBLIC_BYTES:
         return False
     try:

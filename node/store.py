@@ -1,4 +1,4 @@
-"""Stores: what a replica persists, such as its last vote, survives a crash."""
+"""The interface of a replica's durable storage, which keeps state such as its last vote over a crash."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ class Store(Protocol):
     """Durable key-value storage of one replica."""
 
     def put(self, key: str | bytes, value: msgspec.Struct) -> None:
-        """Replace the value of a key; durable before this returns, or before anything that depends on it is sent."""
+        """Store `value` under `key`. It must be durable before the host sends any message that was emitted after it."""
 
     def recover(self) -> Recovered:
-        """The latest value of each key, oldest key first."""
+        """Return the latest value of each key, in the order in which the keys were first stored."""
 
 
 class MemoryStore:
-    """A store in memory, for virtual time: a crash there ends the replica and not the process."""
+    """A store in memory, for virtual time, where a crash ends the replica but not the process."""
 
     def __init__(self) -> None:
         self._values: dict[str | bytes, msgspec.Struct] = {}
@@ -33,7 +33,7 @@ class MemoryStore:
 
 
 class NoStore:
-    """A store that keeps nothing, for runs in which nobody restarts: a long chain would fill the memory."""
+    """A store that keeps nothing, for runs without restarts. It saves the memory that a long chain would take."""
 
     def put(self, key: str | bytes, value: msgspec.Struct) -> None:
         pass

@@ -1,7 +1,7 @@
-"""The trace: everything that happens in a run, once, in order, passed on to whoever observes it.
+"""The trace: the stream of all events of a run, passed in order to each observer.
 
-An observer implements only the methods it needs. Each reported number, each check and the digest is a fold over this
-stream. Nothing is kept here, so memory grows only with what the observers keep.
+An observer implements only the methods that it needs. Every metric, every check and the digest are computed from this
+stream. No event is stored here, so memory grows only with what the observers keep.
 """
 
 from __future__ import annotations
@@ -18,62 +18,65 @@ Details = ParamSpec("Details")
 
 
 class Observer:
-    """One method for each kind of event; each does nothing unless it is overridden.
+    """The base class for receivers of a run's events. Override the methods of the events that you need.
 
     Times are integer nanoseconds since the start. `due_ns` holds the times at which a message is due at its targets,
     int64[targets], with a negative number where there is none (see `Forwarding.carry`).
     """
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
-        """A message left for other replicas; `taken_ns` is when the host took it, before signing."""
+        """Observe a message leaving for other replicas. `taken_ns` is when the host got it from the replica, before
+        signing."""
 
     def received(self, now_ns: int, replica: ReplicaId, envelope: Envelope) -> None:
-        """A message reached the running host of `replica`, which has still to check it and may be busy until later.
+        """Observe a message arriving at the running host of `replica`, before the host queues and verifies it.
 
-        This is when it arrives over the links; where gossip or flooding validates a message before it hands it over, it
-        is after that. Messages to oneself do not travel and are not received. Nodes in real time do not write this
-        down, as it would cost a record per message: a trace put together from their logs has no such events.
+        `now_ns` is the arrival over the links, plus the validation time if gossip or flooding validates messages first.
+        A replica's messages to itself are not reported. Real nodes do not log this event, because it would cost a
+        record per message, so a trace merged from their logs lacks it.
         """
 
     def carried(
         self, now_ns: int, source: int, target: int | None, kind: str, size_bytes: int, due_ns: IntArray
     ) -> None:
-        """Transactions, or a request for some, left for one replica or (`target` None) for all others.
+        """Observe transactions, or a request for them, leaving for the replica `target`, or for all others if it is
+        None.
 
-        Clients are numbered after the replicas.
+        `source` may be a client; clients are numbered after the replicas.
         """
 
     def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
-        """The host of `replica` took a proposal; before it is signed and sent."""
+        """Observe `replica` proposing `block`, before its host signs and sends the proposal."""
 
     def entered(self, now_ns: int, replica: ReplicaId, view: View, timed_out: bool) -> None:
-        """The replica is in a new view."""
+        """Observe `replica` entering `view`. `timed_out` is True if the previous view ended in a timeout."""
 
     def held(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
-        """The replica holds the block and all its ancestors."""
+        """Observe that `replica` has now received `block` and all its ancestors."""
 
     def adopted(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
-        """The replica would build on this block now."""
+        """Observe `replica` choosing `block` as the tip on which it would build."""
 
     def speculated(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
-        """The block is final for the replica unless its proposer has proposed another one in its place."""
+        """Observe `block` becoming speculatively final for `replica`: only an equivocation by its proposer can revert
+        it."""
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
-        """The block is final for the replica."""
+        """Observe `block` becoming final for `replica`."""
 
     def settled(
         self, now_ns: int, replica: ReplicaId, members: tuple[ReplicaId, ...], group: bytes, block: Block
     ) -> None:
-        """The block is final for the replica in one of its groups, which has a chain of its own."""
+        """Observe `block` becoming final for `replica` on the separate chain of a group of `members`."""
 
     def rejected(self, now_ns: int, replica: ReplicaId, sender: ReplicaId, reason: str) -> None:
-        """The replica, or its host, rejected a message."""
+        """Observe `replica`, or its host, rejecting a message from `sender`."""
 
     def stopped(self, now_ns: int, replica: ReplicaId) -> None:
-        """The replica's node crashed."""
+        """Observe a crash of the node of `replica`."""
 
     def restarted(self, now_ns: int, replica: ReplicaId) -> None:
-        """The replica's node is back, from its store."""
+        """Observe `replica` restarting from its persisted state."""
 
 
 class Trace(Observer):
@@ -94,7 +97,8 @@ class Trace(Observer):
         self._stopped = _overriding(Observer.stopped, observers)
         self._restarted = _overriding(Observer.restarted, observers)
         self.observes_received = bool(self._received)
-        """True if anybody observes `received`: if not, hosts need not report it for each of millions of messages."""
+        """True if any observer overrides `received`. If none does, hosts skip that call for each of millions of
+        messages."""
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
         for observe in self._sent:
@@ -156,6 +160,6 @@ class Trace(Observer):
 def _overriding(
     event: Callable[Concatenate[Observer, Details], None], observers: Sequence[Observer]
 ) -> tuple[Callable[Details, None], ...]:
-    """The methods for `event`, one of `Observer`'s own, of those observers that have another one."""
+    """Return the bound methods of those `observers` that override the `Observer` method `event`."""
     name = event.__name__
     return tuple(getattr(observer, name) for observer in observers if getattr(type(observer), name) is not event)

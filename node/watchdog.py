@@ -1,8 +1,8 @@
-"""The watchdog of a run: a handler of a protocol's that does not return ends the run with one `ProtocolError`.
+"""The watchdog, which ends a run with a `ProtocolError` if a protocol's handler does not return.
 
-Hosts note which event their replica is handling. A thread looks at that about once a second; the run itself does
-nothing more for it. An exception raised in the handler ends it. What no exception reaches, such as one long calculation
-in C, is left to the last resort.
+Each host records the event that its replica is handling, and a thread polls that about once per second. The thread ends
+an overdue handler by raising an exception in it. If the exception cannot get through, as in a long computation in C,
+the thread calls a last-resort function, which may end the process.
 """
 
 from __future__ import annotations
@@ -23,25 +23,27 @@ PATIENCE = "QUORBIT_PATIENCE_S"
 """Name of the environment variable that sets how long a handler may take, in seconds."""
 PATIENCE_S = 10.0
 _TICKS = 10
-"""Looks within the patience: time in which this process stands still counts as one of them."""
+"""Number of polls per handler timeout. However long the process is suspended, that counts as only one poll."""
 _SHORTEST_TICK_S = 0.01
-"""More often than that, looking would keep the run from going on."""
+"""The shortest polling interval. Faster polling would starve the run."""
 _GRACE_TICKS = 3
-"""Further looks before the last resort: an interrupted handler may still have something to clean up."""
+"""Number of polls between interrupting a handler and the last resort, which gives the handler time to clean up."""
 
 
 def give_up(sentence: str) -> None:
-    """The last resort of a process that is there for one run: it ends, from whatever thread, with exit code 2."""
+    """Print `sentence` and end the process at once with exit code 2, from any thread. This is the usual last resort."""
     print(sentence, file=sys.stderr, flush=True)
     contract.end_process(2)
 
 
 class OverdueError(BaseException):
-    """Raised in a handler that does not return, past every `except Exception` of its own."""
+    """Raised inside a handler that does not return. As a `BaseException`, it bypasses the handler's `except
+    Exception`."""
 
 
 def patience_s(environment: Mapping[str, str]) -> float:
-    """The time that a handler may take on the wall, from `PATIENCE`. Raises ValueError with one sentence."""
+    """Return the wall-clock limit for one handler, from `QUORBIT_PATIENCE_S`. Raises `ValueError` unless it is
+    positive."""
     text = environment.get(PATIENCE, str(PATIENCE_S))
     try:
         patience = float(text)
@@ -56,10 +58,11 @@ def patience_s(environment: Mapping[str, str]) -> float:
 def watched(
     hosts: Sequence[Host], patience_s: float = PATIENCE_S, last_resort: Callable[[str], None] | None = None
 ) -> Iterator[None]:
-    """Run these hosts inside, in this thread: none of their handlers may take longer than `patience_s` on the wall.
+    """Limit each handler of `hosts` to `patience_s` of wall time within this context. The hosts must run in this
+    thread.
 
-    Raises `ProtocolError` for one that does. `last_resort` is called with the sentence, in another thread, if the
-    handler cannot be interrupted.
+    Raises `ProtocolError` for a handler that takes longer. If the handler cannot be interrupted, another thread calls
+    `last_resort` with the error message.
     """
     watchdog = _Watchdog(hosts, patience_s, last_resort)
     try:
@@ -74,7 +77,7 @@ def watched(
 
 
 class _Watchdog(threading.Thread):
-    """Looks again and again at what the hosts of the thread that made it are handling."""
+    """A thread that polls which events the hosts are handling, and interrupts the creating thread if one is overdue."""
 
     def __init__(self, hosts: Sequence[Host], patience_s: float, last_resort: Callable[[str], None] | None) -> None:
         super().__init__(name="quorbit-watchdog", daemon=True)
@@ -87,15 +90,16 @@ class _Watchdog(threading.Thread):
         self._over = threading.Event()
 
     def stop(self) -> None:
-        """Stop looking, and return when nothing will be interrupted any more."""
+        """Stop polling, and wait until the thread can no longer interrupt anything."""
         try:
             self._over.set()
             self.join()
-        except OverdueError:  # the handler has returned just before it came
+        except OverdueError:  # the handler returned just before the interrupt arrived
             self.join()
 
     def run(self) -> None:
-        """Interrupt a handler that is still the same after `_TICKS` looks; after some more, call the last resort."""
+        """Poll the hosts. Interrupt a handler that has run for `_TICKS` polls, and call the last resort if it still
+        runs."""
         tick_s = max(self._patience_s / _TICKS, _SHORTEST_TICK_S)
         seen: tuple[Host, Event] | None = None
         ticks = 0
@@ -119,9 +123,9 @@ class _Watchdog(threading.Thread):
 
 
 def interrupt(thread: int) -> None:
-    """Have `OverdueError` raised in a thread as soon as it runs Python again.
+    """Raise `OverdueError` in `thread` as soon as it next executes Python code.
 
-    A main thread that sleeps is woken up for it, where the system can do that (Unix).
+    On Unix, a sleeping main thread is woken up by a signal.
     """
     ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread), ctypes.py_object(OverdueError))
     if _can_wake() and thread == threading.main_thread().ident:
@@ -130,11 +134,12 @@ def interrupt(thread: int) -> None:
 
 @contextmanager
 def wakeable() -> Iterator[None]:
-    """Let `interrupt` end a sleep of this thread, if it is a main thread and the system can do that."""
+    """Within this context, let `interrupt` wake this thread from a sleep. This works only in the main thread,
+    on Unix."""
     if not _can_wake() or threading.current_thread() is not threading.main_thread():
         yield
         return
-    # Ignored unless somebody handles it; handled, it ends a sleep.
+    # SIGURG is ignored by default; with a handler installed, it ends a sleep.
     before = signal.signal(signal.SIGURG, lambda number, frame: None)
     try:
         yield

@@ -1,8 +1,8 @@
 """Frames: the signed envelopes in which nodes and their launcher talk over a broker.
 
 A frame names its run, its sender and the incarnation of that sender's process, and holds one of the bodies below.
-`MessageFrame` carries what replicas say to each other; all other bodies are between nodes, or between a node and the
-launcher. A frame that is not as it should be is dropped for a reason, a `Refusal`, and counted.
+`MessageFrame` carries the replicas' messages; all other bodies are between nodes, or between a node and the
+launcher. An invalid frame is dropped, and counted under its `Refusal`.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 LAUNCHER: Final = -1
 """The launcher's number, as a sender or a receiver."""
 ALL: Final = -2
-"""The receiver of a frame that is for everybody but its sender."""
+"""The receiver number of a broadcast frame, which goes to every node except its sender."""
 MAX_FRAME_BYTES: Final = 8 << 20
 """The largest frame that is accepted: ten times a certificate of 10,000 signatures."""
 _DOMAIN: Final = b"quorbit/frame/1"
@@ -45,46 +45,48 @@ class MessageFrame(msgspec.Struct, frozen=True, array_like=True, tag=0):
     """A replica's message, as one element of a stream."""
 
     sequence: int
-    """Its number in the stream, from 1."""
+    """The message's sequence number in its stream, from 1."""
     due_ns: tuple[int, ...]
-    """Times at which it is due at its receivers, in ns since the start; -1 where the modelled network dropped it."""
+    """The message's due time at each receiver, in ns since the start; -1 where the modelled network dropped it."""
     message: bytes
 
 
 class Greeting(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """From a node to all others whenever it connects: how much it has sent, and what it expects next."""
+    """A node's broadcast on each connection: the messages that it has sent, and the sequence numbers that it
+    expects."""
 
     sent_to_all: int
-    """Messages that the node has broadcast."""
+    """Number of messages that the node has broadcast."""
     sent_to: tuple[int, ...]
-    """Messages that it has sent to each member alone."""
+    """Number of unicast messages that the node has sent to each peer."""
     expected: tuple[tuple[int, int, int], ...]
-    """For each member: its incarnation, and the next sequence numbers expected of its two streams, to all and to us."""
+    """For each peer: its incarnation, and the next sequence numbers expected in its broadcast and unicast streams."""
     boot_ns: int
-    """Start of the node's replica, which needs nothing that was due before."""
+    """The start time of the node's replica. Messages that were due earlier need not be resent."""
 
 
 class ResendRequest(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """From one node to another: send this stream again from a sequence number on."""
+    """A node's request that a peer resend one of its streams, starting at `sequence`."""
 
     to_all: bool
-    """True for the stream of broadcasts, False for the one to the asking node alone."""
+    """True for the peer's broadcast stream, False for its unicast stream to the requester."""
     sequence: int
     boot_ns: int
-    """Start of the asking node's replica, which needs nothing that was due before."""
+    """The start time of the requester's replica. Messages that were due earlier need not be resent."""
 
 
 class Resumption(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """From one node to another: this stream goes on with a later number, because you need nothing before it."""
+    """A notice that a stream skips ahead to `sequence`, because the earlier messages are not needed or no longer
+    buffered."""
 
     to_all: bool
     sequence: int
     incarnation: int
-    """The incarnation of the receiver for which this holds: one that was started later needs other messages."""
+    """The receiver's incarnation to which the notice applies. A later incarnation must ignore it."""
 
 
 class Heartbeat(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """From a node to the launcher, about once a second: its state."""
+    """A node's status report to the launcher, sent about once per second."""
 
     up: bool
     """True while the replica is running."""
@@ -92,15 +94,16 @@ class Heartbeat(msgspec.Struct, frozen=True, array_like=True, tag=4):
     height: int
     deliveries: int
     lateness_us: int
-    """The 99th percentile of lateness so far."""
+    """The 99th percentile of delivery lateness so far."""
     refused: dict[str, int]
     """Frames dropped so far, by reason."""
     blocks: tuple[bytes, ...] = ()
-    """Records of what became of blocks since the last heartbeat; only if somebody watches the run."""
+    """Encoded block events (proposed, received, committed) since the last heartbeat; empty unless the run is watched
+    live."""
 
 
 class Piece(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """From a node to the launcher, when the run is over: one piece of the node's compressed report."""
+    """One chunk of a node's compressed report, sent to the launcher when the run is over."""
 
     index: int
     count: int
@@ -108,22 +111,22 @@ class Piece(msgspec.Struct, frozen=True, array_like=True, tag=5):
 
 
 class RunStatus(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """From the launcher to all, retained by the broker: the state of the run."""
+    """The state of the run, which the launcher publishes to all nodes and the broker retains."""
 
     start_unix_ns: int = 0
     """Start of the run; 0 while it is not decided."""
     stopped: bool = False
-    """True if the run ends now, before its time."""
+    """True if the run is being stopped early."""
     received: tuple[int, ...] = ()
     """Nodes whose reports are complete, and which may exit."""
 
 
 class LastWill(msgspec.Struct, frozen=True, array_like=True, tag=8):
-    """From the launcher to all, published by the broker once it has lost the launcher (MQTT's last will)."""
+    """The launcher's MQTT last will, which the broker publishes to all nodes when it loses the launcher."""
 
 
 class NodeConfigFrame(msgspec.Struct, frozen=True, array_like=True, tag=7):
-    """From the launcher to one node, retained by the broker: the node's configuration."""
+    """One node's configuration, which the launcher publishes and the broker retains."""
 
     launcher_key: bytes
     """The launcher's public key, whose hash is the run's name."""
@@ -132,7 +135,8 @@ class NodeConfigFrame(msgspec.Struct, frozen=True, array_like=True, tag=7):
 
 
 class RetainedRequest(msgspec.Struct, frozen=True, array_like=True, tag=9):
-    """From a node to the launcher: what the broker retains for us is not yours any more; publish yours again."""
+    """A node's request that the launcher republish its retained messages, because another client has
+    overwritten them."""
 
     refused: dict[str, int]
     """Frames dropped so far, by reason."""
@@ -159,10 +163,10 @@ class Frame(msgspec.Struct, frozen=True, array_like=True):
     sender: int
     to: int
     incarnation: int
-    """The start of the sender's process that made the frame: later starts have higher numbers."""
+    """A number that identifies one start of the sender's process; later starts have higher numbers."""
     serial: int
-    """The frame's number among all of this incarnation. A repeated one is dropped, except for a `MessageFrame`, whose
-    sequence number decides."""
+    """A counter over all frames of this incarnation, used to drop replays. A `MessageFrame` uses its `sequence`
+    instead."""
     body: Body
 
 
@@ -174,18 +178,19 @@ _decode = msgspec.msgpack.Decoder(Frame).decode
 
 
 def run_name(launcher_key: bytes) -> str:
-    """The name of a run: a hash of its launcher's public key, so that nobody else can pass for the launcher."""
+    """Return the run's name: a hash of the launcher's public key, so that no other client can impersonate the
+    launcher."""
     return blake2b(launcher_key, digest_size=12).hexdigest()
 
 
 def sign_frame(frame: Frame, key: SigningKey) -> bytes:
-    """Encode a frame; its signature comes first."""
+    """Encode and sign `frame`. Returns the signature followed by the encoding."""
     content = _encode(frame)
     return key.sign(_DOMAIN + content) + content
 
 
 class Refused(Exception):  # noqa: N818 - a peer's fault, and no error of ours
-    """A received frame is dropped."""
+    """Raised when a received frame is invalid and must be dropped; `reason` says why."""
 
     def __init__(self, reason: Refusal) -> None:
         super().__init__(reason.value)
@@ -193,7 +198,7 @@ class Refused(Exception):  # noqa: N818 - a peer's fault, and no error of ours
 
 
 def parse_frame(payload: bytes) -> Frame:
-    """Decode a frame, whose signature is still to be verified. Raises `Refused`."""
+    """Decode a frame without verifying its signature. Raises `Refused` if it is too large or malformed."""
     if len(payload) > MAX_FRAME_BYTES:
         raise Refused(Refusal.OVERSIZED)
     if len(payload) <= SIGNATURE_BYTES:
@@ -216,7 +221,8 @@ def authenticate(frame: Frame, payload: bytes, run: str, members: Mapping[int, b
 
 
 def open_node_config(payload: bytes, run: str, replica: int) -> NodeConfigFrame:
-    """Decode a node's configuration, signed by the launcher after whose key the run is named. Raises `Refused`."""
+    """Decode the configuration frame for `replica`, and verify that the launcher of `run` signed it. Raises
+    `Refused`."""
     frame = parse_frame(payload)
     if frame.run != run or frame.sender != LAUNCHER or not isinstance(frame.body, NodeConfigFrame):
         raise Refused(Refusal.WRONG_RUN)

@@ -16,9 +16,10 @@ from quorbit.node.process.framing import Frame, MessageFrame, parse_frame
 VERIFY_AHEAD_NS = 12_000_000
 """Wall time between the verification of a message and its due time: enough for a certificate of 100 signatures."""
 MAX_WAITING = 256
-"""The most frames that wait. None of them is authenticated yet, so anybody could fill the inbox."""
+"""Limit on the number of waiting frames. They are not authenticated yet, so any client of the broker could
+send them."""
 MAX_WAITING_BYTES = 16 << 20
-"""The most bytes that wait."""
+"""Limit on the total size of the waiting frames."""
 MAX_WAIT_NS = 1_000_000_000
 """The longest wait of a frame, in wall time: the due time that it states may be a lie."""
 
@@ -32,9 +33,9 @@ class ReceivedFrame(NamedTuple):
 
 
 class Inbox:
-    """Passes frames on to `accept` in the order in which they came, each at least `VERIFY_AHEAD_NS` before it is due.
+    """A queue that passes frames to `accept` in order of arrival, each at least `VERIFY_AHEAD_NS` before it is due.
 
-    `due_ns(frame, body)` says when a message is due here.
+    `due_ns(frame, body)` returns the time at which a message is due at this node.
     """
 
     def __init__(
@@ -53,9 +54,9 @@ class Inbox:
         self._count = 0
 
     def put(self, topic: str, payload: bytes) -> None:
-        """Take in a payload. Raises `Refused` if it is no frame, or a message without a due time for this node."""
+        """Parse and queue a received payload. Raises `Refused` if it is malformed or has no due time for this node."""
         frame = parse_frame(payload)
-        # What is not a replica's message is urgent, and takes everything before it along to keep the order.
+        # Control frames are urgent. Releasing one also releases all earlier frames, to keep the order.
         passed_ns, release_ns = self._clock.passed_ns, 0
         if isinstance(frame.body, MessageFrame):
             release_ns = min(self._due_ns(frame, frame.body) - self._ahead_ns, passed_ns + self._max_wait_ns)
@@ -69,7 +70,7 @@ class Inbox:
             self._clock.at(release_ns, self._on_time, self._count)
 
     def release(self, last: int | None = None) -> None:
-        """Pass on everything that waits, or everything up to frame number `last`."""
+        """Pass the waiting frames to `accept`: all of them, or those up to number `last`."""
         waiting = self._waiting
         while waiting and (last is None or waiting[0][0] <= last):
             _, received = waiting.popleft()

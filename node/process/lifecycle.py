@@ -1,7 +1,7 @@
 """The life of a node: an operating-system process that runs one replica over a broker.
 
 It connects, receives its configuration, reports that it is ready, starts when all nodes are, runs to the end, and sends
-its trace and counters to the launcher. Killed at any instant and started again, it goes on from its store.
+its trace and counters to the launcher. Killed at any instant and started again, it resumes from its store.
 """
 
 from __future__ import annotations
@@ -39,13 +39,14 @@ CONFIG_RETRY_S = 5.0
 REPORT_RETRY_S = 5.0
 """Interval at which the report is sent again until the launcher confirms it."""
 RETAINED_REQUEST_S = 1.0
-"""Least time between two requests for what the launcher retains: whoever replaces it may do so again and again."""
+"""Minimum time between two `RetainedRequest`s, because another client may overwrite the retained messages
+repeatedly."""
 LAUNCHER_LOST_S = 20.0
-"""Time that a node goes on without its launcher, which may come back."""
+"""Time for which a node keeps running after losing its launcher, which may reconnect."""
 
 
 class NodeError(Exception):
-    """A node cannot go on, for a reason that one sentence gives."""
+    """A fatal error of a node process, with a one-sentence message for the user."""
 
 
 @dataclass(frozen=True)
@@ -58,7 +59,7 @@ class NodeAssignment:
     key: SigningKey
     store: Path
     handler_patience_s: float = watchdog.PATIENCE_S
-    """Wall time that the replica may take over one event."""
+    """The wall-clock limit for the replica's handling of one event."""
 
 
 class NodeReport(msgspec.Struct, frozen=True, array_like=True):
@@ -72,7 +73,8 @@ class Node:
     """One node, from connecting to the broker to handing over its report."""
 
     def __init__(self, assignment: NodeAssignment) -> None:
-        """Raises `NodeError` if the store cannot be used. Needs a running event loop."""
+        """Open the node's store and prepare its connection. Needs a running event loop; raises `NodeError` for a bad
+        store."""
         self._run = assignment.run
         self._me = assignment.replica
         try:
@@ -93,16 +95,16 @@ class Node:
         self._status = RunStatus()
         self._status_changed = asyncio.Event()
         self._launcher_lost: asyncio.TimerHandle | None = None
-        """Ends the node unless the launcher is heard of again."""
+        """The timer that shuts the node down unless a new status arrives from the launcher."""
         self._shutdown = asyncio.Event()
         self._runner: ReplicaRunner | None = None
 
     def shut_down(self) -> None:
-        """End cleanly, as soon as possible; callable from a signal handler."""
+        """Request a clean shutdown as soon as possible. This is safe to call from a signal handler."""
         self._shutdown.set()
 
     async def run(self) -> None:
-        """Do everything that a node does, until its report is taken or `shut_down` is called.
+        """Run the node until the launcher has confirmed its report or `shut_down` is called.
 
         Raises `NodeError`, `BrokerError` when the broker cannot be used, and `ProtocolError`.
         """
@@ -130,7 +132,7 @@ class Node:
             host = runner.start(clock, config.boot_ns(clock.passed_ns))
             self._link.on_connect = runner.stream.greet
             if clock.passed_ns > 0:
-                # The run has begun without us: the others send again what is still to come for us.
+                # The run has already begun: the greeting makes the peers resend the messages that are not yet due.
                 runner.stream.greet()
             self._stop_if_told()
             with watchdog.watched([host], self._handler_patience_s, watchdog.give_up):
@@ -163,7 +165,7 @@ class Node:
             raise NodeError(str(error)) from None
 
     async def _until_started(self) -> None:
-        """Wait for the start without a timeout: nodes that are started by hand may take their time."""
+        """Wait until the launcher announces the start. There is no timeout, because nodes may be started by hand."""
         while not self._status.start_unix_ns:
             if self._status.stopped:
                 self._shutdown.set()
@@ -236,7 +238,8 @@ class Node:
                 self._request_retained()
 
     def _request_retained(self) -> None:
-        """Ask the launcher for what somebody else has replaced, as everybody can on an open broker."""
+        """Ask the launcher to republish its retained messages, which any client of an open broker can overwrite.
+        Rate-limited."""
         if time.monotonic() - self._requested_s >= RETAINED_REQUEST_S:
             self._requested_s = time.monotonic()
             self._publish(LAUNCHER, self._signer.sign(LAUNCHER, RetainedRequest(self._counters.refused)))
@@ -260,7 +263,7 @@ class Node:
 
 
 def report_from(store: SqliteStore) -> NodeReport:
-    """The report of a node, from its store."""
+    """Read a node's report, its trace records and counters, from its `store`."""
     return NodeReport(list(store.records()), store.counters())
 
 

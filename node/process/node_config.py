@@ -1,4 +1,4 @@
-"""The configuration of one node, as the launcher sends it: the run's, and this node's own part in it."""
+"""The configuration that the launcher sends to one node: the run's settings, and the node's replica and delays."""
 
 from __future__ import annotations
 
@@ -28,22 +28,22 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     time_scale: float
     """Seconds of wall time for one second of the run."""
     watched: bool
-    """True if heartbeats are to tell what becomes of blocks."""
+    """True if heartbeats should include block events, for watching the run live."""
     endpoints: tuple[str, ...]
     """Names of all endpoints, in the order of the arrays' columns."""
     times_ns: bytes
-    """The times at which a row of the arrays below begins to hold."""
+    """The time from which each row of the delay arrays applies."""
     delay_ns: bytes
     hops: bytes
     ns_per_byte: bytes
     jitter_draws: bytes
-    """Empty where no delay is random, like the next one."""
+    """The `draws` array of the timetable's `Jitter`. It and `jitter_mean_ns` are empty if no delay is random."""
     jitter_mean_ns: bytes
     return_ns: bytes = b""
     """The delays back to this node; empty without a transport."""
 
     def timetable(self) -> Timetable:
-        """The delays from this node to all others, for the whole run."""
+        """Decode the timetable of delays from this node to all others, for the whole run."""
         count = len(self.endpoints)
         draws = np.frombuffer(self.jitter_draws, dtype="<i8").reshape(-1, count)
         mean_ns = np.frombuffer(self.jitter_mean_ns, dtype="<f8").reshape(-1, count)
@@ -58,7 +58,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
         )
 
     def boot_ns(self, passed_ns: int) -> int | None:
-        """The time at which a process that is ready at `passed_ns` starts its replica; None if it stays down."""
+        """Return when a process that is ready at `passed_ns` should start its replica; None if the replica
+        stays down."""
         begin_ns = max(0, passed_ns)
         for down_ns, up_ns in self.windows_down:
             if down_ns <= begin_ns and (up_ns is None or begin_ns < up_ns):
@@ -76,7 +77,7 @@ def node_config_for(
     *,
     watched: bool = False,
 ) -> NodeConfig:
-    """The configuration of one replica's node; `timetable` holds its delays to all others."""
+    """Build the configuration of one replica's node. `timetable` holds its delays to all other nodes."""
     jitter = timetable.jitter
     return NodeConfig(
         run=run,
@@ -107,5 +108,6 @@ def pack(config: NodeConfig) -> bytes:
 
 
 def unpack(data: bytes) -> NodeConfig:
-    """Decode a configuration, whose sender must have been checked: anybody else could fill the memory with it."""
+    """Decompress and decode a configuration. Authenticate its sender first: a decompression bomb could
+    exhaust memory."""
     return _decode(zlib.decompress(data))

@@ -1,4 +1,4 @@
-"""Counters of a node, kept beside its trace, and the distribution of its lateness."""
+"""The counters that a node keeps beside its trace, and a histogram of how late its deliveries were."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class NodeCounters(msgspec.Struct, kw_only=True):
     refused: dict[str, int] = msgspec.field(default_factory=dict)
     """Frames dropped, by reason."""
     affected: dict[int, int] = msgspec.field(default_factory=dict)
-    """By the fault's number: messages that a network fault touched, or misbehaviours of a Byzantine replica."""
+    """For each fault's number: the messages that a network fault affected, or the deviations of a Byzantine replica."""
     work: Work = msgspec.field(default_factory=Work)
     """Work of the modelled CPU."""
     resent: int = 0
@@ -41,13 +41,13 @@ class NodeCounters(msgspec.Struct, kw_only=True):
 
 
 def refusal_text(refused: Mapping[str, int]) -> str:
-    """A clause about frames that were dropped, for the end of an error; empty if there were none."""
+    """Format the counts of dropped frames as a clause to append to an error message; "" if there were none."""
     listed = ", ".join(f"{count:,} {reason.replace('_', ' ')}" for reason, count in refused.items())
     return f", and refused frames from others: {listed}" if listed else ""
 
 
 class Lateness:
-    """The distribution of how late deliveries were, in microseconds of emulated time, kept to three digits."""
+    """A histogram of delivery lateness in microseconds of emulated time, with three significant digits."""
 
     def __init__(self) -> None:
         self.count = 0
@@ -59,9 +59,9 @@ class Lateness:
         self._buckets[_rounded(max(0, lateness_us))] += 1
 
     def at(self, share: float, missing: int = 0) -> float:
-        """The ⌈share·m⌉-th smallest lateness of m deliveries, in µs; 0 if there were none.
+        """Return the quantile `share` of lateness in µs (the ⌈share·m⌉-th smallest of m values); 0 if there are none.
 
-        `missing` deliveries that never happened count as later than all others.
+        The `missing` deliveries, which never happened, count as infinitely late.
         """
         wanted = max(1, math.ceil(share * (self.count + missing) - 1e-9))
         seen = 0
@@ -73,7 +73,7 @@ class Lateness:
 
 
 def total(several: Iterable[NodeCounters]) -> NodeCounters:
-    """The sum of several nodes' or incarnations' counters; of memory, the highest."""
+    """Sum the counters of several nodes or incarnations. Peak memory is the maximum instead of the sum."""
     result = NodeCounters()
     refused, affected = Counter[str](), Counter[int]()
     for counters in several:

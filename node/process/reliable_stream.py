@@ -1,8 +1,9 @@
 """Reliable streams over a broker that may lose messages: each is delivered once and in order.
 
 A node has one stream to all others and one to each of them. Messages are numbered from 1 in each incarnation of the
-node. A receiver that finds a number missing requests it, and a node that connects tells all others how far it has come
-with them. What was sent is kept for that in a buffer of limited size; a message that has left it is not delivered.
+node. A receiver that finds a number missing requests it, and a node that connects announces its position in every
+stream. Sent messages are kept for resending in a buffer of limited size; a lost message that has been evicted from it
+is never delivered.
 """
 
 from __future__ import annotations
@@ -45,11 +46,11 @@ class _Peer:
 
     incarnation: int = 0
     serial: int = 0
-    """The last frame that was no message."""
+    """The serial number of the peer's last control frame."""
     next_to_all: int = 1
     next_to_me: int = 1
     requested_ns: int = 0
-    """Time of our last request to it; 0 if there was none."""
+    """Time of the last resend request to the peer; 0 if there was none."""
 
     def expected(self, to_all: bool) -> int:
         return self.next_to_all if to_all else self.next_to_me
@@ -79,7 +80,7 @@ class ReliableStream:
         now_ns: Callable[[], int],
     ) -> None:
         self.boot_ns = 0
-        """Start of this node's replica; what was due before is not requested."""
+        """The start time of this node's replica. Messages that were due earlier are not requested."""
         self.resent = 0
         """Messages that were sent again because a receiver had missed them."""
         self._me = me
@@ -107,7 +108,7 @@ class ReliableStream:
         self._publish(to, payload)
 
     def greet(self) -> None:
-        """Tell all others how much we have sent and what we expect next, so that either side can fill the gaps."""
+        """Broadcast this node's position in all streams, so that both sides can detect and resend lost messages."""
         expected = tuple((peer.incarnation, peer.next_to_all, peer.next_to_me) for peer in self._peers)
         sent_to = tuple(self._sent_count[member] for member in range(self._n))
         self._publish(ALL, self._sign(ALL, Greeting(self._sent_count[ALL], sent_to, expected, self.boot_ns)))
@@ -115,9 +116,9 @@ class ReliableStream:
     # Receiving
 
     def receive(self, frame: Frame) -> MessageFrame | None:
-        """Take in a frame of another node; returns its message if that is the next of its stream, otherwise None.
+        """Process a peer's frame. Returns its message if that is the next in its stream, otherwise None.
 
-        Raises `Refused` for what was received before.
+        Raises `Refused` for a replayed or malformed frame.
         """
         peer = self._peers[frame.sender]
         if frame.incarnation < peer.incarnation:
@@ -135,7 +136,7 @@ class ReliableStream:
         elif isinstance(body, ResendRequest):
             self._resend(frame.sender, body.to_all, body.sequence, body.boot_ns)
         elif isinstance(body, Resumption):
-            # One for our previous incarnation skips what that one had received, and we have not.
+            # A notice for a previous incarnation would skip messages that this one has not received.
             if body.incarnation == self._incarnation:
                 peer.advance(body.to_all, max(body.sequence, peer.expected(body.to_all)))
         else:
@@ -143,7 +144,10 @@ class ReliableStream:
         return None
 
     def due_ns(self, frame: Frame, message: MessageFrame) -> int:
-        """The time at which a message is due at this node; negative if never. Raises `Refused` if it is not given."""
+        """Return the time at which `message` is due at this node; negative if the modelled network dropped it.
+
+        Raises `Refused` if the sender is unknown or the number of due times is wrong.
+        """
         if not 0 <= frame.sender < self._n:
             raise Refused(Refusal.UNKNOWN_SENDER)
         receivers = self._n - 1 if frame.to == ALL else 1
@@ -176,7 +180,8 @@ class ReliableStream:
         self._resend(sender, False, next_to_me if known else 1, greeting.boot_ns)
 
     def _request(self, sender: int, peer: _Peer) -> None:
-        """Request both streams from where we are: a broker that lost messages of one has lost some of the other."""
+        """Ask `sender` to resend both its streams from the first missing message, since an outage usually
+        affects both."""
         now_ns = self._now_ns()
         if peer.requested_ns and now_ns - peer.requested_ns < REQUEST_TIMEOUT_NS:
             return
@@ -186,7 +191,8 @@ class ReliableStream:
             self._publish(sender, self._sign(sender, request))
 
     def _resend(self, to: int, to_all: bool, sequence: int, boot_ns: int) -> None:
-        """Send a stream again from a sequence number on, without what was due before `boot_ns`."""
+        """Resend a stream to the node `to`, starting at `sequence` but skipping leading messages due before
+        `boot_ns`."""
         stream = ALL if to_all else to
         sent_count = self._sent_count[stream]
         if sequence > sent_count:
@@ -205,7 +211,7 @@ class ReliableStream:
 
 
 def _place(receiver: int, sender: int, to: int) -> int:
-    """The receiver's place in a message's due times: of a broadcast they are in member order without the sender."""
+    """Return the receiver's index in a message's due times. A broadcast lists all nodes in order, except the sender."""
     if to != ALL:
         return 0
     return receiver if receiver < sender else receiver - 1

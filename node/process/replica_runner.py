@@ -1,4 +1,4 @@
-"""One replica over a broker: its host, the bus on which it sends, and the way from a received frame to the host."""
+"""Running one replica over a broker: its host, its outgoing bus, and the delivery of received frames to the host."""
 
 from __future__ import annotations
 
@@ -36,7 +36,8 @@ from quorbit.node.wire import Envelope, decoder, encode
 
 
 def domain(run: str) -> bytes:
-    """The prefix of everything that replicas sign in a run: a signature is worth nothing in another one."""
+    """Return the prefix of everything that replicas sign in `run`, which makes their signatures invalid in
+    other runs."""
     return b"quorbit/" + run.encode()
 
 
@@ -55,9 +56,9 @@ class ReplicaProgress(Observer):
 
 
 class NodeBus:
-    """The `Bus` of one node: the channel says when a message is due where, and the stream takes it there.
+    """The `Bus` of one node. The modelled channel computes each message's due times, and the reliable stream sends it.
 
-    Messages wait for `flush`, which first makes durable what they depend on.
+    Messages are held back until `flush`, which first commits the persisted state that they depend on.
     """
 
     def __init__(
@@ -68,7 +69,7 @@ class NodeBus:
         commit: Callable[[], None],
         connections: Connections | None = None,
     ) -> None:
-        """`commit` makes durable what has been persisted and traced so far."""
+        """Create the bus for a committee of `n`. `commit` must make all persisted state and trace records durable."""
         self._channel = channel
         self._connections = connections
         self._stream = stream
@@ -77,15 +78,15 @@ class NodeBus:
         self._outgoing: list[tuple[int, tuple[int, ...], bytes]] = []
 
     def broadcast(self, source: int, size_bytes: int, parcel: Envelope, now_ns: int) -> IntArray:
-        """See `Bus.broadcast`."""
+        """Queue `parcel` for all other replicas until the next `flush`. Returns its due time at each."""
         return self._send(source, None, size_bytes, parcel, now_ns)
 
     def send(self, source: int, target: int, size_bytes: int, parcel: Envelope, now_ns: int) -> IntArray:
-        """See `Bus.send`."""
+        """Queue `parcel` for `target` until the next `flush`. Returns its due time, as an array of one."""
         return self._send(source, target, size_bytes, parcel, now_ns)
 
     def flush(self) -> None:
-        """Commit, and then send everything that waits."""
+        """Commit the store, and then send all queued messages."""
         if not self._outgoing:
             return
         self._commit()
@@ -108,7 +109,7 @@ class NodeBus:
 
 
 class ReplicaRunner:
-    """Runs one replica in real time: sends what it sends, and delivers what others send when it is due."""
+    """Runs one replica in real time: publishes its messages, and delivers the peers' messages when they are due."""
 
     def __init__(
         self,
@@ -120,13 +121,14 @@ class ReplicaRunner:
         signer: FrameSigner,
         publish: Callable[[int, bytes], None],
     ) -> None:
-        """Raises LookupError with one sentence for a protocol that cannot be found."""
+        """Load the protocol and set up keys, channel and streams. Raises `LookupError` if the protocol cannot be
+        loaded."""
         me, n = config.replica, config.run.committee.n
         self.members = dict(enumerate(config.members))
         self.progress = ReplicaProgress()
         self.lateness = Lateness()
         self.blocks: list[bytes] = []
-        """Records of what became of blocks since the last heartbeat."""
+        """Encoded block events since the last heartbeat; filled only if the run is watched live."""
         self._watchers = (BlockLog(self.blocks.append),) if config.watched else ()
         self.stream = ReliableStream(
             me, n, incarnation=store.incarnation, sign=signer.sign, publish=publish, now_ns=time.monotonic_ns
@@ -161,7 +163,8 @@ class ReplicaRunner:
         return self._host is not None and self._host.up
 
     def start(self, clock: RealTimeClock, boot_ns: int | None) -> Host:
-        """Begin to receive; the replica starts at `boot_ns`, or never. Returns its host."""
+        """Create and return the replica's host, and start receiving. The replica starts at `boot_ns`, or never if it is
+        None."""
         config, mempool = self._config, self._config.mempool(self._protocol.facts)
         self._clock = clock
         self._inbox = Inbox(clock, self.stream.due_ns, self._accept)
@@ -182,11 +185,11 @@ class ReplicaRunner:
         return self._host
 
     def flush(self) -> None:
-        """Send what the replica has sent, once everything that it depends on is durable."""
+        """Commit the store and publish the replica's queued messages."""
         self._bus.flush()
 
     def commit(self) -> None:
-        """Make promises, trace and lateness durable, together."""
+        """Commit the replica's persisted state, the trace and the lateness records in one transaction."""
         if self._lateness_us:
             assert self._clock is not None, "nothing is delivered before start()"
             self._trace_log.delivered(self._clock.now_ns, self._lateness_us)
@@ -199,12 +202,12 @@ class ReplicaRunner:
             self._clock.stop()
 
     def finish(self) -> None:
-        """Look at the frames that still wait when the run is over, so that bad ones are counted."""
+        """Verify the frames still in the inbox at the end of the run, so that invalid ones are counted."""
         if self._inbox is not None:
             self._inbox.release()
 
     def receive(self, topic: str, payload: bytes) -> None:
-        """Take in a payload from another node; before `start` it is dropped, and requested again later."""
+        """Queue a payload from another node. Before `start` it is dropped, and the stream requests it again later."""
         if self._inbox is not None:
             with self._counting_refusals():
                 self._inbox.put(topic, payload)
@@ -233,7 +236,7 @@ class ReplicaRunner:
         assert self._clock is not None, "start() comes first"
         if not self.stream.boot_ns <= due_ns <= self._clock.end_ns:
             return
-        # The notary remembers the result, so that no time is lost when the message is due.
+        # Verify now: the envelope caches the result, so no time is lost when the message is due.
         self._notary.check(envelope)
         self._clock.at(due_ns, self._deliver, envelope)
 
@@ -263,5 +266,5 @@ class ReplicaRunner:
             self._counters.refuse(refused.reason.name.lower())
 
     def _chance(self, consumer: str) -> np.random.Generator:
-        """The random generator of a channel on this node: each node draws for itself what it sends."""
+        """Return the random generator `consumer` for this node's channel. Each node has its own streams."""
         return self._config.rng(f"{consumer}/{self._me}")

@@ -1,4 +1,4 @@
-"""Signing what a node or the launcher sends, and checking that what they receive is from whom it should be."""
+"""Signing the frames that nodes and the launcher send, and authenticating the frames that they receive."""
 
 from __future__ import annotations
 
@@ -35,13 +35,13 @@ class FrameSigner:
         self._serial = 0
 
     def sign(self, to: int, body: Body) -> bytes:
-        """The bytes of the sender's next frame."""
+        """Wrap `body` in the sender's next numbered frame, addressed to `to`, and return its signed encoding."""
         self._serial += 1
         return sign_frame(Frame(self._run, self._sender, to, self._incarnation, self._serial, body), self._key)
 
 
 class LauncherListener:
-    """Reads what the launcher publishes, and refuses what others publish in its name."""
+    """A node's reader of the launcher's frames, which refuses forged and replayed ones."""
 
     def __init__(self, run: str, replica: int) -> None:
         self._run = run
@@ -51,13 +51,18 @@ class LauncherListener:
         self._will_serial = 0
 
     def read_config(self, payload: bytes) -> NodeConfigFrame:
-        """Read the node's configuration; its key is the launcher's from now on. Raises `Refused`."""
+        """Authenticate the node's configuration, and store the launcher's key from it for later frames. Raises
+        `Refused`."""
         config = open_node_config(payload, self._run, self._replica)
         self._launcher_key = config.launcher_key
         return config
 
     def read_status(self, payload: bytes) -> RunStatus | LastWill | None:
-        """Read the state of the run, or the launcher's last will; None for what is known already. Raises `Refused`."""
+        """Authenticate and return the run's status or the launcher's last will. Raises `Refused` for a forgery or a
+        replay.
+
+        Returns None for a repeat of the current status, or if the launcher's key is not known yet.
+        """
         if self._launcher_key is None:
             # The launcher's key is not known yet. One broker delivers this before it is asked, and will do so again.
             return None
@@ -66,7 +71,7 @@ class LauncherListener:
         if not isinstance(frame.body, (RunStatus, LastWill)):
             raise Refused(Refusal.MISADDRESSED)
         if isinstance(frame.body, LastWill):
-            # Signed when the launcher connected, and so before the states that it follows: it has a count of its own.
+            # The will was signed on connecting, before the statuses that precede it, so it has its own serial check.
             if frame.serial <= self._will_serial:
                 raise Refused(Refusal.REPLAYED)
             self._will_serial = frame.serial
@@ -91,7 +96,8 @@ def check_sender(
 
 
 def publisher(link: MqttLink, run: str, sender: int) -> Callable[[int, bytes], None]:
-    """`publish(to, payload)`: publish on the sender's topic to another member, to `ALL`, or to the `LAUNCHER`."""
+    """Return a function `publish(to, payload)` that publishes on the topic from `sender` to a node, `ALL` or
+    `LAUNCHER`."""
 
     def publish(to: int, payload: bytes) -> None:
         link.publish(topics.outgoing(run, sender, to), payload)

@@ -1,7 +1,7 @@
-"""A node's store on disk: the replica's promises, the trace and the counters survive the process together.
+"""A node's store on disk: it keeps the replica's persisted state, the trace and the counters over a crash.
 
 Everything since the last `commit` is one transaction, and nothing leaves the node before it is committed. So whenever
-the process is killed, its promises, its trace and what others have received from it agree.
+the process is killed, its persisted state, its trace and the messages that it has sent are consistent.
 
 Committed data has been handed to the operating system: it survives the process, which is what a crash means here. It is
 not forced to the disk, which would stop the node for tens of milliseconds now and then, so a power cut may lose it.
@@ -27,7 +27,7 @@ CREATE TABLE IF NOT EXISTS owner (name TEXT PRIMARY KEY);
 CREATE TABLE IF NOT EXISTS incarnations (number INTEGER PRIMARY KEY, counters BLOB);
 """
 _FORMAT: Final = 2
-"""The number of the file's layout, in its header. A store of release 0.1.0 has 0 there, and the same tables."""
+"""The store's format version, kept in SQLite's `user_version`. A store of release 0.1.0 has 0, and the same tables."""
 _PUT = (
     "INSERT INTO promises (key, type, value) VALUES (?, ?, ?)"
     " ON CONFLICT (key) DO UPDATE SET type = excluded.type, value = excluded.value"
@@ -42,7 +42,7 @@ class SqliteStore:
     def __init__(self, file: Path, owner: str = "") -> None:
         """Open or create the file, and begin a new incarnation, numbered higher than all before.
 
-        Raises ValueError for the store of another `owner` or of a later release, sqlite3.Error for a file that is no
+        Raises ValueError for the store of another `owner` or of a later release, sqlite3.Error for a file that is not a
         store.
         """
         self._database = sqlite3.connect(file, isolation_level=None)
@@ -50,7 +50,7 @@ class SqliteStore:
         if number > _FORMAT:
             self._database.close()
             raise ValueError("was written by a later release of Quorbit: update Quorbit")
-        # Nobody else reads while the node lives, and without the question a commit takes a third less.
+        # No other process reads while the node runs, and an exclusive lock makes a commit a third faster.
         self._database.execute("PRAGMA locking_mode = EXCLUSIVE")
         self._database.execute("PRAGMA journal_mode = WAL")
         self._database.execute("PRAGMA synchronous = OFF")
@@ -64,16 +64,17 @@ class SqliteStore:
         self._promises: dict[str | bytes, msgspec.Struct] = {}
         self._records: list[bytes] = []
         (last,) = self._database.execute("SELECT coalesce(max(number), 0) FROM incarnations").fetchone()
-        # The time, because a node that lost its disk must not use its old numbers again.
+        # Use the current time, so that a node that lost its disk does not reuse old incarnation numbers.
         self.incarnation = max(last + 1, time.time_ns())
         self._database.execute("INSERT INTO incarnations (number) VALUES (?)", (self.incarnation,))
 
     def put(self, key: str | bytes, value: msgspec.Struct) -> None:
-        """See `Store.put`: durable once `commit` has been called, which the node does before it sends anything."""
+        """Store `value` under `key`. It becomes durable at the next `commit`, which the node calls before sending
+        anything."""
         self._promises[key] = value
 
     def recover(self) -> Recovered:
-        """See `Store.recover`."""
+        """Commit, and return the latest value of each key, in the order in which the keys were first stored."""
         self.commit()
         rows = self._database.execute("SELECT key, type, value FROM promises ORDER BY place")
         return {key: msgspec.msgpack.decode(value, type=_known_type(name)) for key, name, value in rows}
@@ -83,7 +84,7 @@ class SqliteStore:
         self._records.append(record)
 
     def records(self) -> Iterator[bytes]:
-        """The committed records of the trace, oldest first."""
+        """Yield the committed records of the trace, oldest first."""
         for (records,) in self._database.execute("SELECT records FROM trace ORDER BY place"):
             yield from _decode_records(records)
 
@@ -92,12 +93,13 @@ class SqliteStore:
         self._database.execute("UPDATE incarnations SET counters = ? WHERE number = ?", (counters, self.incarnation))
 
     def counters(self) -> list[bytes]:
-        """The counters of all incarnations that saved some, oldest first."""
+        """Return the encoded counters of every incarnation that saved any, oldest first."""
         rows = self._database.execute("SELECT counters FROM incarnations WHERE counters IS NOT NULL ORDER BY number")
         return [counters for (counters,) in rows]
 
     def commit(self) -> None:
-        """Make everything so far survive this process."""
+        """Write all pending values and trace records in one transaction, so that they survive a crash of this
+        process."""
         if not self._promises and not self._records:
             return
         execute = self._database.execute
@@ -117,7 +119,7 @@ class SqliteStore:
 
 
 def _known_type(name: str) -> type[msgspec.Struct]:
-    """Find a type by its name among the loaded modules: a file must not make the program load others."""
+    """Resolve "module:Class" among the modules already loaded. A store's content must never cause an import."""
     module, _, path = name.partition(":")
     found: object = sys.modules.get(module)
     for part in path.split("."):

@@ -1,6 +1,6 @@
-"""The trace log: one replica's trace as its node writes it down, and the records that are read back from it.
+"""The trace log: the records in which a node stores its replica's events, with their writer and decoder.
 
-A record's fields are those of the event in `Observer`, without the replica: a log belongs to one.
+A record has the fields of the event in `Observer`, except the replica, because each log belongs to one replica.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from quorbit.node.trace import Observer, Trace
 from quorbit.node.wire import Envelope
 
 SomeMessage = TypeVar("SomeMessage", bound=Message)
-"""A message of the protocol that a log is about: reading one takes a decoder made for its messages."""
+"""The union of a protocol's message types. Decoding a log needs a decoder built for that protocol."""
 
 
 class TraceRecord(msgspec.Struct, frozen=True, array_like=True):
@@ -27,14 +27,14 @@ class TraceRecord(msgspec.Struct, frozen=True, array_like=True):
     now_ns: int
 
     def replay(self, trace: Trace, replica: ReplicaId) -> None:
-        """Report the event to the observers of `trace`, as one of `replica`'s."""
+        """Pass the recorded event to the observers of `trace`, as an event of `replica`."""
         raise NotImplementedError
 
 
 class SentRecord(TraceRecord, Generic[SomeMessage], frozen=True, array_like=True, tag=0):
-    """See `Observer.sent`; `to` is None for all others, and `second_copy` is that of `Send`.
+    """The record of a sent message (`Observer.sent`). `to` is None for a broadcast; for `second_copy` see `Send`.
 
-    `size_bytes` is the envelope's. Logs of Quorbit 0.1 lack it: there it follows from the message.
+    `size_bytes` is the envelope's size. Logs of Quorbit 0.1 lack it, so there it is computed from the message.
     """
 
     taken_ns: int
@@ -52,7 +52,7 @@ class SentRecord(TraceRecord, Generic[SomeMessage], frozen=True, array_like=True
 
 
 class ProposedRecord(TraceRecord, Generic[SomeMessage], frozen=True, array_like=True, tag=1):
-    """See `Observer.proposed`."""
+    """The record of a replica proposing a block (`Observer.proposed`)."""
 
     message: SomeMessage
 
@@ -72,7 +72,7 @@ class ProposedRecord(TraceRecord, Generic[SomeMessage], frozen=True, array_like=
 
 
 class EnteredRecord(TraceRecord, frozen=True, array_like=True, tag=2):
-    """See `Observer.entered`."""
+    """The record of a replica entering a view (`Observer.entered`)."""
 
     view: View
     timed_out: bool
@@ -82,7 +82,7 @@ class EnteredRecord(TraceRecord, frozen=True, array_like=True, tag=2):
 
 
 class HeldRecord(TraceRecord, frozen=True, array_like=True, tag=3):
-    """See `Observer.held`."""
+    """The record of a replica having received a block and all its ancestors (`Observer.held`)."""
 
     block: Block
 
@@ -91,7 +91,7 @@ class HeldRecord(TraceRecord, frozen=True, array_like=True, tag=3):
 
 
 class AdoptedRecord(TraceRecord, frozen=True, array_like=True, tag=4):
-    """See `Observer.adopted`."""
+    """The record of a replica choosing a block as its tip (`Observer.adopted`)."""
 
     block: Block
 
@@ -100,7 +100,7 @@ class AdoptedRecord(TraceRecord, frozen=True, array_like=True, tag=4):
 
 
 class SpeculatedRecord(TraceRecord, frozen=True, array_like=True, tag=10):
-    """See `Observer.speculated`."""
+    """The record of a block becoming speculatively final for a replica (`Observer.speculated`)."""
 
     block: Block
 
@@ -109,7 +109,7 @@ class SpeculatedRecord(TraceRecord, frozen=True, array_like=True, tag=10):
 
 
 class CommittedRecord(TraceRecord, frozen=True, array_like=True, tag=5):
-    """See `Observer.committed`."""
+    """The record of a replica committing a block (`Observer.committed`)."""
 
     block: Block
 
@@ -118,7 +118,7 @@ class CommittedRecord(TraceRecord, frozen=True, array_like=True, tag=5):
 
 
 class SettledRecord(TraceRecord, frozen=True, array_like=True, tag=11):
-    """See `Observer.settled`."""
+    """The record of a replica committing a block within a group (`Observer.settled`)."""
 
     members: tuple[ReplicaId, ...]
     group: bytes
@@ -129,7 +129,7 @@ class SettledRecord(TraceRecord, frozen=True, array_like=True, tag=11):
 
 
 class RejectedRecord(TraceRecord, frozen=True, array_like=True, tag=6):
-    """See `Observer.rejected`."""
+    """The record of a replica rejecting a message (`Observer.rejected`)."""
 
     sender: ReplicaId
     reason: str
@@ -139,35 +139,36 @@ class RejectedRecord(TraceRecord, frozen=True, array_like=True, tag=6):
 
 
 class RestartedRecord(TraceRecord, frozen=True, array_like=True, tag=7):
-    """See `Observer.restarted`."""
+    """The record of a replica restarting after a crash (`Observer.restarted`)."""
 
     def replay(self, trace: Trace, replica: ReplicaId) -> None:
         trace.restarted(self.now_ns, replica)
 
 
 class StoppedRecord(TraceRecord, frozen=True, array_like=True, tag=9):
-    """See `Observer.stopped`. A node that dies cannot write that down itself: the launcher adds it to its trace."""
+    """The record of a node's crash (`Observer.stopped`). The launcher adds it, because a killed node cannot."""
 
     def replay(self, trace: Trace, replica: ReplicaId) -> None:
         trace.stopped(self.now_ns, replica)
 
 
 class DeliveredRecord(TraceRecord, frozen=True, array_like=True, tag=8):
-    """Messages were handed to the replica. Only a run in real time has such records, and only its report needs them."""
+    """The record of how late a batch of messages was delivered. Only real-time runs have it, for their report."""
 
     lateness_us: tuple[int, ...]
-    """One number for each message: how long after it was due it was handed over, by the wall clock."""
+    """For each message, the time from when it was due until it was delivered, measured by the wall clock."""
 
     def replay(self, trace: Trace, replica: ReplicaId) -> None:
-        """Report nothing: lateness is no event of the run that is emulated."""
+        """Do nothing: lateness is a property of the emulation, not an event of the emulated run."""
 
 
 def record_decoder(
     messages: Sequence[type[Message]], added: type[TraceRecord] | None = None
 ) -> Callable[[bytes], TraceRecord]:
-    """A function that reads the records of a protocol with these messages, and those that a launcher has `added`.
+    """Return a decoder for the trace records of a protocol with these `messages`, plus the launcher's record type
+    `added`.
 
-    It raises `msgspec.DecodeError` for anything else.
+    The decoder raises `msgspec.DecodeError` for anything else.
     """
     some: Any = messages[0]
     for message in messages[1:]:
@@ -192,7 +193,7 @@ def record_decoder(
 
 
 class BlockLog(Observer):
-    """Writes what becomes of blocks at one replica, each event as a record, by `append`."""
+    """An observer that encodes a replica's block events (proposed, received, committed) and passes each to `append`."""
 
     def __init__(self, append: Callable[[bytes], None]) -> None:
         self._append = append
@@ -212,7 +213,7 @@ class BlockLog(Observer):
 
 
 class TraceLog(BlockLog):
-    """Writes each event of one replica's trace."""
+    """An observer that encodes all of a replica's logged events as records and passes each to `append`."""
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
         self._write(
@@ -248,5 +249,6 @@ class TraceLog(BlockLog):
         self._write(RestartedRecord(now_ns))
 
     def delivered(self, now_ns: int, lateness_us: Sequence[int]) -> None:
-        """Write down how late messages were that the replica has got. In virtual time nothing is late."""
+        """Record the lateness, in µs, of the messages delivered since the last such record. Only real-time runs call
+        this."""
         self._write(DeliveredRecord(now_ns, tuple(lateness_us)))
