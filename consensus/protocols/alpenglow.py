@@ -1,36 +1,41 @@
 """Alpenglow: Kniep, Sliwinski and Wattenhofer, "Solana Alpenglow Consensus", white paper v1.1, 2025 (SIMD-0326).
 
 Votor, the voting part (sections 2.4 to 2.7), by stake. Time is divided into slots, of which a leader has four in a row,
-its window; it makes a block in each. All vote to notarize a slot's block or to skip the slot, and two ways to finality
-run side by side: 80 % of the stake notarize a block, or 60 % do and then 60 % vote to finalize it.
+its window; it makes a block in each. All vote to notarize a slot's block or to skip the slot, and two paths to finality
+run concurrently: 80 % of the stake notarize a block, or 60 % do and then 60 % vote to finalize it.
 
 - Parents (definition 15): a window may begin on a certified block if all slots in between have skip certificates. Later
   slots must extend the block that the replica voted for in the slot before.
 - Skip: a replica that has not voted in a slot when its timer fires, 3Δ after the latest time at which a correct leader
   would have finished, skips all slots of the window in which it has not voted.
-- Fall back (definition 16): who has voted otherwise in a slot also votes for a block with 40 % of the stake, or with
-  20 % if it has 60 % together with the skip votes, once the block's parent is certified; and who voted for a block also
-  votes to skip if 40 % did not vote for the block with the most votes. 60 % of all these together are a certificate.
-- Finalize: once the block that one voted for is notarized, unless one has skipped or fallen back in this slot.
-- Standstill (section 3.3): a replica for which nothing becomes final for 40Δ says its certificates and votes again.
+- Fall back (definition 16): a replica that has voted otherwise in a slot also votes for a block with 40 % of the stake,
+  or with 20 % if it has 60 % together with the skip votes, once the block's parent is certified. A replica that voted
+  for a block also votes to skip if 40 % did not vote for the block with the most votes. 60 % of all these together are
+  a certificate.
+- Finalize: a replica votes to finalize once the block that it voted for is notarized, unless it has skipped or fallen
+  back in this slot.
+- Standstill (section 3.3): a replica for which nothing becomes final for 40Δ resends its certificates and votes.
 
-Errata that are heeded here: a fallback vote without a look at the parent (anza-xyz/alpenglow #361, agave #12328), the
-final block counts as certified (agave #12888), and a member that was cut off and has no skip certificates goes on from
-what is final (agave #13638, #13650). Without `standstill_deltas` such members may wait for each other for ever.
+Errata that are applied here: a fallback vote must check the parent (anza-xyz/alpenglow #361, agave #12328), the
+final block counts as certified (agave #12888), and a replica that was cut off and has no skip certificates resumes from
+the final block (agave #13638, #13650). Without `standstill_deltas` such replicas may wait for each other for ever.
 
 Deviations:
 - A block is one message, which is sent when its slot ends. So there is no first slice, whose absence tells others early
-  that a leader has crashed, and a leader that has begun on the last block of the window before may still exchange it.
+  that a leader has crashed, and a leader that has begun on the last block of the window before may still change that
+  parent.
 - Finalize votes name their block, so that 60 % of them are enough of a proof.
-- Of the certificates only a block's first one and the first proof of its finality are sent on, and skip certificates.
+- Only a block's first certificate, the first proof of its finality, and skip certificates are relayed.
 - A leader that restarts makes no blocks in a window that had begun before.
-- A slot takes 1.6Δ, which is Solana's 400 ms at its Δ of 250 ms. Leaders take turns, by stake, and are not drawn.
+- A slot takes 1.6Δ, which is Solana's 400 ms at its Δ of 250 ms. Leaders rotate by stake, not at random.
 
 Faults: Byzantine replicas have less than 20 % of the stake, n > 5f. A further 20 % may have crashed, but only if no
-leader equivocates (assumption 3): otherwise two blocks with less than 40 % each can hold up a slot for ever. To bear p
-crashes then takes n > 3f+3p (Abraham, Nayak and Ranchal-Pedrosa, Decentralized Thoughts, January 2026). Constant delay
-δ: commit at 2δ if 80 % vote, else at 3δ; a block a slot, and δ more a window; (n-1)+4n(n-1) = 4n²-3n-1 messages a
-block: proposal, notarize, finalize and two certificates. A dead leader costs 3Δ+2δ and a slot, beside its four blocks.
+leader equivocates (assumption 3): otherwise two blocks with less than 40 % each can hold up a slot for ever. To
+tolerate p crashes then takes n > 3f+3p (Abraham, Nayak and Ranchal-Pedrosa, Decentralized Thoughts, January 2026).
+Constant delay δ: commit at 2δ if 80 % vote, else at 3δ; one block per slot, and δ more per window; (n-1)+4n(n-1) =
+4n²-3n-1 messages per block: proposal, notarize, finalize and two certificates. A crashed leader costs 3Δ+2δ and a slot,
+beside its four
+blocks.
 """
 
 from __future__ import annotations
@@ -60,17 +65,18 @@ from quorbit.consensus.types import BlockId, Height, ReplicaId, View
 
 NOTARIZE, FINALIZE = "notarize", "finalize"
 WINDOW = 4
-"""Slots that a leader has in a row."""
+"""Number of consecutive slots of one leader."""
 SLOT_DELTAS = 1.6
 """Length of a slot in multiples of Δ: Solana's are of 400 ms, with a Δ of 250 ms."""
 AHEAD = 1024
-"""Slots after the last certified one in which votes are counted: voting everywhere must not fill our memory."""
+"""Number of slots after the last certified one in which votes are counted. It bounds the memory that an attacker can
+fill."""
 FALLBACKS = 3
-"""Blocks of a slot that one replica may fall back to (definition 12)."""
+"""Maximum number of notarize-fallback votes of one replica in one slot (definition 12)."""
 _SLOT, _MAKE, _STANDSTILL = "slot ", "make", "standstill"
 
 Named = tuple[Height, BlockId]
-"""A block by its height and name."""
+"""A reference to a block: (height, id)."""
 
 
 class AlpenglowParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
@@ -79,7 +85,8 @@ class AlpenglowParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=Tru
     block_interval_ms: float = 0
     """Length of a slot; 0 makes it 1.6Δ."""
     standstill_deltas: float = 40
-    """Time without a new final block after which a replica repeats what it knows, in multiples of Δ; 0 for never."""
+    """Time without a new final block after which a replica resends its certificates and votes, in multiples of Δ; 0 for
+    never."""
 
     def __post_init__(self) -> None:
         if self.block_interval_ms < 0:
@@ -106,7 +113,7 @@ class SlotBlock(Message, frozen=True, array_like=True, tag=True):
 
 
 class Skip(Message, frozen=True, array_like=True, tag=True):
-    """A signed "no block in this slot"; a `fallback` comes after a vote for a block."""
+    """A signed vote to skip a slot. `fallback` is True for a skip-fallback vote, which follows a vote for a block."""
 
     view: View
     fallback: bool = False
@@ -121,7 +128,8 @@ class Skip(Message, frozen=True, array_like=True, tag=True):
 
 
 class NotarizeFallback(Message, frozen=True, array_like=True, tag=True):
-    """A vote for a block after another vote in its slot. There may be several of one replica, so it is no `Vote`."""
+    """A vote for a block after an earlier vote in the same slot. A replica may cast several, so this is not a
+    `Vote`."""
 
     view: View
     height: Height
@@ -133,7 +141,8 @@ class NotarizeFallback(Message, frozen=True, array_like=True, tag=True):
 
 
 class _MixedCertificate(Certificate, frozen=True, array_like=True):
-    """Votes of both rounds together; `fallbacks` pair with `signers`, and are true for those of the second."""
+    """A certificate of first-round and fallback votes together. `fallbacks[i]` is True if `signers[i]` cast a
+    fallback."""
 
     fallbacks: tuple[bool, ...]
 
@@ -143,20 +152,23 @@ class _MixedCertificate(Certificate, frozen=True, array_like=True):
             raise ValueError("a certificate of mixed votes needs the kind of each")
 
     def _evidence(self, first: Message, second: Message) -> Iterator[Evidence]:
-        """Each signer with the vote that it signed: that of the first round, or that of the second."""
+        """Yield each signer with its signature and the vote that it signed: `first`, or `second` for a fallback."""
         for signer, signature, fallback in zip(self.signers, self.signatures, self.fallbacks, strict=True):
             yield signer, second if fallback else first, signature
 
 
 class SkipCertificate(_MixedCertificate, frozen=True, array_like=True):
-    """60 % skipped a slot, or fell back to that."""
+    """Proof that 60 % of the stake cast a skip or skip-fallback vote for a slot."""
 
     def evidence(self) -> Iterator[Evidence]:
         return self._evidence(Skip(self.view), Skip(self.view, fallback=True))
 
 
 class FallbackCertificate(_MixedCertificate, frozen=True, array_like=True):
-    """60 % voted for a block, or fell back to it: one may build on it, but it is not notarized."""
+    """Proof that 60 % of the stake cast a notarize or fallback vote for a block, which may then be built on.
+
+    Unlike a notarization, it does not lead to finalize votes.
+    """
 
     height: Height
     block: BlockId
@@ -167,11 +179,11 @@ class FallbackCertificate(_MixedCertificate, frozen=True, array_like=True):
 
 
 class Certificates(Message, frozen=True, array_like=True, tag=True):
-    """Certificates that somebody has seen: each when it is new or, in a standstill, all again."""
+    """A message that relays certificates: each one when it is first seen, or all of them again in a standstill."""
 
     notarized: tuple[QuorumCertificate, ...] = ()
     final: tuple[QuorumCertificate, ...] = ()
-    """Of 60 % that finalize a block, or 80 % that notarize it."""
+    """Proofs of finality: finalize votes of 60 % of the stake, or notarize votes of 80 %."""
     fallbacks: tuple[FallbackCertificate, ...] = ()
     skipped: tuple[SkipCertificate, ...] = ()
 
@@ -192,20 +204,20 @@ class Said(msgspec.Struct, frozen=True):
     skip_fallback: bool = False
     fallbacks: tuple[NotarizeFallback, ...] = ()
     final: bool = False
-    """True if it has voted to finalize the block, and so says nothing else any more."""
+    """True if the replica has voted to finalize the block, after which it casts no other vote in the slot."""
 
     @property
     def voted(self) -> bool:
-        """True if the vote of the first round is cast."""
+        """True if the replica has cast its first-round vote, to notarize or to skip."""
         return self.skip or self.vote is not None
 
     @property
     def bad(self) -> bool:
-        """True if the replica may not vote to finalize a block in this slot."""
+        """True if the replica has cast a skip or fallback vote in this slot, so that it may not vote to finalize."""
         return self.skip or self.skip_fallback or bool(self.fallbacks)
 
     def votes(self) -> Iterator[Message]:
-        """All of them, not signed yet."""
+        """Yield all votes of the replica in this slot as unsigned messages, for resending."""
         if self.vote is not None:
             yield self.vote
         if self.skip:
@@ -221,42 +233,42 @@ class SlotPromise(msgspec.Struct, frozen=True):
     """The state that a replica keeps over a restart, so that it never contradicts itself."""
 
     said: tuple[Said, ...]
-    """Its votes in the slots that are not settled yet."""
+    """The replica's votes in the slots from the last final one on."""
     made: View
-    """The last slot for which it has made a block."""
+    """The last slot for which the replica has proposed a block."""
 
 
 @dataclass(slots=True)
 class Slot:
-    """The votes and certificates of one slot (the paper's Pool), and the replica's own part in it."""
+    """The received votes and certificates of one slot (the paper's Pool), and the replica's own votes in it."""
 
     said: Said
     proposed: Block | None = None
     """The first block that came from the leader."""
     came_ns: int = 0
-    """When it came."""
+    """The time at which `proposed` arrived."""
     votes: dict[ReplicaId, Vote | Skip] = field(default_factory=dict)
     """The first vote of each replica, to notarize a block or to skip."""
     notarizing: dict[Named, int] = field(default_factory=dict)
-    """Stake behind each block by these votes."""
+    """The stake of the first-round votes for each block."""
     skipping: int = 0
-    """Stake that skips by these votes."""
+    """The stake of the first-round votes to skip."""
     spoken: int = 0
-    """Stake of all these votes."""
+    """The stake of all first-round votes."""
     fallbacks: dict[Named, dict[ReplicaId, NotarizeFallback]] = field(default_factory=dict)
     skip_fallbacks: dict[ReplicaId, Skip] = field(default_factory=dict)
     finals: dict[ReplicaId, Vote] = field(default_factory=dict)
     finalizing: dict[Named, int] = field(default_factory=dict)
     """Stake that finalizes each block."""
     certified: dict[Named, FallbackCertificate | None] = field(default_factory=dict)
-    """The blocks that others may build on; None for those that are notarized or final."""
+    """The blocks that may be built on, each with its fallback certificate, or with None if it is notarized or final."""
     notarized: QuorumCertificate | None = None
     skipped: SkipCertificate | None = None
     final: QuorumCertificate | None = None
 
 
 def first_of(view: int) -> View:
-    """The first slot of the window that a slot belongs to; that of the first window is 1."""
+    """Return the first slot of the leader window that contains the slot `view`. Slots count from 1."""
     return View(view - (view - 1) % WINDOW)
 
 
@@ -302,7 +314,7 @@ class Alpenglow(ChainReplica):
         self.view = View(0)
         """The first slot of the newest window that may have begun."""
         self._slots: dict[View, Slot] = {}
-        """The slots about which something is known, from the last final one on."""
+        """The state of each slot with any votes or certificates, from the last final one on."""
         self._parents: dict[View, list[Named]] = {}
         """The blocks on which each window may begin, by its first slot."""
         self._watched: set[View] = set()
@@ -310,9 +322,9 @@ class Alpenglow(ChainReplica):
         self._newest = View(0)
         """The last slot with a certificate."""
         self._unclear: set[View] = set()
-        """Slots with a block to fall back to as soon as it is held and its parent certified."""
+        """Slots with a fallback vote that is pending until its block arrives and the block's parent is certified."""
         self._proof: QuorumCertificate | None = None
-        """The newest proof that a block is final, which may be missing."""
+        """The newest proof that a block is final. The block itself may still be missing."""
         self._made = View(0)
         """The last slot for which this replica has made a block."""
         self._making: View | None = None
@@ -332,7 +344,7 @@ class Alpenglow(ChainReplica):
         self._root()
         self._await_standstill()
         if recovered:
-            # My window may be long over, and its blocks would carry all transactions since then.
+            # This replica's window may be long over, and its blocks would carry all transactions since then.
             self._making = None
         if self._proof is not None and self._proof.view > self.tree.final.view:
             # The crash came while the final block was being fetched.
@@ -370,13 +382,13 @@ class Alpenglow(ChainReplica):
         return slot
 
     def _open(self, view: View) -> Slot | None:
-        """The slot if what is said about it still matters, and is not too far ahead."""
+        """Return the state of the slot `view`, creating it if needed; None if the slot is settled or too far ahead."""
         return self._slot(view) if self.tree.final.view < view <= self._newest + AHEAD else None
 
     # Definition 15: where a window may begin
 
     def _connect(self, view: View) -> None:
-        """Find the windows that may begin because of a new certificate in this slot."""
+        """Start each window that gains a valid parent through a new certificate in the slot `view`."""
         first = View(first_of(view) + WINDOW)
         while fresh := [each for each in self._before(first) if each not in self._parents.get(first, ())]:
             self._parents.setdefault(first, []).extend(fresh)
@@ -384,7 +396,8 @@ class Alpenglow(ChainReplica):
             first = View(first + WINDOW)
 
     def _before(self, first: View) -> list[Named]:
-        """The certified blocks after which all slots up to this window have skip certificates."""
+        """Return the valid parents of the window starting at `first`: certified blocks followed only by
+        skipped slots."""
         found: list[Named] = []
         for view in range(first - 1, first - 1 - WINDOW, -1):
             slot = self._slots.get(View(view))
@@ -395,7 +408,7 @@ class Alpenglow(ChainReplica):
         return found + self._parents.get(View(first - WINDOW), [])
 
     def _begin(self, first: View) -> None:
-        """Algorithm 1, ParentReady: a window may begin, on one more block."""
+        """Start the window at slot `first`, which has gained a valid parent (algorithm 1, ParentReady)."""
         if first > self.view:
             self.view = first
             self.emit(Entered(first, not self._slots[View(first - 1)].certified))
@@ -404,7 +417,7 @@ class Alpenglow(ChainReplica):
         self._lead(first)
 
     def _watch(self, first: View) -> None:
-        """Set the timers of a window, once."""
+        """Set the timeouts of all slots in the window that starts at `first`, unless they are already set."""
         if first not in self._watched:
             self._watched.add(first)
             for slots in range(1, WINDOW + 1):
@@ -413,7 +426,10 @@ class Alpenglow(ChainReplica):
     # Section 2.7: making blocks
 
     def _lead(self, first: View) -> None:
-        """Begin with a window's first block. Its slot has begun when the last block before it came."""
+        """Schedule the first block of the window at `first`, if this replica leads it.
+
+        The slot is timed from the arrival of the previous slot's block, or from now if there was none.
+        """
         if self.leader(first) == self.me and first > max(self._made, self._making or 0):
             before = self._slots[View(first - 1)]
             since_ns = self.now_ns if before.proposed is None else before.came_ns
@@ -421,7 +437,7 @@ class Alpenglow(ChainReplica):
             self.emit(SetTimer(_MAKE, max(0, since_ns + self._slot_ns - self.now_ns)))
 
     def _make(self) -> None:
-        """Make the block of a slot that is over, and begin with the next one."""
+        """Propose the block of the slot that has just ended, and schedule the next block of the window."""
         view = self._making
         if view is None or view <= self.tree.final.view:
             self._making = None
@@ -438,7 +454,11 @@ class Alpenglow(ChainReplica):
             self.emit(SetTimer(_MAKE, self._slot_ns))
 
     def _parent_of(self, view: View) -> Block | None:
-        """The block to build on: this replica's own last one or, in a window's first slot, a certified one."""
+        """Return the parent for this leader's block in `view`: its previous block, or a certified one at a window's
+        start.
+
+        Returns None if that block has not arrived yet.
+        """
         if view != first_of(view):
             return self._slots[View(view - 1)].proposed
         held = (self.tree.get(name, height) for height, name in self._parents[view])
@@ -458,7 +478,8 @@ class Alpenglow(ChainReplica):
                 self._try_to_notarize(block.view)
 
     def _try_to_notarize(self, view: View) -> None:
-        """Vote for the block of a slot if it stands where it should, and then for those that waited for that."""
+        """Vote to notarize the block of slot `view` if its parent is valid, then try the following slots of
+        the window."""
         slot = self._open(view)
         if slot is None or slot.proposed is None or slot.said.voted or not self._stands(slot.proposed):
             return
@@ -470,7 +491,11 @@ class Alpenglow(ChainReplica):
             self._try_to_notarize(View(view + 1))
 
     def _stands(self, block: Block) -> bool:
-        """True if a block is on one that its window may begin on or, later, on the one that this replica voted for."""
+        """Return True if the parent of `block` is valid.
+
+        In a window's first slot it must be one of the window's certified parents. In later slots it must be the block
+        that this replica voted for in the previous slot.
+        """
         if block.view == first_of(block.view):
             return (block.height - 1, block.parent) in self._parents.get(block.view, ())
         before = self._slots.get(View(block.view - 1))
@@ -508,7 +533,7 @@ class Alpenglow(ChainReplica):
     # Definition 16: falling back
 
     def _reconsider(self, slot: Slot) -> None:
-        """Fall back to what others want, once this replica has voted and enough others have not voted the same."""
+        """Cast the skip-fallback and notarize-fallback votes that the other replicas' votes in `slot` now call for."""
         said = slot.said
         mine = 0 if said.vote is None else slot.notarizing.get(_named(said.vote), 0)
         if not said.voted or said.final or slot.spoken - mine < self._least:
@@ -525,7 +550,11 @@ class Alpenglow(ChainReplica):
                 self._say(slot, vote, fallbacks=(*slot.said.fallbacks, vote))
 
     def _may_fall_back(self, slot: Slot, named: Named) -> bool:
-        """True if this replica has not voted for a block yet, but holds it, and its parent is certified."""
+        """Return True if this replica has the block `named`, has not voted for it, and knows that its parent is
+        certified.
+
+        If the block or the parent's certificate is missing, the slot is marked for a later retry.
+        """
         said, (height, name) = slot.said, named
         if any(vote is not None and vote.block == name for vote in (said.vote, *said.fallbacks)):
             return False
@@ -542,7 +571,7 @@ class Alpenglow(ChainReplica):
         return self.tree.is_final(block) or (slot is not None and _named(block) in slot.certified)
 
     def _clear_up(self) -> None:
-        """Look again at the slots where a block was missing, or its parent's certificate."""
+        """Retry the fallback votes that were waiting for a block or for its parent's certificate."""
         unclear, self._unclear = sorted(self._unclear), set()
         for view in unclear:
             slot = self._open(view)
@@ -614,10 +643,11 @@ class Alpenglow(ChainReplica):
                 kinds = tuple(type(vote) is NotarizeFallback for vote in both.values())
                 self._fell_back(sender, slot, FallbackCertificate(slot.said.view, *_signed(both), kinds, *named))
 
-    # Definition 13: certificates, which are sent on when they are new
+    # Definition 13: certificates, which are relayed when they are new
 
     def _on_certificates(self, sender: ReplicaId, message: Certificates) -> None:
-        """Take in what is new. A certificate is checked before its slot is made, however far ahead that is."""
+        """Validate and apply each new certificate in `message`. Valid ones are accepted however far ahead their slot
+        is."""
         quorum = self.committee.quorum
         for proof in message.notarized:
             if self._lacks(proof, "notarized"):
@@ -642,12 +672,14 @@ class Alpenglow(ChainReplica):
                 self._finalized(sender, self._slot(proof.view), proof)
 
     def _lacks(self, proof: Certificate, kind: str) -> bool:
-        """True if nothing later is final, and no certificate of that kind is known of this slot."""
+        """Return True if the slot of `proof` is after the last final one and has no certificate in its field `kind`
+        yet."""
         slot = self._slots.get(proof.view)
         return proof.view > self.tree.final.view and (slot is None or getattr(slot, kind) is None)
 
     def _proves(self, sender: ReplicaId, certificate: Certificate, enough: int | None) -> bool:
-        """True if so much stake has signed; the host has verified the signatures."""
+        """Return True if the signers of `certificate` have at least `enough` stake; otherwise reject the sender's
+        message."""
         if enough is not None and certificate.proves(enough, self.committee.stakes):
             return True
         self.reject(sender, Reason.WEAK_CERTIFICATE)
@@ -682,7 +714,8 @@ class Alpenglow(ChainReplica):
             self._settle(block)
 
     def _certify(self, sender: ReplicaId, slot: Slot, named: Named, proof: FallbackCertificate | None) -> None:
-        """Let others build on a block."""
+        """Mark the block `named` as a valid parent, fetch it if it is missing, and start any window that this
+        enables."""
         known = named in slot.certified
         slot.certified[named] = proof
         if known:
@@ -705,7 +738,8 @@ class Alpenglow(ChainReplica):
     # Final blocks
 
     def on_held(self, block: Block) -> None:
-        """Go on with what waited for a block."""
+        """Resume the steps that waited for `block`: adopting or committing it, fallback votes, and an overdue
+        proposal."""
         slot = self._slots.get(block.view)
         if slot is not None and _named(block) in slot.certified:
             self._adopt(block)
@@ -716,14 +750,15 @@ class Alpenglow(ChainReplica):
             self._make()
 
     def _settle(self, block: Block) -> None:
-        """Commit a block, and forget all slots before its own."""
+        """Commit `block`, and drop the state of all earlier slots."""
         if block.height > self.tree.final.height:
             self.commit(block)
             self._root()
             self._await_standstill()
 
     def _root(self) -> None:
-        """Go on from the last final block, whether this replica knows how it came about or not."""
+        """Drop the slots before the last final block, and treat that block as certified even without its
+        certificate."""
         final = self.tree.final
         self._slots = {view: slot for view, slot in self._slots.items() if view >= final.view}
         self._parents = {first: blocks for first, blocks in self._parents.items() if first > final.view}
@@ -741,7 +776,7 @@ class Alpenglow(ChainReplica):
             self.emit(SetTimer(_STANDSTILL, self._standstill_ns))
 
     def _say_again(self) -> None:
-        """Repeat the newest proof that a block is final, and all certificates and own votes of later slots."""
+        """Resend the newest proof of finality, and all certificates and own votes of later slots."""
         later = [slot for slot in self._slots.values() if slot.said.view > self.tree.final.view]
         known = Certificates(
             notarized=tuple(slot.notarized for slot in later if slot.notarized is not None),
@@ -757,11 +792,11 @@ def _is_for(vote: Vote | Skip, named: Named) -> bool:
 
 
 def _signed(votes: Mapping[ReplicaId, Message]) -> tuple[tuple[ReplicaId, ...], tuple[bytes, ...]]:
-    """The signers of votes and their signatures."""
+    """Split `votes` into a tuple of signers and a tuple of their signatures."""
     return tuple(votes), tuple(vote.signature for vote in votes.values())
 
 
 def _certificate(of: Vote, votes: Mapping[ReplicaId, Vote | Skip]) -> QuorumCertificate:
-    """The votes for the same block as this one, as a certificate."""
+    """Build a certificate from those `votes` that are for the same block as the vote `of`."""
     same = dict(sorted((sender, vote) for sender, vote in votes.items() if _is_for(vote, _named(of))))
     return QuorumCertificate(of.view, *_signed(same), of.phase, of.height, of.block)

@@ -1,40 +1,40 @@
 """Autobahn: Giridharan et al., "Autobahn: Seamless high speed BFT", SOSP 2024 (arXiv 2401.10369).
 
-Data travels apart from agreement. Each member has a lane, a chain of batches of its own, which grows as long as f+1
-members hear each other. Agreement is about cuts: one batch of each lane, which stands for all that lies below it. So
-the first cut after an outage commits whatever has piled up meanwhile, however much it is. The rules are those of the
-authors' `primary/src/core.rs` (github.com/neilgiri/autobahn-artifact, branch `autobahn`).
+Data dissemination is separate from agreement. Each replica has a lane, its own chain of batches, which grows as long as
+f+1 replicas are connected. Agreement is on cuts: one batch of each lane, which includes all its predecessors. So the
+first cut after an outage commits the whole backlog, however large. The rules are those of the authors'
+`primary/src/core.rs` (github.com/neilgiri/autobahn-artifact, branch `autobahn`).
 
 This module has the agreement; `autobahn_lanes` has the lanes, and `autobahn_messages` the messages of both.
 
-- Lanes: a member sends a batch to all, in a car, and whoever holds the batch before it acknowledges it. f+1
-  acknowledgements prove that it can be had; the next car carries that proof.
+- Lanes: a replica broadcasts a batch in a car, and every replica that has the previous batch acknowledges it. f+1
+  acknowledgements prove that it is available; the next car carries that proof.
 - Slots: each decides one cut. The leader of slot s proposes once it knows the cut proposed in slot s-1, has new batches
   from a quorum of lanes, and slot s-k is decided, where k is `parallel_slots`.
-- Votes: a member votes for a cut if it knows of each batch that it can be had: because it has its car, or the proof.
+- Votes: a replica votes for a cut if it knows that each batch is available, from its car or from a proof.
 - Fast path: the votes of all n decide. Slow path: a quorum's votes make a certificate, which the leader shows to all,
   and a quorum that has seen it decides.
-- View change, for one slot alone: whoever gives up its view reports the newest certificate that it has seen, and its
+- View change, for one slot alone: a replica that times out reports the newest certificate that it has seen, and its
   own last vote. Of a quorum's reports the newest certificate's cut survives, or a newer one that f+1 report to have
-  voted for; if there is neither, the new leader is free.
+  voted for; if there is neither, the new leader may propose any cut.
 - Order: slot by slot, and within a slot by height and then by lane, whatever is not yet ordered.
 
-A block is a batch of a lane: its latency runs from the moment when its member sends it until it is committed.
+A block is a batch of a lane: its latency runs from the moment when its replica sends it until it is committed.
 
 Deviations:
-- The slow path does not wait until the fast one has failed, unless `fast_path_wait_ms` says so: it goes on beside it.
-- Reports count votes for a cut from whatever view: after a fast decision a new leader proposes the same cut again, and
+- The slow path does not wait until the fast one has failed, unless `fast_path_wait_ms` says so: both run concurrently.
+- Reports count votes for a cut from any view: after a fast decision a new leader proposes the same cut again, and
   may find some reports from the old view and some from its own.
 - A cut names the one that was decided k slots before, so the proofs of the last k slots prove all others. The authors'
-  leader shows the certificate of slot s-k; here a member that lacks that decision asks for it.
-- All members acknowledge, not f+1 of them alone, and no member has a bad name for batches that others had to fetch.
+  leader shows the certificate of slot s-k; here a replica that lacks that decision asks for it.
+- All replicas acknowledge, not only f+1, and there is no reputation penalty for batches that others had to fetch.
 - What was missed is fetched in parts, as `consensus/fetching.py` says, and not in one exchange. After a restart or
   a timeout a lane's batches begin small, too.
-- A lane of a Byzantine member may fork. Then what a cut names counts, above what is already ordered.
+- A Byzantine replica's lane may fork. The branch that a cut names then counts, above the height already ordered.
 
 Faults: n > 3f. Constant delay δ: a batch is final at all others 4δ after it was sent, and 6δ on the slow path: δ to the
 leader, and from there to all and back once or twice, and to all. With `optimistic_tips` off it takes 2δ more, for the
-acknowledgements and the car that tells of them. Lanes have a batch every 2δ, and there is as often a slot.
+acknowledgements and the car that carries them. Each lane adds a batch every 2δ, and slots follow at the same rate.
 """
 
 from __future__ import annotations
@@ -85,31 +85,32 @@ from quorbit.consensus.tally import Tally
 from quorbit.consensus.types import BlockId, Committee, Height, ReplicaId, View
 
 TIMEOUT_DELTAS = 5.0
-"""Multiples of Δ in which a proposal comes, and after that a decision. Lanes have news for the next leader within 3Δ,
-and its proposal takes Δ; from votes to a decision on the slow path it takes 4Δ."""
+"""The default timeout for a proposal, and then for the decision, in multiples of Δ. The next leader has new batches
+within 3Δ and its proposal takes Δ; the slow path takes 4Δ from the votes to the decision."""
 MAX_DOUBLINGS = 10
 _NEXT, _FETCH = "next", "fetch"
 _SLOT, _REPORT, _CONFIRM = "slot ", "report ", "confirm "
 
 
 def _stride(committee: Committee) -> int:
-    """The number of views that are set aside for each slot. Slots take turns: it is one more than a multiple of n."""
+    """Return the number of view numbers reserved for each slot. It is 1 modulo n, so that slots rotate among the
+    leaders."""
     return committee.n * (2**20 // committee.n) + 1
 
 
 def _decision_bytes(proven: Proven) -> int:
-    """Return the approximate size of a decision in an answer: 40 bytes for each name, and 68 for each signer."""
+    """Return the approximate size of a decision in an answer: 40 bytes per hash, and 68 per signer."""
     signers = 0 if proven.certificate is None else len(proven.certificate.signers)
     return 40 * (1 + len(proven.cut.tips)) + 68 * signers
 
 
 class Promise(msgspec.Struct, frozen=True):
-    """What a member must not contradict in a slot, as it is persisted."""
+    """A replica's persisted state for one slot: its view, proposal, vote and newest certificate."""
 
     view: View
-    """The view that it is in."""
+    """The replica's current view in the slot."""
     given_up: View
-    """The last view in which it votes no more."""
+    """The latest view that timed out. The replica votes in neither it nor an earlier one."""
     proposed_in: View = View(0)
     voted_in: View = View(0)
     voted: LaneCut | None = None
@@ -126,15 +127,16 @@ class AutobahnParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True
     """The keys that a scenario may set for Autobahn."""
 
     parallel_slots: int = 4
-    """Number of slots that may be under way at once."""
+    """Number of slots that may be in progress at once."""
     optimistic_tips: bool = True
-    """If true, leaders propose batches as soon as they have them; otherwise once f+1 members have acknowledged them."""
+    """If true, leaders propose batches as soon as they have them; otherwise once f+1 replicas have
+    acknowledged them."""
     fast_path: bool = True
     """If true, the votes of all replicas decide at once."""
     fast_path_wait_ms: float = 0
-    """Time that a leader gives the last votes, from a quorum's on, before it begins the slow path."""
+    """Time that a leader with a quorum of votes waits for the remaining ones before it begins the slow path."""
     batch_interval_ms: float = 0
-    """Least time between two batches of a lane; 0 makes them as soon as the protocol allows."""
+    """Minimum time between two batches of a lane; 0 makes them as soon as the protocol allows."""
 
     def __post_init__(self) -> None:
         if self.parallel_slots < 1:
@@ -145,27 +147,27 @@ class AutobahnParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True
 
 @dataclass(slots=True)
 class _Slot:
-    """A slot that is under way."""
+    """A replica's state for one undecided slot."""
 
     promise: Promise
     leads: bool
-    """True if I lead its first view."""
+    """True if this replica leads the slot's first view."""
     gave_up: dict[ReplicaId, GiveUp] = field(default_factory=dict)
-    """The latest word of each member that has given up a view."""
+    """The latest timeout message of each replica in this slot."""
     waiting: tuple[ReplicaId, Prepare] | None = None
-    """A proposal with batches of which I do not know whether they can be had."""
+    """A proposal, with its sender, whose vote is deferred until all its batches are known to be available."""
     own: LaneCut | None = None
-    """My own last proposal."""
+    """This replica's last proposal in the slot."""
     certificate: QuorumCertificate | None = None
-    """A quorum's votes for it."""
+    """A quorum's prepare votes for `own`."""
 
 
 def surviving(reports: Collection[GiveUp], committee: Committee) -> LaneCut | None:
-    """The cut that may be decided in a view that a quorum has given up; None if there is none.
+    """Return the cut that may already be decided according to a quorum's timeout `reports`, or None.
 
-    If a quorum has confirmed a cut, one of its honest members reports the certificate, and honest members have voted
-    for others only in older views or in the same. If all have voted for it, f+1 honest ones report that, and at most f
-    report anything else.
+    If a quorum has confirmed a cut, one of its honest replicas reports the certificate, and honest replicas have voted
+    for other cuts only in the same or older views. If all have voted for a cut, f+1 honest replicas report that, and at
+    most f report anything else.
     """
     survivor, newest = None, View(-1)
     votes: dict[BlockId, list[tuple[View, ReplicaId]]] = {}
@@ -183,7 +185,8 @@ def surviving(reports: Collection[GiveUp], committee: Committee) -> LaneCut | No
 
 
 def _reached(said: Iterable[tuple[View, ReplicaId]], committee: Committee, votes: int) -> View | None:
-    """The latest view such that members with so many votes name it or a later one; None if there are too few."""
+    """Return the latest view v such that the (view, replica) pairs with view ≥ v have at least `votes` votes,
+    or None."""
     counted: list[ReplicaId] = []
     for view, replica in sorted(said, reverse=True):
         counted.append(replica)
@@ -219,7 +222,7 @@ class Autobahn(LaneReplica):
 
     @classmethod
     def facts_with(cls, parameters: AutobahnParameters) -> ProtocolFacts:
-        """Without its short cuts it has another bound."""
+        """Return the facts with the message pattern that `optimistic_tips` and `fast_path` select."""
         shape = LaneCuts(certified=not parameters.optimistic_tips, whole=parameters.fast_path)
         return replace(cls.facts, shape=shape)
 
@@ -229,26 +232,27 @@ class Autobahn(LaneReplica):
         self._slots: dict[int, _Slot] = {}
         self.decided: dict[int, Proven] = {}
         self._next: dict[int, int] = {}
-        """Slots that are `parallel_slots` apart form a chain. By its first slot: the one after its latest decision."""
+        """Slots that are `parallel_slots` apart form a chain. This maps each chain's first slot to its next undecided
+        one."""
         self._known = LaneCut(Height(0), GENESIS.id, (EMPTY,) * seat.committee.n)
-        """The cut of the latest slot in which I know of one, decided or not."""
+        """The cut of the latest slot for which one has been proposed or decided."""
         self._early: dict[ReplicaId, Prepare] = {}
-        """The last proposal of each member that is for a slot which may not begin yet."""
+        """Each replica's last proposal for a slot that may not begin yet."""
         self._named: dict[int, BlockId] = {}
-        """Slots whose decision I lack, with the name of the cut that a later decision gives."""
+        """Slots whose decision is missing, each with the hash of its cut as given by a later decision."""
         self._cuts_request: Request | None = None
-        """The request for these."""
+        """The request for the decisions of the slots in `_named`."""
         self._cuts_asked = 0
-        """The latest slot that it has asked for."""
+        """The latest slot that `_cuts_request` has asked for."""
         self._quorums = Tally(seat.committee.quorum, seat.committee.stakes)
         self._whole = Tally(seat.committee.total, seat.committee.stakes)
         self._ordered = 0
         """The slot up to which all batches are committed."""
         self._count = self._to_repeat = 0
         self._back_ns = -2 * seat.delta_ns
-        """When I last found that I had been cut off."""
+        """The time at which this replica last detected that it had been disconnected."""
         self._asking_ns = -1
-        """The time at which something will be asked for; -1 for none."""
+        """The time for which the fetch timer is set; -1 if it is not set."""
 
     @property
     def _timeout_ns(self) -> int:
@@ -256,14 +260,16 @@ class Autobahn(LaneReplica):
 
     @classmethod
     def turn(cls, committee: Committee, view: int, height: int | None) -> int:
-        """Slot plus number of the view in it: every slot's first view goes to the next replica. A batch belongs to the
-        turn that has its height's number."""
+        """Return the index of `view` in the rotation of leaders: its slot plus its view number within the slot.
+
+        For a batch, whose view is its height, that is the height.
+        """
         slot, number = divmod(view, _stride(committee))
         return slot + number
 
     @classmethod
     def view_name(cls, committee: Committee, view: int) -> str:
-        """A view of a slot."""
+        """Format `view` for people, as "slot 3, view 0"."""
         slot, number = divmod(view, _stride(committee))
         return f"slot {slot}, view {number}"
 
@@ -288,7 +294,7 @@ class Autobahn(LaneReplica):
         if self._last is None:
             self._grow()
         else:
-            # Perhaps it was never sent, and who has acknowledged it is forgotten.
+            # The last batch may never have been sent, and its acknowledgements were lost in the crash.
             self._repeat()
 
     def on_message(self, sender: ReplicaId, message: Message) -> None:
@@ -331,12 +337,14 @@ class Autobahn(LaneReplica):
         return View(slot * self._stride)
 
     def _next_in_chain(self, slot: int) -> int:
-        """Return the slot that follows the latest decision in a slot's chain. All before it there are decided."""
+        """Return the slot after the latest decision in the chain of `slot`. A chain is the slots `parallel_slots`
+        apart."""
         first = (slot - 1) % self.parameters.parallel_slots + 1
         return self._next.get(first, first)
 
     def _may_begin(self, slot: int) -> bool:
-        """True for one slot of each chain, so that the promises of a chain can share a key in the store."""
+        """Return True if `slot` is the next undecided one of its chain. A chain's promises can thus share one key in
+        the store."""
         return slot == self._next_in_chain(slot)
 
     def _begin(self) -> None:
@@ -357,18 +365,18 @@ class Autobahn(LaneReplica):
         self._await(slot)
 
     def _await(self, slot: int) -> None:
-        """Give the slot's view its time: twice as much as the one before."""
+        """Start the timer of the current view of `slot`. The timeout doubles with each view of the slot."""
         number = self._slots[slot].promise.view % self._stride
         self.emit(SetTimer(f"{_SLOT}{slot}", self._timeout_ns << min(number, MAX_DOUBLINGS)))
 
     def _promise(self, slot: int, **changes: object) -> Promise:
-        """Change what I stand by in a slot, and make it durable."""
+        """Apply `changes` to this replica's promise for `slot`, persist it, and return it."""
         promise = self._slots[slot].promise = replace(self._slots[slot].promise, **changes)
         self.emit(Persist(f"{_SLOT}{slot % self.parameters.parallel_slots}", promise))
         return promise
 
     def _learn(self, cut: LaneCut) -> None:
-        """Take note of a cut that was proposed: the next slot may begin."""
+        """Record a proposed cut if its slot is the latest known, which may let the next slot begin."""
         if cut.slot >= self._known.slot:
             self._known = cut
             self._begin()
@@ -376,7 +384,8 @@ class Autobahn(LaneReplica):
     # The leader
 
     def _go_on(self) -> None:
-        """Vote where a batch was unknown until now. If it is my turn, propose, after all that comes in this instant."""
+        """Retry the votes that waited for batches. If this replica owes a proposal, schedule it after this instant's
+        events."""
         for slot, state in self._slots.items():
             if state.waiting is not None:
                 self.handle_later(*state.waiting)
@@ -389,7 +398,8 @@ class Autobahn(LaneReplica):
         return max(promise.given_up, promise.proposed_in) < promise.view == self._first_view(slot)
 
     def _propose(self) -> None:
-        """Propose a cut for the next slot once a quorum of lanes has moved, and at once for a slot that was skipped."""
+        """Propose a cut for the next slot once a quorum of lanes has new batches, and at once for a slot that was
+        skipped."""
         tips = self._tips()
         moved = [lane for lane, tip in enumerate(tips) if tip.height > self._known.tips[lane].height]
         last = self._known.slot + 1 if self._covers(moved) else self._known.slot
@@ -401,7 +411,7 @@ class Autobahn(LaneReplica):
         return self.committee.votes([ReplicaId(lane) for lane in lanes]) >= self.committee.quorum
 
     def _tips(self) -> tuple[Tip, ...]:
-        """What I can propose of each lane."""
+        """Return the tip of each lane that this replica may propose: the newest, or the newest certified one."""
         return tuple(self.lanes.newest if self.parameters.optimistic_tips else self.lanes.certified)
 
     def _lead(self, slot: int, view: View, tips: tuple[Tip, ...], given_up: tuple[GiveUp, ...] = ()) -> None:
@@ -433,7 +443,8 @@ class Autobahn(LaneReplica):
                 self.emit(Broadcast(Commit(state.own, decisive)))
 
     def _confirm(self, slot: int) -> None:
-        """Begin the slow path, if the fast one has not led there yet."""
+        """Begin the slow path for `slot` by broadcasting the prepare certificate, unless the slot is already
+        decided."""
         state = self._slots.get(slot)
         if state is not None and state.own is not None and state.certificate is not None:
             self.emit(Broadcast(Confirm(state.own, state.certificate)))
@@ -478,7 +489,7 @@ class Autobahn(LaneReplica):
         return None if surviving(message.given_up, self.committee) in (None, cut) else Reason.WRONG_PARENT
 
     def _follows(self, slot: int, view: View) -> bool:
-        """True if I may still say something in a view, which then begins for me if it has not."""
+        """Return True if this replica may still vote in `view` of `slot`, and enter that view if it is a later one."""
         if slot not in self._slots:
             self._open(slot)
         promise = self._slots[slot].promise
@@ -489,7 +500,8 @@ class Autobahn(LaneReplica):
         return True
 
     def _vote(self, sender: ReplicaId, message: Prepare) -> None:
-        """Vote for a cut if all of it can be had; otherwise once that is known."""
+        """Vote for the proposed cut if all its batches are known to be available; otherwise fetch them and defer the
+        vote."""
         cut, view, state = message.cut, message.view, self._slots[message.cut.slot]
         unknown = [(lane, tip) for lane, tip in enumerate(cut.tips) if not self.lanes.vouches_for(lane, tip)]
         for lane, tip in unknown:
@@ -512,7 +524,7 @@ class Autobahn(LaneReplica):
             self.emit(Send(sender, Vote(CONFIRM, certificate.view, cut.slot, cut.name)))
 
     def _is_proof(self, cut: LaneCut, certificate: QuorumCertificate, phase: str, votes: int) -> bool:
-        """True if so many have voted for the cut in that phase."""
+        """Return True if `certificate` is for `cut` in `phase`, and its signers have at least `votes` votes."""
         about = (certificate.phase, certificate.height, certificate.view // self._stride, certificate.block)
         return about == (phase, cut.slot, cut.slot, cut.name) and certificate.proves(votes, self.committee.stakes)
 
@@ -530,15 +542,16 @@ class Autobahn(LaneReplica):
         self._await(slot)
 
     def _give_up(self, slot: int, view: View | None = None) -> None:
-        """Vote no more in a slot's view, by default the one that I am in, and in those before."""
+        """Time out in `view` of `slot` (by default the current view): stop voting in it and earlier views, and report
+        that."""
         promise = self._slots[slot].promise
         self._promise(slot, given_up=max(promise.given_up, promise.view if view is None else view))
         self._report(slot)
         self._await(slot)
 
     def _report(self, slot: int) -> None:
-        """Say which view I have given up, and again until somebody proposes: in an outage the next leader may not hear
-        it."""
+        """Broadcast this replica's timeout for `slot`, and repeat it every 2Δ until it votes again, in case
+        it is lost."""
         state = self._slots.get(slot)
         promise = Promise(View(0), View(-1)) if state is None else state.promise
         seen_in = promise.seen.certificate.view if promise.seen and promise.seen.certificate else View(0)
@@ -547,7 +560,7 @@ class Autobahn(LaneReplica):
             self.emit(SetTimer(f"{_REPORT}{slot}", 2 * self.delta_ns))
 
     def _fault_in_report(self, message: GiveUp) -> bool:
-        """True if a report is not what an honest member can say."""
+        """Return True if the timeout `message` is inconsistent, so that no honest replica could have sent it."""
         slot, seen = message.view // self._stride, message.seen
         if slot < 1 or message.voted_in > message.view or (message.voted is not None and message.voted.slot != slot):
             return True
@@ -573,12 +586,12 @@ class Autobahn(LaneReplica):
                 state.gave_up[sender] = message
                 self._change_view(slot, state)
         elif sender != self.me:
-            # I lack decisions that this slot needs. The latest ones are enough, because they name all others.
+            # Decisions that this slot needs are missing. The latest ones suffice, because they refer to all others.
             above = max(self._first_undecided() - 1, slot - self.parameters.parallel_slots - 1)
             self.emit(Send(sender, FetchCuts(Height(above), Height(slot))))
 
     def _change_view(self, slot: int, state: _Slot) -> None:
-        """Join f+1 members that have given up a view, and begin the next one with a quorum of them."""
+        """Time out too once f+1 replicas have done so in `slot`, and enter the next view once a quorum has."""
         said = [(each.view, replica) for replica, each in state.gave_up.items()]
         joined = _reached(said, self.committee, self.committee.f + 1)
         if joined is not None and joined > state.promise.given_up:
@@ -593,7 +606,7 @@ class Autobahn(LaneReplica):
             self._lead(slot, view, self._tips(), reports)
 
     def _tell(self, sender: ReplicaId, slot: int) -> None:
-        """Prove a decision to a member that lacks it, or a later one that names it."""
+        """Send `sender` the proof of the decision of `slot`, or of a later decision that refers to it."""
         for later in range(slot, self._next_in_chain(slot), self.parameters.parallel_slots):
             proven = self.decided.get(later)
             if sender != self.me and proven is not None and proven.certificate is not None:
@@ -609,7 +622,8 @@ class Autobahn(LaneReplica):
             self._decide(sender, Proven(message.cut, message.certificate))
 
     def _decide(self, source: ReplicaId, proven: Proven) -> None:
-        """Take a decision for granted, and the one that it names."""
+        """Record and persist a decided cut, fetch what it needs from `source`, start the next slots, and commit
+        batches."""
         cut = proven.cut
         self.decided[cut.slot] = proven
         self.emit(Persist(f"cut {cut.slot}", proven))
@@ -641,7 +655,7 @@ class Autobahn(LaneReplica):
             self._named[cut.slot - apart] = cut.before
 
     def _order(self) -> None:
-        """Commit what is decided, slot by slot, as far as all batches are here."""
+        """Commit the batches of decided slots in order, stopping at the first slot with a missing batch."""
         before = self._count
         while (proven := self.decided.get(self._ordered + 1)) is not None:
             if lacking := self.lanes.lacking(proven.cut.tips):
@@ -658,17 +672,18 @@ class Autobahn(LaneReplica):
             self.emit(Persist("ordered", OrderedBatches(self._count)))
 
     def _forget(self, slot: int) -> None:
-        """Drop what nobody needs once a slot is ordered: its votes, and the proofs of others long before."""
+        """Drop the votes of the newly ordered `slot`, and the certificate of a much older slot."""
         for tally in (self._quorums, self._whole):
             tally.forget_heights(Height(slot))
         old = self.decided.get(slot - 4 * self.parameters.parallel_slots)
         if old is not None:
             self.decided[old.cut.slot] = Proven(old.cut)
 
-    # What is missing
+    # Fetching missing batches and decisions
 
     def _come_back(self, sender: ReplicaId) -> None:
-        """We did not hear each other for a while. Ask what was decided, and say again what was not heard."""
+        """After a disconnection from `sender`, ask it for missed decisions and resend the last batch and any
+        timeouts."""
         if self.now_ns < self._back_ns + 2 * self.delta_ns:
             return
         self._back_ns = self.now_ns
@@ -685,7 +700,7 @@ class Autobahn(LaneReplica):
             self.emit(SetTimer(_FETCH, max(1, at_ns - self.now_ns)))
 
     def _ask(self) -> None:
-        """Request the batches and decisions that should have come, and set the timer for the next requests."""
+        """Request the overdue batches and decisions, and set the timer for the next requests."""
         self._asking_ns = -1
         proposed = [state.waiting[1].cut.tips for state in self._slots.values() if state.waiting is not None]
         for (lane, tip), missing in list(self.lanes.missing.items()):

@@ -1,6 +1,6 @@
 """The lanes of Autobahn: each replica sends its own chain of batches, and acknowledges those of the others.
 
-Missing batches are fetched as `consensus/fetching.py` says. Each lane has one request under way, which works its way
+Missing batches are fetched as `consensus/fetching.py` says. Each lane has one request in flight, which works its way
 down from the highest gap, so that no batch is requested twice.
 """
 
@@ -34,11 +34,12 @@ from quorbit.consensus.replica import Recovered, Replica, Seat
 from quorbit.consensus.types import BlockId, Height, ReplicaId, View
 
 FULL_ANSWERS = 4
-"""The number of lanes that are fetched with answers of the full size at once. More lanes share those bytes."""
+"""Number of lanes that can be fetched at once with full-size answers. If more lanes have gaps, they share
+those bytes."""
 _LANE = "lane"
 
 Claim = tuple[ReplicaId, Tip]
-"""A batch as a peer names it: lane, height and id. A Byzantine peer may give a real id the wrong lane or height."""
+"""A peer's reference to a batch: lane, height and id. A Byzantine peer may give a real id the wrong lane or height."""
 
 
 def _claim_of(block: Block) -> Claim:
@@ -47,11 +48,11 @@ def _claim_of(block: Block) -> Claim:
 
 @dataclass(slots=True)
 class _Missing:
-    """A batch that others refer to and that is not here."""
+    """The state of the fetch of a batch that others refer to and that has not arrived."""
 
     request: Request
     can_be_had: bool
-    """True if f+1 members have said that they hold it."""
+    """True if the batch is known to be available, because f+1 replicas have acknowledged it."""
     above: int = 0
     """The height above which the last request asked for its lane."""
     share: int = 1
@@ -70,50 +71,52 @@ class _SlowStart:
     fastest_ns: float = inf
 
     def grow(self, round_trip_ns: int, delta_ns: int) -> None:
-        """Raise the limit, because a batch was acknowledged after this time."""
+        """Raise the size limit after a batch was acknowledged within `round_trip_ns`: double it unless
+        queueing shows."""
         self.fastest_ns = min(self.fastest_ns, round_trip_ns)
         queued = round_trip_ns > self.fastest_ns + delta_ns // 4
         self.max_bytes += MIN_ANSWER_BYTES // 8 if queued else self.max_bytes
 
 
 class HeldLanes:
-    """The batches that a member has of each lane. All of them can be had by others too."""
+    """A replica's store of the batches of all lanes. Every stored batch is also available from other replicas."""
 
     def __init__(self, n: int) -> None:
         self.held: dict[BlockId, Block] = {GENESIS.id: GENESIS}
-        """Batches that are here with all that lies below them."""
+        """The batches that have arrived together with all earlier batches of their lane, by id."""
         self.early: dict[BlockId, Block] = {}
-        """Batches that lack something below."""
+        """The batches that have arrived while an earlier batch of their lane is missing, by id."""
         self._children: dict[BlockId, list[Block]] = {}
         """Early batches, by parent."""
         self.missing: dict[Claim, _Missing] = {}
         self.cars: dict[BlockId, Car] = {}
-        """Batches that are not ordered yet, as their members have signed them."""
+        """The signed cars of the batches that are not ordered yet, by id."""
         self._places: set[tuple[ReplicaId, Height]] = set()
         self.newest = [EMPTY] * n
         """The highest batch of each lane whose car has come."""
         self.certified = [EMPTY] * n
-        """The highest one of each lane that f+1 have acknowledged."""
+        """The highest batch of each lane that f+1 replicas have acknowledged."""
         self.acknowledged = [EMPTY] * n
-        """The highest one of each lane that this member has acknowledged."""
+        """The highest batch of each lane that this replica has acknowledged."""
         self.top = [GENESIS.height] * n
-        """The height up to which each lane is held."""
+        """The height up to which each lane has been received without gaps."""
         self.ordered = [GENESIS.height] * n
         """The height up to which each lane is committed."""
 
     def get(self, name: BlockId) -> Block | None:
-        """The batch of that name, if it is here."""
+        """Return the batch with the id `name`, or None if it has not arrived."""
         return self.held.get(name) or self.early.get(name)
 
     def downwards(self, name: BlockId, above: Height) -> Iterator[Block]:
-        """Yield a batch and those below it that are higher than `above`, as far as they are here."""
+        """Yield the batch `name` and its predecessors higher than `above`, stopping at the first missing one."""
         block = self.get(name)
         while block is not None and block.height > max(0, above):
             yield block
             block = self.get(block.parent)
 
     def vouches_for(self, lane: int, tip: Tip) -> bool:
-        """True if this is a batch of the lane that can surely be had: because it is here, or others hold it."""
+        """Return True if `tip` is a batch of `lane` that is certainly available: stored here, or proven to be stored by
+        others."""
         block = self.get(tip.block)
         if block is not None:
             return tip == EMPTY or (block.proposer, block.height) == (lane, tip.height)
@@ -121,12 +124,13 @@ class HeldLanes:
         return missing is not None and missing.can_be_had
 
     def has_rival(self, block: Block) -> bool:
-        """True if another batch has its place, and nobody refers to this one."""
+        """Return True if a different batch is stored at the lane and height of `block`, and `block` is not being
+        fetched."""
         taken = (block.proposer, block.height) in self._places
         return taken and self.get(block.id) is None and _claim_of(block) not in self.missing
 
     def note(self, car: Car) -> None:
-        """Remember what a car tells of its lane."""
+        """Store `car`, and update the newest and the certified tip of its lane."""
         block = car.block
         self.cars[block.id] = car
         if block.height > self.newest[block.proposer].height:
@@ -135,7 +139,7 @@ class HeldLanes:
             self.certified[block.proposer] = car.before.tip
 
     def add(self, block: Block) -> list[Block]:
-        """Take in a batch; returns those that are held now and were not before, lowest first."""
+        """Store a batch. Returns the batches that thereby become complete with all their predecessors, lowest first."""
         if self.missing:
             self.missing.pop(_claim_of(block), None)
         self._places.add((block.proposer, block.height))
@@ -152,7 +156,7 @@ class HeldLanes:
         return joined
 
     def lacking(self, tips: Sequence[Tip]) -> list[tuple[ReplicaId, Tip]]:
-        """Those tips of a cut below which something is missing that is not ordered yet."""
+        """Return the (lane, tip) pairs of a cut for which an unordered batch is still missing."""
         return [
             (ReplicaId(lane), tip)
             for lane, tip in enumerate(tips)
@@ -160,7 +164,8 @@ class HeldLanes:
         ]
 
     def order(self, tips: Sequence[Tip]) -> list[Block]:
-        """What a cut adds to the order, if nothing is lacking."""
+        """Mark the new batches of a cut as ordered, and return them by height, then lane. None of them may be
+        missing."""
         found = []
         for lane, tip in enumerate(tips):
             block = self.held[tip.block] if tip.height > self.ordered[lane] else GENESIS
@@ -173,36 +178,36 @@ class HeldLanes:
 
 
 class LaneReplica(Replica):
-    """The part of a replica that deals with batches. A subclass agrees on their order."""
+    """The data layer of an Autobahn replica, which sends, acknowledges and fetches batches. A subclass orders them."""
 
     def __init__(self, seat: Seat) -> None:
         super().__init__(seat)
         self.lanes = HeldLanes(seat.committee.n)
         self._last: Car | None = None
-        """My own lane's last batch."""
+        """The last car of this replica's own lane."""
         self._made_ns = 0
         self._acknowledged: dict[ReplicaId, bytes] = {}
-        """Who has acknowledged it."""
+        """The signatures of the replicas that have acknowledged the last car."""
         self._repeats = 0
-        """The number of times that it was sent again."""
+        """The number of times that the last car was resent."""
         self._slow_start: _SlowStart | None = None
         self._quota = AnswerQuota(seat.delta_ns)
 
     @abstractmethod
     def _go_on(self) -> None:
-        """Handle the news that a lane has grown."""
+        """React to a lane having grown, for example by voting or proposing."""
 
     @abstractmethod
     def _order(self) -> None:
-        """Commit the decided batches that are held now."""
+        """Commit the decided batches that have all arrived by now."""
 
     @abstractmethod
     def _come_back(self, sender: ReplicaId) -> None:
-        """Handle the news that messages of `sender` were missed."""
+        """React to a gap in the messages from `sender`, which suggests that the two replicas were disconnected."""
 
     @abstractmethod
     def _ask_at(self, at_ns: int) -> None:
-        """Schedule the requests for what is missing."""
+        """Schedule the next requests for missing data for the time `at_ns`."""
 
     def _recover_lanes(self, recovered: Recovered) -> None:
         """Rebuild the lanes from the persisted batches, and request those that were still missing below them."""
@@ -242,10 +247,11 @@ class LaneReplica(Replica):
         if timer == _LANE:
             self._grow()
 
-    # My lane
+    # This replica's own lane
 
     def _grow(self) -> None:
-        """Send the next batch of my lane, if the last one can be had; otherwise that one again."""
+        """Broadcast the next batch of this replica's lane if the last one is proven available; otherwise resend the
+        last."""
         parent, before = GENESIS, None
         if self._last is not None:
             parent = self._last.block
@@ -265,7 +271,7 @@ class LaneReplica(Replica):
         self._send_last()
 
     def _payload(self, parent: Block) -> AnyPayload:
-        """Return the transactions of my next batch: all that fit, except during a slow start."""
+        """Return the transactions for this replica's next batch: all that fit, except during a slow start."""
         payload, slow = self.payload_for(parent), self._slow_start
         if slow is not None and self._last is not None and not self._repeats:
             slow.grow(self.now_ns - self._made_ns, self.delta_ns)
@@ -275,13 +281,14 @@ class LaneReplica(Replica):
         return payload
 
     def _repeat(self) -> None:
-        """Send my last batch again. Transactions may have piled up meanwhile."""
+        """Resend the last batch and begin a slow start, because transactions may have piled up meanwhile."""
         self._repeats += 1
         self._slow_start = _SlowStart()
         self._send_last()
 
     def _send_last(self) -> None:
-        """Send my last batch, and wait 2Δ for acknowledgements. A large one gets longer: it may still be under way."""
+        """Broadcast the last batch and set its timeout: 2Δ, or longer for a large batch, which takes longer to
+        transmit."""
         assert self._last is not None, "a batch has been made"
         for_size = 2 * (1 + self._last.payload_bytes // MIN_ANSWER_BYTES)
         deltas = min(for_size, BACKOFF_DELTAS * (1 + self._repeats), TURN_DELTAS)
@@ -300,8 +307,11 @@ class LaneReplica(Replica):
                 self._go_on()
 
     def _can_be_had(self) -> bool:
-        """True if f+1 members have acknowledged my last batch. I am not enough, whatever my stake: the lane would grow
-        without end in no time."""
+        """Return True if f+1 votes have acknowledged this replica's last batch.
+
+        Its own acknowledgement never suffices, whatever its stake: the lane would otherwise grow endlessly in zero
+        time.
+        """
         others = len(self._acknowledged) > 1 or self.committee.n == 1
         return others and self.committee.votes(self._acknowledged) > self.committee.f
 
@@ -314,8 +324,10 @@ class LaneReplica(Replica):
             self._take_in(sender, car, self.now_ns + self.delta_ns)
 
     def _take_in(self, sender: ReplicaId, car: Car, ask_ns: int) -> None:
-        """Add a batch to its lane. If something below is missing, it is asked for: at that time, or at once if it is
-        too much to be on its way."""
+        """Validate `car` and add its batch to the lane.
+
+        A missing predecessor is requested at `ask_ns`, or at once if the gap is too large to be still in transit.
+        """
         block = car.block
         if fault := self._fault_in(car):
             self.reject(sender, fault)
@@ -329,7 +341,7 @@ class LaneReplica(Replica):
                 self._come_back(sender)
             self._go_on()
         elif block.id in self.lanes.held:
-            # My acknowledgement was lost, or the batch was fetched without its car.
+            # The acknowledgement was lost, or the batch was fetched without its car.
             self._acknowledge(block)
 
     def _fault_in(self, car: Car) -> Reason | None:
@@ -358,14 +370,15 @@ class LaneReplica(Replica):
         self._order()
 
     def _acknowledge(self, block: Block) -> None:
-        """Acknowledge a held batch, unless another one of its lane was acknowledged at that height or above."""
+        """Acknowledge a complete batch, unless a different one of its lane was acknowledged at that height or above."""
         last = self.lanes.acknowledged[block.proposer]
         if block.height > last.height or block.id == last.block:
             tip = self.lanes.acknowledged[block.proposer] = Tip(block.height, block.id)
             self.emit(Send(block.proposer, Acknowledge(block.proposer, tip)))
 
     def _want(self, lane: ReplicaId, tip: Tip, source: ReplicaId, ask_ns: int, *, can_be_had: bool = True) -> None:
-        """Note that a batch is missing. Unless it comes by itself, request it at `ask_ns`, first from `source`."""
+        """Schedule a request for a missing batch at `ask_ns`, first to `source`. It is dropped if the batch arrives
+        earlier."""
         if self.lanes.get(tip.block) is not None:
             return
         missing = self.lanes.missing.get((lane, tip))
@@ -376,7 +389,7 @@ class LaneReplica(Replica):
             missing.can_be_had = True
 
     def _request_batches(self) -> list[int]:
-        """Send the requests for batches that are due. Returns the times in ns at which the next ones are."""
+        """Send the requests for batches that are due. Returns the due times of the next requests, in ns."""
         chosen: dict[ReplicaId | Claim, Claim] = {}
 
         def rank(claim: Claim) -> tuple[bool, bool, Height]:
@@ -425,7 +438,7 @@ class LaneReplica(Replica):
             if missing is None:
                 self.reject(sender, Reason.UNREQUESTED)
             if missing is None or not missing.can_be_had:
-                # A batch that only a proposal names counts with its car, which the sender may not have.
+                # A batch known only from a proposal is accepted only with its car, which the sender may not have.
                 break
             self._add(block, sender, self.now_ns)
         for claim, answered in asked.items():
@@ -435,7 +448,8 @@ class LaneReplica(Replica):
             self._go_on()
 
     def _fetch_rest(self, sender: ReplicaId, answer: Batches, claim: Claim, answered: _Missing) -> None:
-        """Hand a request that was answered down to the next gap of its lane, with what it has measured."""
+        """Continue an answered fetch with the next lower gap of its lane, reusing the request's adapted size and
+        timeout."""
         (lane, tip), missing = claim, self.lanes.missing
         gaps = [
             each for each in missing if each[0] == lane and each[1].height < tip.height and missing[each].can_be_had

@@ -28,7 +28,7 @@ _encode = msgspec.msgpack.Encoder().encode
 
 
 class Tip(msgspec.Struct, frozen=True, array_like=True):
-    """A batch of some lane, which stands for all that lies below it."""
+    """A reference to a batch in a lane, which implicitly includes all earlier batches of that lane."""
 
     height: Height
     block: BlockId
@@ -39,7 +39,7 @@ EMPTY = Tip(GENESIS.height, GENESIS.id)
 
 
 class Acknowledge(Message, frozen=True, array_like=True, tag=True):
-    """I hold this batch of a member's lane, and all below it."""
+    """A replica's confirmation that it has received the batch `tip` of a lane, and all earlier ones."""
 
     lane: ReplicaId
     tip: Tip
@@ -49,7 +49,7 @@ class Acknowledge(Message, frozen=True, array_like=True, tag=True):
 
 
 class Availability(msgspec.Struct, frozen=True, array_like=True):
-    """The acknowledgements of f+1 members, one of which at least is honest: a batch can be had."""
+    """A proof of availability: f+1 acknowledgements of a batch, so that at least one honest replica can serve it."""
 
     tip: Tip
     signers: tuple[ReplicaId, ...]
@@ -60,13 +60,13 @@ class Availability(msgspec.Struct, frozen=True, array_like=True):
             raise ValueError("a proof of availability needs one signature per signer")
 
     def evidence(self, lane: ReplicaId) -> Iterator[Evidence]:
-        """Each signature with the statement it covers."""
+        """Yield each signer with the `Acknowledge` for `lane` that it signed, and its signature."""
         for signer, signature in zip(self.signers, self.signatures, strict=True):
             yield signer, Acknowledge(lane, self.tip), signature
 
 
 class Car(Message, frozen=True, array_like=True, tag=True):
-    """A member's next batch, and the proof that the one before it can be had; the first one needs none."""
+    """A replica's next batch, with the proof that its previous batch is available. A lane's first car has no proof."""
 
     block: Block
     before: Availability | None = None
@@ -75,7 +75,7 @@ class Car(Message, frozen=True, array_like=True, tag=True):
         return self.block
 
     def votes(self) -> Iterator[CastVote]:
-        """An honest replica makes one batch for each height of its lane."""
+        """Yield the batch as a vote, because an honest replica makes only one batch for each height of its lane."""
         yield "batch", self.block.view, self.block.height, self.block.id
 
     def evidence(self) -> Iterator[Evidence]:
@@ -88,7 +88,8 @@ class Car(Message, frozen=True, array_like=True, tag=True):
 
 
 class FetchBatches(Message, frozen=True, array_like=True, tag=True):
-    """Please send this batch, and those below it in its lane that are higher than `above`, up to `max_bytes`."""
+    """A request for the batch `tip` and the earlier batches of its lane higher than `above`, up to about
+    `max_bytes`."""
 
     tip: Tip
     above: Height
@@ -96,9 +97,10 @@ class FetchBatches(Message, frozen=True, array_like=True, tag=True):
 
 
 class Batches(Message, frozen=True, array_like=True, tag=True):
-    """The answer to a `FetchBatches`: a piece of a lane, highest batch first, and the highest one's car if it is there.
+    """The answer to a `FetchBatches`: consecutive batches, highest first, with the highest one's car if available.
 
-    Who asks knows the name of the highest; it proves the others. The car proves that a member has sent it.
+    The requester knows the id of the highest batch, which authenticates the others. The car proves that the lane's
+    owner sent it.
     """
 
     blocks: tuple[Block, ...]
@@ -122,33 +124,34 @@ class Batches(Message, frozen=True, array_like=True, tag=True):
 
 
 class LaneCut(msgspec.Struct, frozen=True, array_like=True, dict=True):
-    """One batch of each lane."""
+    """A cut, the value that one slot decides: the tip of each lane."""
 
     slot: Height
     before: BlockId
-    """The name of the cut that was decided `parallel_slots` before; that of genesis for the first ones."""
+    """The hash of the cut that was decided `parallel_slots` slots earlier; the genesis id for the first slots."""
     tips: tuple[Tip, ...]
 
     @cached_property
     def name(self) -> BlockId:
-        """32 bytes of BLAKE2b over all fields."""
+        """The cut's hash: 32 bytes of BLAKE2b over all fields."""
         return BlockId(blake2b(_encode(self), digest_size=32).digest())
 
 
 class Proven(msgspec.Struct, frozen=True, array_like=True):
-    """A cut, and the votes that prove something of it. A decision needs none if a later one names it."""
+    """A cut with its prepare or commit certificate. A decided cut needs none if a later decided cut refers to it."""
 
     cut: LaneCut
     certificate: QuorumCertificate | None = None
 
 
 class GiveUp(Message, frozen=True, array_like=True, tag=True):
-    """`replica` votes no more in this view of a slot, nor in those before; and what may be decided there."""
+    """A timeout message: `replica` stops voting in this and earlier views of a slot, and reports the cuts that may be
+    decided."""
 
     view: View
     replica: ReplicaId
     seen: Proven | None
-    """The newest cut that a quorum has voted for, as far as it has been shown."""
+    """The newest cut for which the replica has seen a quorum's prepare certificate."""
     voted: LaneCut | None
     voted_in: View
 
@@ -162,7 +165,7 @@ class GiveUp(Message, frozen=True, array_like=True, tag=True):
 
 
 class Prepare(Message, frozen=True, array_like=True, tag=True):
-    """A leader proposes a cut. In a slot's later views it shows that a quorum has given up the one before."""
+    """A leader's proposal of a cut. After a slot's first view, it carries a quorum's timeouts of the previous view."""
 
     view: View
     cut: LaneCut
@@ -183,7 +186,7 @@ class Prepare(Message, frozen=True, array_like=True, tag=True):
 
 
 class Confirm(Message, frozen=True, array_like=True, tag=True):
-    """The leader shows that a quorum has voted for its cut."""
+    """The leader's proof that a quorum has voted for its cut, which starts the second phase of the slow path."""
 
     cut: LaneCut
     certificate: QuorumCertificate
@@ -193,7 +196,7 @@ class Confirm(Message, frozen=True, array_like=True, tag=True):
 
 
 class Commit(Message, frozen=True, array_like=True, tag=True):
-    """A cut is decided, and this proves it."""
+    """The announcement of a decided cut, with the certificate that proves the decision."""
 
     cut: LaneCut
     certificate: QuorumCertificate
@@ -203,7 +206,10 @@ class Commit(Message, frozen=True, array_like=True, tag=True):
 
 
 class FetchCuts(Message, frozen=True, array_like=True, tag=True):
-    """Please send what was decided after a slot, up to the one before `below` or to the latest, up to `max_bytes`."""
+    """A request for the decisions of the slots between `above` and `below`, both excluded, up to about `max_bytes`.
+
+    If `below` is None, the range ends with the latest decision.
+    """
 
     above: Height
     below: Height | None

@@ -2,14 +2,14 @@
 
 Sections 4 and 5: miners extend the longest chain they know; of two chains of equal length the one received first
 is kept. Section 11: a block is believed final once it is `confirmations` deep. Nothing makes that certain: a longer
-branch replaces what was committed, and a result tells how often that happened at each depth.
+branch replaces what was committed, and a result reports how often that happened at each depth.
 
 Deviations:
 - A block counts among its own confirmations, as in today's wallets; section 11 counts only the z blocks after it.
-- Mining is sampled, not computed: each miner's instants are a Poisson process of rate share / `block_interval_s`,
+- Mining is sampled, not computed: each miner's mining times are a Poisson process of rate share / `block_interval_s`,
   drawn ahead and independent of what it mines on (hash power does not depend on the tip).
 - There is no difficulty: the longest chain is the one with the most blocks.
-- `tie_break = "uniform"` tosses a coin at each tie instead of keeping the first seen (Eyal and Sirer, 2014,
+- `tie_break = "uniform"` chooses at random at each tie instead of keeping the first seen (Eyal and Sirer, 2014,
   section 5).
 
 Faults: safe against less than half of the hash power, less the share lost to forks. Commit: `confirmations` - 1 block
@@ -48,7 +48,7 @@ class Mined(Message, frozen=True, array_like=True, tag=True):
 
 
 def mined(parent: Block, miner: ReplicaId, instant: int, payload: AnyPayload) -> Mined:
-    """The block that a miner finds on `parent` at one of its instants, which are numbered from 1."""
+    """Build the message for the block that `miner` finds on `parent`. `instant` counts its mining times from 1."""
     return Mined(Block(parent.id, Height(parent.height + 1), View(instant), miner, payload))
 
 
@@ -60,7 +60,7 @@ class LongestChainParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=
     confirmations: int = 6
     """Depth at which a block counts as final, itself included."""
     tie_break: Literal["first_seen", "uniform"] = "first_seen"
-    """The branch that a miner builds on when several are longest: the one it saw first, or any with equal chance."""
+    """The branch that a miner builds on when several are longest: the one it saw first, or a uniformly random one."""
 
     def __post_init__(self) -> None:
         if self.block_interval_s <= 0:
@@ -94,19 +94,19 @@ class LongestChain(ChainReplica):
         self._mean_gap_ns = self.parameters.block_interval_s * 1e9 / share if share else None
         self._instant_ns = 0
         self._instants = 0
-        # Ties must not touch the source that mining draws from: its instants do not depend on the tip.
+        # Ties use a separate generator, so that mining times do not depend on the tip.
         self._coin = random.Random(seat.random.getrandbits(64))
         self._rivals = 1
         self.tip = GENESIS
         self._unconfirmed: deque[Block] = deque(maxlen=self.parameters.confirmations)
-        """The last blocks of the chain that ends with the tip; once there are so many, the first has them on it."""
+        """The last `confirmations` blocks up to the tip. When the queue is full, its first block is confirmed."""
 
     def on_start(self, recovered: Recovered) -> None:
         self.recover_tree(recovered)
-        # Equal heights: what was persisted first was seen first.
+        # Among equally high blocks, the one persisted first was seen first.
         held = (block for block in blocks_in(recovered) if self.tree.get(block.id, block.height))
         self._follow(max(held, key=lambda block: block.height, default=GENESIS))
-        # Instants that passed while we were down are lost.
+        # Mining times that passed while the miner was down are lost.
         self._await_instant(self.now_ns)
 
     def on_message(self, sender: ReplicaId, message: Message) -> None:
@@ -118,13 +118,14 @@ class LongestChain(ChainReplica):
     def on_timer(self, timer: str) -> None:
         if timer == _MINE:
             self._mine()
-            # A CPU that was busy is late for it; mining does not wait for the CPU, so no instant is skipped.
+            # A busy CPU fires the timer late. Mining does not wait for the CPU, so no mining time is skipped.
             self._await_instant(self._instant_ns)
         else:
             super().on_timer(timer)
 
     def on_held(self, block: Block) -> None:
-        """Section 5: nodes always consider the longest chain to be the correct one."""
+        """Adopt `block` as the tip if its chain is the longest or wins a tie, and commit confirmed blocks
+        (section 5)."""
         if block.height > self.tip.height:
             self._rivals = 1
         elif block.height < self.tip.height or not self._wins_tie():
@@ -134,7 +135,7 @@ class LongestChain(ChainReplica):
         self._confirm()
 
     def _follow(self, tip: Block) -> None:
-        """Build on this block from now on."""
+        """Make `tip` the block to mine on, and update the queue of unconfirmed blocks."""
         latest = self._unconfirmed
         if tip.parent != self.tip.id:
             latest.clear()
@@ -151,7 +152,8 @@ class LongestChain(ChainReplica):
             self.hold(block)
 
     def _await_instant(self, after_ns: int) -> None:
-        """Section 4: finding a block is a Poisson process; wait for its first instant after `after_ns`."""
+        """Set the timer for this miner's first mining time after `after_ns`. Mining is a Poisson process
+        (section 4)."""
         if self._mean_gap_ns is None:
             return
         while self._instant_ns <= after_ns:
@@ -159,7 +161,7 @@ class LongestChain(ChainReplica):
         self.emit(SetTimer(_MINE, max(0, self._instant_ns - self.now_ns)))
 
     def draw_instant(self) -> int | None:
-        """Draw the next instant at which this miner finds a block, in ns; None if it has no share and never does."""
+        """Draw the next time at which this miner finds a block, in ns; None if it has no hash power."""
         if self._mean_gap_ns is None:
             return None
         self._instant_ns += max(1, round(self.random.expovariate(1.0) * self._mean_gap_ns))
@@ -170,12 +172,13 @@ class LongestChain(ChainReplica):
         self.emit(Broadcast(mined(self.tip, self.me, self._instants, self.payload_for(self.tip))))
 
     def _wins_tie(self) -> bool:
-        """Uniform: each of the k blocks seen at this height is the tip with probability 1/k."""
+        """Return True if a new block as high as the tip replaces it. With "uniform", the k-th does with probability
+        1/k."""
         self._rivals += 1
         return self.parameters.tie_break == "uniform" and self._coin.random() * self._rivals < 1
 
     def _confirm(self) -> None:
-        """Section 11: what is deep enough is final, as far as a longest chain knows finality."""
+        """Commit the block that is now `confirmations` deep, and its ancestors (section 11)."""
         if len(self._unconfirmed) < self.parameters.confirmations:
             return
         deep_enough = self._unconfirmed[0]

@@ -1,28 +1,28 @@
 """Minimmit: Chou, Lewis-Pye and O'Grady, "Minimmit: Fast Finality with Even Faster Blocks", FC 2026 (arXiv 2508.10862).
 
 Algorithm 1 of section 4, as rules over `consensus/notarizing.py`. There is one round of votes and two sizes of quorum:
-2f+1 votes notarize a block, 2f+1 nullify a view, and either is enough to go on; n-f votes make the block and all below
-it final. A correct replica votes for one block a view (lines 9-11), if only when it leaves the view with the block's
-notarization (line 20), so that the block of a correct leader gets n-f votes although nobody waits for them. It
-nullifies a view in which it has not voted 2Δ after entering it (13-14). Once it has voted it nullifies only upon proof
-of no progress: 2f+1 others that nullify or vote for another block (24-28).
+2f+1 votes notarize a block, 2f+1 nullify a view, and either is enough to enter the next view; n-f votes make the block
+and all below it final. A correct replica votes for one block per view (lines 9-11), at the latest when it leaves the
+view with the block's notarization (line 20), so that the block of a correct leader gets n-f votes although no replica
+waits for them. It nullifies a view in which it has not voted 2Δ after entering it (13-14). Once it has voted it
+nullifies only upon proof of no progress: 2f+1 others that nullify or vote for another block (24-28).
 
 Why that is safe (section 5.1): if n-f replicas vote for a block, at most 2f, Byzantine ones included, are left to
 nullify or to vote for another. So a final block has neither a notarized rival nor a nullification beside it, and every
-later chain goes through it. Why it gets on (5.2): of n-f correct replicas at most 2f vote for a block that is not
+later chain goes through it. Why it is live (5.2): of n-f correct replicas at most 2f vote for a block that is not
 notarized, and the others, n-3f ≥ 2f+1 of them, are the proof that its voters need.
 
 Deviations: those of `consensus/notarizing.py`, and:
-- A replica that goes on with a longer chain votes for its newest block by line 20, whichever view it was in itself.
-- Notarizations and nullifications of views that are over are not sent on: a proposal brings those that it needs.
+- A replica that skips ahead with a longer chain votes for its newest block by line 20, whichever view it was in itself.
+- Notarizations and nullifications of past views are not relayed: a proposal carries those that it needs.
 - Of two proposals the first gets the vote; in the paper neither does, if both are there in time.
-- The timer fires a nanosecond after 2Δ: line 9 stands before line 13, so what arrives just at 2Δ is in time.
-- The network may lose messages: when the timer fires again, or after a vote, the replica repeats what it has said in
-  this view, and the chain with which it entered it.
+- The timer fires a nanosecond after 2Δ: line 9 comes before line 13, so what arrives just at 2Δ is in time.
+- The network may lose messages: when the timer fires again, or after a vote, the replica resends its votes of this
+  view, and the chain with which it entered it.
 
-Faults: n > 5f. Constant delay δ: commit at 2δ, a block every 2δ; (n-1)+2n(n-1) = 2n²-n-1 messages a block: proposal,
-votes, and the notarization sent on. A dead leader costs 2Δ+δ and 2n(n-1) messages at most (nullify, chain), one that
-says different things 2Δ+2δ at most. In a partition each part of 2f+1 replicas goes on, with blocks that are not final.
+Faults: n > 5f. Constant delay δ: commit at 2δ, a block every 2δ; (n-1)+2n(n-1) = 2n²-n-1 messages per block: proposal,
+votes, and the relayed notarization. A crashed leader costs 2Δ+δ and 2n(n-1) messages at most (nullify, chain), an
+equivocating one 2Δ+2δ at most. In a partition each part of 2f+1 replicas continues, with blocks that are not final.
 Where f = 0 (n < 6) one vote notarizes, and there is a block every δ.
 """
 
@@ -36,7 +36,7 @@ from quorbit.consensus.types import BlockId, Height, ReplicaId, View
 
 
 class VotePromise(NotarizingPromise, frozen=True):
-    """The shared promise and the last vote: only a proof against the block it was for may undo it."""
+    """Minimmit's persisted state: `NotarizingPromise` and the last vote, which is needed to recognise rival votes."""
 
     vote: Vote
 
@@ -81,7 +81,8 @@ class Minimmit(NotarizingReplica):
     # Voting: lines 9-11 and 19-21
 
     def _free(self, view: View) -> bool:
-        """True if I have neither voted nor nullified in this view: notarised = ⊥ and nullified = false."""
+        """Return True if this replica has neither voted nor nullified in `view` (notarised = ⊥ and nullified
+        = false)."""
         return view > max(self.voted, self.nullified)
 
     def _cast(self, view: View, height: Height, block: BlockId) -> Vote:
@@ -116,7 +117,8 @@ class Minimmit(NotarizingReplica):
             self.emit(Broadcast(Notarized(self.chain)))
 
     def _contradict(self) -> None:
-        """Nullify what I have voted for, if so many are against it that it cannot become final."""
+        """Nullify the view after having voted in it, if 2f+1 replicas nullified or voted for another block (lines
+        24-28)."""
         if self.voted == self.view > self.nullified:
             against = self._nullifying.voters(self.view) | self._notarizing.rivals(self.vote)
             if self.committee.votes(against) >= self._certificate_size:

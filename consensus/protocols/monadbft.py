@@ -2,29 +2,28 @@
 
 A chained protocol in which the next leader cannot drop the last block. The rules are those of version 2 of the paper
 ("fast recovery"), read in `monad-consensus` and `monad-consensus-state` of github.com/category-labs/monad-bft (August
-2026), and beside them version 1 as the Quint model github.com/informalsystems/monad-spec has it. Rounds are views. They
-stand over `consensus/chained.py`.
+2026), and beside them version 1 as the Quint model github.com/informalsystems/monad-spec has it. Rounds are views. The
+rules build on `consensus/chained.py`.
 
-- Vote: once a view. Votes go to the leader of the view and to the next one. Either makes the certificate, and the
-  former sends it to all: a next leader that is dead or hides it costs its own view only.
+- Vote: once per view. Votes go to the leader of the view and to the next one. Either makes the certificate, and the
+  former sends it to all: a next leader that has crashed or hides it costs its own view only.
 - Tip: the newest block that a replica has voted for, as its leader signed it, until something as new is certified.
   Timeouts carry it, or else the highest certificate; a timeout certificate keeps the highest of all. A certificate
-  counts more than a tip of its view, and of two tips of one view the one on the newer certificate.
+  outranks a tip of the same view. Of two tips of one view, the one on the newer certificate ranks higher.
 - Propose after a timeout: the highest tip once more (`Reproposal`). Only if there is none may there be a new block at
   once, on the highest certificate.
-- Recover: a leader that lacks the tip's block asks all for it. Who has it sends it. Who lacks it too refuses to endorse
-  it, and votes in this view only for it after all, or for what takes its place. A quorum of refusals (the paper's
-  no-endorsement certificate) lets the leader put a new block on the tip's parent.
-- Commit: a block whose child is certified in the view after the one in which it was itself, by the certificate that
-  the child carries.
+- Recover: a leader that lacks the tip's block asks all for it. A replica that has the block sends it. One that lacks it
+  refuses to endorse it, and in this view then votes only for that block or a replacement on the same parent. A quorum
+  of refusals (the paper's no-endorsement certificate) lets the leader put a new block on the tip's parent.
+- Commit: a block whose child carries its certificate of view v and is itself certified in view v+1.
 - Speculate: a certified block. It can only be undone if its leader has signed two blocks of one view.
 
 Deviations: those of `consensus/chained.py`. Timeouts carry no vote for the tip, which saves the authors a proposal
-where a leader dies together with the next one. A refusal is a vote, and names the block to build on in place of its
+where a leader crashes together with the next one. A refusal is a vote, and names the block to build on in place of its
 certificate's view. Timeouts are 8Δ, as in the related protocols here, and not 3Δ.
 
 Faults: n > 3f. Constant delay δ: block b is proposed at 2δ(b-1), certified for all 3δ later and final 5δ later; 4(n-1)
-messages a block: the proposal, the votes twice, and the certificate. A dead leader costs one timeout and no block.
+messages per block: the proposal, the votes twice, and the certificate. A crashed leader costs one timeout and no block.
 """
 
 from __future__ import annotations
@@ -56,18 +55,19 @@ Rank = tuple[View, bool, View]
 
 
 class FreshProposal(Proposal, frozen=True, array_like=True, tag=True):
-    """A new block, with whatever gives it a right to its view. Whoever votes for it keeps it as its tip."""
+    """The proposal of a new block, with the certificates that justify its view. Each voter keeps it as its tip."""
 
     timeout_certificate: TipCertificate | None = None
     refusal: QuorumCertificate | None = None
-    """A quorum's refusals of the tip whose place the block takes."""
+    """The no-endorsement certificate: a quorum's refusals of the tip that this block replaces."""
 
     @property
     def kind(self) -> str:
         return "proposal"
 
     def statement(self) -> Message:
-        """All but the timeout certificate, which a tip need not carry on."""
+        """Return the signed part: everything except the timeout certificate, so that a tip can be relayed
+        without it."""
         return msgspec.structs.replace(self, signature=b"", timeout_certificate=None)
 
     def certificates(self) -> Iterator[Certificate]:
@@ -76,20 +76,21 @@ class FreshProposal(Proposal, frozen=True, array_like=True, tag=True):
             yield self.refusal
 
     def as_tip(self) -> FreshProposal:
-        """The same without a timeout certificate that proves nothing about the block."""
+        """Return this proposal for keeping as a tip, without its timeout certificate if the block is justified
+        otherwise."""
         needless = self.refusal is not None or self.justify.view == self.block.view - 1
         return msgspec.structs.replace(self, timeout_certificate=None) if needless else self
 
     def signed(self) -> Iterator[Evidence]:
-        """The signatures of a proposal that travels inside another message, its leader's among them."""
+        """Yield all signatures of this proposal, including the leader's, for when it is embedded in another message."""
         yield self.block.proposer, self.statement(), self.signature
         yield from self.evidence()
 
 
 class TipTimeoutVote(Message, frozen=True, array_like=True, tag=True):
-    """The statement that a `TipTimeout` signs: the view given up, and the views of the certificate and tip reported.
+    """The signed part of a `TipTimeout`: the view that timed out, and the views of the reported certificate and tip.
 
-    Where there is a tip the certificate is the one that it builds on; where there is none its view is 0.
+    With a tip, `high_view` is that of the certificate that the tip builds on. Without one, `tip_view` is 0.
     """
 
     view: View
@@ -98,11 +99,12 @@ class TipTimeoutVote(Message, frozen=True, array_like=True, tag=True):
 
 
 class TipCertificate(TimeoutCertificate, frozen=True, array_like=True):
-    """A quorum gave up one view. It holds the highest tip reported, or the highest certificate if that ranks higher."""
+    """MonadBFT's timeout certificate. It carries the highest reported tip, or the highest certificate if that outranks
+    it."""
 
     tip_views: tuple[View, ...]
     high: QuorumCertificate
-    """The certificate that the tip builds on, if there is one."""
+    """The certificate that `tip` builds on; without a tip, the highest reported certificate."""
     tip: FreshProposal | None
 
     def __post_init__(self) -> None:
@@ -118,7 +120,7 @@ class TipCertificate(TimeoutCertificate, frozen=True, array_like=True):
 
 
 class TipTimeout(Timeout, frozen=True, array_like=True, tag=True):
-    """A replica gives up `view`, and reports its tip if it has one."""
+    """MonadBFT's timeout message, which also reports the sender's tip if it has one."""
 
     timeout_certificate: TipCertificate | None = None
     tip: FreshProposal | None = None
@@ -129,7 +131,7 @@ class TipTimeout(Timeout, frozen=True, array_like=True, tag=True):
 
     @property
     def reported(self) -> QuorumCertificate:
-        """The certificate that the tip builds on or, without one, the highest."""
+        """The certificate that the sender's tip builds on; without a tip, the sender's highest certificate."""
         return self.high_certificate if self.tip is None else self.tip.justify
 
     def statement(self) -> TipTimeoutVote:
@@ -157,12 +159,16 @@ class TipTimeout(Timeout, frozen=True, array_like=True, tag=True):
 
 
 def rank(high_view: View, tip_view: View) -> Rank:
-    """The rank of what a timeout reports: certificates before tips of their view, tips on newer certificates first."""
+    """Return the sort key of a timeout's report; `tip_view` is 0 if it has no tip.
+
+    Later views rank higher. Within a view a certificate outranks a tip, and tips rank by the certificate that they
+    build on.
+    """
     return (tip_view, False, high_view) if tip_view else (high_view, True, high_view)
 
 
 class Reproposal(Message, frozen=True, array_like=True, tag=True):
-    """The highest tip once more, in a view that begins with that timeout certificate."""
+    """A leader's re-proposal, in `view`, of the highest tip in the timeout certificate that opened that view."""
 
     view: View
     timeout_certificate: TipCertificate
@@ -182,7 +188,7 @@ class Reproposal(Message, frozen=True, array_like=True, tag=True):
 
 
 class Recovery(Message, frozen=True, array_like=True, tag=True):
-    """I lead `view` and lack the highest tip's block: send it, or refuse it."""
+    """A leader's request for the block of the highest tip, which it lacks. Replicas send the block or a refusal."""
 
     view: View
     timeout_certificate: TipCertificate
@@ -192,7 +198,8 @@ class Recovery(Message, frozen=True, array_like=True, tag=True):
 
 
 class Advance(Message, frozen=True, array_like=True, tag=True):
-    """The certificate of a view, from its own leader: the next may begin, whoever leads that."""
+    """A view's certificate, broadcast by that view's leader, so that the next view begins even if its leader has
+    failed."""
 
     certificate: QuorumCertificate
 
@@ -201,7 +208,8 @@ class Advance(Message, frozen=True, array_like=True, tag=True):
 
 
 class MonadPromise(ChainedPromise, frozen=True):
-    """The shared promise, the tip, and the tip's block that was refused last, with the view of the refusal."""
+    """MonadBFT's persisted state: `ChainedPromise`, the tip, and the last refused block with the view of the
+    refusal."""
 
     entered_by: TipCertificate | None
     tip: FreshProposal | None
@@ -237,7 +245,7 @@ class MonadBft(ChainedReplica):
         self.refused: Block | None = None
         self.refused_in = View(0)
         self._proposals: dict[BlockId, FreshProposal] = {}
-        """How the blocks above the final one were first proposed, as far as that is known."""
+        """The original proposal of each block above the final one, where it is known."""
         self._refusal: QuorumCertificate | None = None
         self._asked_in = View(0)
         self._speculated = self.tree.final
@@ -273,7 +281,7 @@ class MonadBft(ChainedReplica):
             self._consider(sender, tip, again.view, again)
 
     def _consider(self, sender: ReplicaId, tip: FreshProposal, view: View, message: FreshProposal | Reproposal) -> None:
-        """Take in a well-formed proposal of a view, new or not, and vote for it if that is safe."""
+        """Store the block of a well-formed proposal or re-proposal for `view`, and vote for it if that is safe."""
         block, justify = tip.block, tip.justify
         if not self.holds_or_waits(justify.block, justify.height, sender, message):
             return
@@ -286,12 +294,13 @@ class MonadBft(ChainedReplica):
             self._vote(block, justify)
 
     def _safe(self, block: Block, justify: QuorumCertificate) -> bool:
-        """After a refusal: vote only for the block that was refused, or for one in its place."""
+        """Return True unless this replica refused a block in this view and `block` is neither that block nor
+        a sibling."""
         refused = self.refused
         return refused is None or self.refused_in < self.view or block == refused or block.parent == refused.parent
 
     def _collectors(self, view: View) -> tuple[ReplicaId, ...]:
-        """The next leader, who needs the certificate, and the leader of the view itself, who wants it known."""
+        """Return the recipients of the votes of `view`: the next leader, and the view's own leader."""
         own, following = self.leader(view), self.leader(view + 1)
         return (following,) if own == following else (following, own)
 
@@ -308,11 +317,12 @@ class MonadBft(ChainedReplica):
             return None
         if gave_up is None or gave_up.view != proposal.block.view - 1:
             return Reason.UNJUSTIFIED_VIEW
-        # The block takes the tip's place, on the certificate that the tip stood on.
+        # The block replaces the tip, so it must build on the tip's certificate.
         return None if gave_up.high.view == justify.view else Reason.UNJUSTIFIED_VIEW
 
     def _fault_in_tip(self, tip: FreshProposal) -> Reason | None:
-        """What is wrong with a proposal, wherever it is found."""
+        """Return the reason to reject a proposal, whether it arrived directly or embedded as a tip; None if it is
+        valid."""
         block, justify, gave_up = tip.block, tip.justify, tip.timeout_certificate
         if block.proposer != self.leader(block.view):
             return Reason.WRONG_LEADER
@@ -324,14 +334,15 @@ class MonadBft(ChainedReplica):
         return None if in_turn or self._passed_over(tip) or self._without_tip(tip) else Reason.UNJUSTIFIED_VIEW
 
     def _passed_over(self, tip: FreshProposal) -> bool:
-        """True if a quorum reported that it did not have the block that this one replaces."""
+        """Return True if `tip` carries a quorum's valid refusals of the block that it replaces."""
         refusal, committee = tip.refusal, self.committee
         if refusal is None or refusal.phase != REFUSE or not refusal.proves(committee.quorum, committee.stakes):
             return False
         return refusal.view == tip.block.view and refusal.block == tip.justify.block
 
     def _without_tip(self, tip: FreshProposal) -> bool:
-        """True if no timeout of the view before reported anything newer than the certificate under this block."""
+        """Return True if the proposal's timeout certificate reports nothing newer than the certificate that it builds
+        on."""
         gave_up = tip.timeout_certificate
         if gave_up is None or gave_up.view != tip.block.view - 1 or gave_up.tip is not None:
             return False
@@ -346,7 +357,8 @@ class MonadBft(ChainedReplica):
         return None if gave_up.view == message.view - 1 and gave_up.tip is not None else Reason.UNJUSTIFIED_VIEW
 
     def _sound(self, certificate: Certificate) -> bool:
-        """True with a quorum; of a timeout certificate, if it also holds the highest of what was reported."""
+        """Return True if `certificate` has a quorum. A timeout certificate must also carry the highest of its
+        reports."""
         if isinstance(certificate, QuorumCertificate):
             return certificate.phase == PHASE and super()._sound(certificate)
         assert isinstance(certificate, TipCertificate), "there are no others"
@@ -373,7 +385,8 @@ class MonadBft(ChainedReplica):
             self._enter(View(certificate.view + 1))
 
     def _on_certified(self, newest: Block) -> None:
-        """Commit what two certificates of consecutive views stand on, the older of them in the newer one's block."""
+        """Mark `newest` as speculatively final, and commit its parent if the two were certified in
+        consecutive views."""
         if self.tip is not None and self.tip.block.view <= self.high.view:
             self.tip = None
         known = self._speculated if self.tree.extends(newest, self._speculated) else self.tree.final
@@ -381,7 +394,7 @@ class MonadBft(ChainedReplica):
         self.emit(*map(Speculated, reversed(certified)))
         self._speculated = newest
         parent, proposal = self.tree.parent(newest), self._proposals.get(newest.id)
-        # Of a fetched block it is only known that its parent was certified no sooner than proposed.
+        # For a fetched block, the parent's certificate is only known to be no older than the parent's view.
         if self.high.view == (parent.view if proposal is None else proposal.justify.view) + 1:
             self.commit(parent)
             final = self.tree.final.height
@@ -390,7 +403,8 @@ class MonadBft(ChainedReplica):
     # Propose
 
     def _ground(self) -> QuorumCertificate:
-        """After a timeout: the certificate that its certificate holds."""
+        """Return the certificate to build on: after a timeout, the one in the timeout certificate; otherwise the
+        highest."""
         return self.entered_by.high if self.entered_by is not None and self._timed_out() else self.high
 
     def _propose(self) -> None:
@@ -420,7 +434,7 @@ class MonadBft(ChainedReplica):
         self.emit(Broadcast(Reproposal(self.view, self.entered_by)))
 
     def on_held(self, block: Block) -> None:
-        """A leader may have waited for the block."""
+        """Handle a newly stored block and try to propose, because the leader may have been waiting for it."""
         super().on_held(block)
         self._propose()
 
@@ -459,7 +473,7 @@ class MonadBft(ChainedReplica):
             self._refusal = refusal
             self._propose()
 
-    # Give up
+    # Timeouts
 
     def _timeout(self, view: View) -> Timeout:
         return TipTimeout(view, self.high, self.entered_by, self.tip)

@@ -1,8 +1,8 @@
-"""Mysticeti-C: Babel et al., NDSS 2025 (arXiv 2310.14821), and relatives that differ in numbers only.
+"""Mysticeti-C: Babel et al., NDSS 2025 (arXiv 2310.14821), and variants that differ only in parameters.
 
-Members make one vertex a round, which names those of a quorum in the round before. There are no votes and no
-certificates: they are read off the graph. The rules are those of the authors' committer, `crates/consensus` of
-github.com/asonnino/mysticeti (August 2026), and so are the numbers in `FAMILIES`.
+Each replica proposes one vertex per round, which references a quorum's vertices of the previous round. Votes and
+certificates are not separate messages: they are read off the graph. The rules are those of the authors' committer,
+`crates/consensus` of github.com/asonnino/mysticeti (August 2026), and so are the numbers in `FAMILIES`.
 
 - Slots: a leader round has `leaders` slots, the first for the round's leader, the next for the one after it.
 - Vote: a vertex of the voting round supports the slot's vertex that it reaches first, following its references.
@@ -10,30 +10,30 @@ github.com/asonnino/mysticeti (August 2026), and so are the numbers in `FAMILIES
 - Direct rule: commit on a quorum of certificates, skip on a quorum of vertices of the voting round that support none.
 - Indirect rule: the next committed slot that is a wave or more later decides: commit if it reaches a certificate,
   otherwise skip. Undecided slots hold up all that come after them.
-- Order: what a committed slot's vertex reaches and is not yet ordered, by round and then by member.
+- Order: what a committed slot's vertex reaches and is not yet ordered, by round and then by author.
 - Next round (paper, algorithm 3): with a quorum of the round before, and the vertices of its leaders, and for these
   rounds' predecessors a quorum of votes or of non-votes; or once 2Δ have passed.
-- Late members: whoever holds a quorum of a round goes on to the next, and so may jump over rounds. It then makes at
-  once the vertices of all that it has missed, but for rounds whose slots are decided. Without this (`free_jumps`) there
+- Late replicas: a replica with a quorum of a round advances to the next, and so may jump over rounds. It then makes at
+  once the vertices of all missed rounds, except rounds whose slots are decided. Without this (`free_jumps`) there
   are endless runs without any commit: Qiu, Xiao and Shao, IEEE S&P 2026, who restrict jumps too (algorithm 4). In their
-  run three members are Byzantine. Where members may jump over a round of which they hold a quorum, as here and in Sui's
-  `threshold_clock.rs`, messages that are late within Δ are enough: `scenarios/attacks/round_jumping.toml`.
+  run three replicas are Byzantine. Where replicas may jump over a round of which they have a quorum, as here and in
+  Sui's `threshold_clock.rs`, messages that are late within Δ are enough: `scenarios/attacks/round_jumping.toml`.
 
-- What is missing: all of it is asked for, as the authors' synchronizer does. Made-up names can be older than those of
-  vertices that some peer has, so to ask for the oldest first would never get to these. A member that is several rounds
-  behind asks one peer at a time for the rounds that it lacks of each author, earliest first (`consensus/fetching.py`).
-- Of several vertices of one place, a member stands on the first that has come. It holds another one only if somebody
-  stands on that; so a Byzantine member's other histories cost one fetch, not thousands, and take no memory for good.
+- Missing vertices are all requested, as in the authors' synchronizer. Invented references can be older than real ones,
+  so requesting the oldest first would starve the real ones. A replica that is several rounds behind asks one peer at a
+  time for the rounds that it lacks of each author, earliest first (`consensus/fetching.py`).
+- Of several vertices of one author and round, a replica references the first to arrive. It stores another only if some
+  vertex references it; so a Byzantine replica's other histories cost one fetch, not thousands, and take no memory for
+  good.
 
-Deviations: no fast path for owned objects. Other vertices are not forgotten while a run lasts (the authors collect
-garbage).
-Leaders take turns in asynchronous relatives too, as in the authors' committer, where the papers toss a coin that nobody
-can foresee. What arrives in one instant is taken in before the next vertex is made. A quorum is this project's, which
-is smaller than the authors' ⌊2n/3⌋+1 for some n.
+Deviations: no fast path for owned objects. There is no garbage collection of the graph, unlike in the authors' code.
+Leaders rotate round robin in asynchronous variants too, as in the authors' committer, whereas the papers use an
+unpredictable common coin. All messages that arrive in one instant are handled before the next vertex is made. A quorum
+is this project's, which is smaller than the authors' ⌊2n/3⌋+1 for some n.
 
 Faults: n > 3f; `blue_bottle` n > 5f, `nemo_nemo` n > 2f crashes and none Byzantine. Constant delay δ: a round each δ;
-a leader's vertex is final after 3δ, all others after 4δ; n-1 messages a vertex. A dead leader's slot is skipped 2Δ + δ
-after its turn.
+a leader's vertex is final after 3δ, all others after 4δ; n-1 messages per vertex. A crashed leader's slot is skipped 2Δ
++ δ after its turn.
 """
 
 from __future__ import annotations
@@ -63,17 +63,18 @@ ASKED_AT_ONCE = 64
 """The largest number of vertices that one message asks for."""
 ROUNDS_PER_ANSWER = 16
 WAITING_LIMIT = 4096
-"""The largest number of vertices that wait for others; beyond that the member with most of them gives way."""
+"""Limit on the vertices that wait for missing references. Beyond it, vertices of the author with most are evicted."""
 SPARE_LIMIT = 16
-"""The number of second vertices of one author that are kept in case that somebody stands on them."""
+"""Number of equivocating vertices kept per author, in case another vertex references them later."""
 NEAR_ROUNDS = 2
-"""Rounds above a member's own in which it asks for single vertices; f+1 authors beyond that show that it is behind."""
+"""Number of rounds above its own within which a replica fetches single vertices. If f+1 authors are further ahead, it
+fetches whole rounds."""
 REFERENCE_BYTES = 40
 """The approximate size of a reference."""
 
 
 class Family(NamedTuple):
-    """The numbers of one protocol of the family, for a committee."""
+    """The parameters of the commit rule for one variant of the protocol and one committee."""
 
     wave: int
     """Rounds from a slot to its decision round, both included."""
@@ -81,11 +82,12 @@ class Family(NamedTuple):
     """True if every round has slots; otherwise one in each wave does."""
     awaits_leaders: bool
     advance: int
-    """Votes of those whose vertices of the round before a vertex must name, whose certificates commit, and whose votes
-    make a certificate."""
+    """The quorum, in votes: for a vertex's references to the previous round, for a certificate, and for a direct
+    commit."""
     skip: int
     link: int
-    """Certificates that a later slot must reach to commit an undecided one."""
+    """Votes of the certificates that a later committed slot must reach to commit an undecided one (the
+    indirect rule)."""
 
 
 Relative = Literal[
@@ -108,11 +110,11 @@ FAMILIES: dict[Relative, Callable[[Committee], Family]] = {
 }
 
 RESILIENCE: dict[Relative, Literal[2, 3, 5]] = {"blue_bottle": 5, "nemo_nemo": 2}
-"""Those that do not need n > 3f."""
+"""The resilience k, as in n > k·f, of the variants for which it is not 3."""
 
 
 class Reference(msgspec.Struct, frozen=True, array_like=True):
-    """The name of a vertex, with its place."""
+    """A reference to a vertex: its round, its author and its hash."""
 
     round: View
     author: ReplicaId
@@ -120,9 +122,10 @@ class Reference(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Vertex(Message, frozen=True, array_like=True, tag=True, dict=True):
-    """A member's block of one round, and the vertices that it stands on: its author's last one, then all others.
+    """A replica's block of one round, with references to earlier vertices: its author's previous one first, then
+    others.
 
-    As proposed, a block is the child of its author's last one: n chains side by side.
+    The block's parent is its author's previous block, so the blocks form n parallel chains.
     """
 
     block: Block
@@ -132,7 +135,7 @@ class Vertex(Message, frozen=True, array_like=True, tag=True, dict=True):
         return self.block
 
     def votes(self) -> Iterator[CastVote]:
-        """A vertex is its author's vote in a round: an honest replica makes only one."""
+        """Yield the vertex as its author's vote in its round, because an honest replica makes only one per round."""
         yield "vertex", self.block.view, self.block.height, BlockId(self.name.vertex)
 
     @property
@@ -141,20 +144,21 @@ class Vertex(Message, frozen=True, array_like=True, tag=True, dict=True):
 
     @cached_property
     def name(self) -> Reference:
-        """32 bytes of BLAKE2b over block and references, with the vertex's place."""
+        """The reference to this vertex. Its hash is 32 bytes of BLAKE2b over the block and the references."""
         digest = blake2b(_encode((self.block, self.references)), digest_size=32).digest()
         return Reference(self.block.view, self.block.proposer, digest)
 
 
 class FetchVertices(Message, frozen=True, array_like=True, tag=True):
-    """Please send these vertices, and their authors' earlier ones that are later than round `above`."""
+    """A request for the listed vertices, and for their authors' earlier vertices after round `above`."""
 
     vertices: tuple[VertexId, ...]
     above: View
 
 
 class FetchRounds(Message, frozen=True, array_like=True, tag=True):
-    """Please send each author's vertices between two rounds, both excluded, until they reach `max_bytes`."""
+    """A request for each author's vertices in a range of rounds (`gaps`, both ends excluded), up to about
+    `max_bytes`."""
 
     gaps: tuple[tuple[View, View], ...]
     max_bytes: int
@@ -195,14 +199,14 @@ class DagParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_
     """The keys that a scenario may set for protocols on a DAG."""
 
     family: Relative = "mysticeti"
-    """The protocol whose numbers the commit rule takes. blue_bottle needs n > 5f; nemo_nemo bears crashes of fewer than
-    half of the replicas, but nothing Byzantine; the others need n > 3f."""
+    """The variant whose commit rule is used. blue_bottle needs n > 5f; nemo_nemo tolerates crashes of fewer than half
+    of the replicas, but nothing Byzantine; the others need n > 3f."""
     leaders: int = 1
     """Number of leader slots in a leader round."""
     free_jumps: bool = False
-    """If true, late members make no vertices for the rounds that they have missed, and may never commit."""
+    """If true, late replicas make no vertices for the rounds that they have missed, and may never commit."""
     round_interval_ms: float = 0
-    """Least time between two vertices of a member; 0 makes them as soon as the protocol allows."""
+    """Minimum time between two vertices of a replica; 0 makes them as soon as the protocol allows."""
 
     def __post_init__(self) -> None:
         if self.leaders < 1:
@@ -213,13 +217,13 @@ class DagParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_
 
 @dataclass(slots=True)
 class _Wanted:
-    """A vertex that is missing, and those that wait for it."""
+    """The state of the fetch of a missing vertex, with the vertices that wait for it."""
 
     request: Request
     round: int
-    """The earliest round of the vertices that stand on it."""
+    """The earliest round of the vertices that reference the missing one."""
     depth: int
-    """The number of rounds below `round` down to which its author's vertices are asked for with it."""
+    """The number of rounds below `round` for which earlier vertices of the same author are requested too."""
     waiting: list[Vertex] = field(default_factory=list)
 
 
@@ -233,7 +237,7 @@ Status = Vertex | str | None
 
 
 class Committer:
-    """The vertices that a replica holds, each with all it stands on, and the commit rule over them."""
+    """A replica's DAG, in which every vertex has its full causal history, and the commit rule over it."""
 
     def __init__(
         self, committee: Committee, family: Relative, leaders: int, leader: Callable[[int], ReplicaId]
@@ -243,40 +247,40 @@ class Committer:
         self.slots = leaders
         self._leader = leader
         self._rounds: dict[int, dict[ReplicaId, list[Vertex]]] = {}
-        """By round and author; more than one only of Byzantine members."""
+        """The vertices by round and author. Only a Byzantine author has more than one per round."""
         self.held: dict[VertexId, Vertex] = {}
         self.top = 0
         self._next = (1, 0)
         """The first slot that is undecided: its round, and its number there."""
         self._support: dict[int, dict[tuple[VertexId, ReplicaId], VertexId | None]] = {}
-        """What was found out about slots that are not settled, by their round: it cannot change."""
+        """A cache of the results of `supported` for undecided slots, by round. The results never change."""
         self._certificates: dict[int, dict[tuple[VertexId, VertexId], bool]] = {}
 
     def insert(self, vertex: Vertex) -> None:
-        """Add a vertex whose references are held."""
+        """Add `vertex` to the graph. All vertices that it references must already be there."""
         self.held[vertex.name.vertex] = vertex
         self._rounds.setdefault(vertex.name.round, {}).setdefault(vertex.name.author, []).append(vertex)
         self.top = max(self.top, vertex.name.round)
 
     def at(self, number: int) -> dict[ReplicaId, list[Vertex]]:
-        """The vertices of a round, by author."""
+        """Return the vertices of round `number`, by author."""
         return self._rounds.get(number, {})
 
     def size(self, number: int) -> int:
-        """The votes of those whose vertices of a round are held."""
+        """Return the total votes of the authors that have a vertex in round `number`."""
         return self.committee.votes(self.at(number))
 
     def leaders(self, number: int) -> list[ReplicaId]:
-        """The leaders of a round, by slot, each once; none if it has no slots."""
+        """Return the distinct leaders of round `number` in slot order; an empty list if the round has no slots."""
         has_slots = number > 0 and (self.family.every_round or number % self.family.wave == 0)
         return [*dict.fromkeys(self._leader(number + slot) for slot in range(self.slots))] if has_slots else []
 
     def is_settled(self, number: int) -> bool:
-        """True if all slots up to that round are decided."""
+        """Return True if all slots up to and including round `number` are decided."""
         return self._next[0] > number
 
     def decide(self) -> Iterator[Vertex]:
-        """The vertices of slots that are committed now, in order, each once."""
+        """Apply the direct and indirect rules, and yield the leader vertices of the newly committed slots, in order."""
         later: deque[tuple[int, int, Status]] = deque()
         for number in range(self.top, self._next[0] - 1, -1):
             for slot, leader in reversed([*enumerate(self.leaders(number))]):
@@ -294,7 +298,8 @@ class Committer:
                 yield status
 
     def supported(self, vertex: Vertex, number: int, author: ReplicaId) -> VertexId | None:
-        """The vertex of that place which `vertex` reaches first; None if it reaches none."""
+        """Return the id of the first vertex of `author` in round `number` that `vertex` reaches by
+        references, or None."""
         known, key = self._support.setdefault(number, {}), (vertex.name.vertex, author)
         if key not in known:
             known[key] = self._find(vertex, number, author)
@@ -309,7 +314,10 @@ class Committer:
         return None
 
     def votes(self, number: int, leader: ReplicaId) -> tuple[int, int]:
-        """The votes of those who support some vertex of a slot in its voting round, and of those who support none."""
+        """Return the votes for and against the slot of `leader` in round `number`.
+
+        They are those of the authors whose vertices in the voting round support a vertex of the slot, and support none.
+        """
         supported = {
             author: {self.supported(vertex, number, leader) is not None for vertex in vertices}
             for author, vertices in self.at(self._voting(number)).items()
@@ -335,7 +343,11 @@ class Committer:
         return None
 
     def _by(self, later: Iterable[tuple[int, int, Status]], number: int, leader: ReplicaId) -> Status:
-        """Let the first committed slot decide that is a wave or more later, if none before it is undecided."""
+        """Apply the indirect rule to a slot: the first unskipped slot in `later` that is at least a wave later decides
+        it.
+
+        Returns None if there is no such slot, or if it is undecided itself.
+        """
         for anchor_round, _, anchor in later:
             if anchor_round < number + self.family.wave or anchor == SKIPPED:
                 continue
@@ -353,7 +365,7 @@ class Committer:
         return min(linked, key=lambda vertex: vertex.name.vertex, default=SKIPPED)
 
     def _reached(self, anchor: Vertex, number: int) -> list[Vertex]:
-        """The vertices of a round that an anchor stands on."""
+        """Return the vertices of round `number` in the causal history of `anchor`."""
         seen, pending = {anchor.name.vertex}, [anchor]
         found: list[Vertex] = []
         while pending:
@@ -384,7 +396,7 @@ class Committer:
 
 
 class Mysticeti(Replica):
-    """One replica of Mysticeti, or of a relative."""
+    """One replica of Mysticeti, or of a variant in `FAMILIES`."""
 
     facts = ProtocolFacts(
         name="mysticeti",
@@ -404,7 +416,8 @@ class Mysticeti(Replica):
 
     @classmethod
     def facts_with(cls, parameters: DagParameters) -> ProtocolFacts:
-        """Relatives bear other faults, and have no known bound."""
+        """Return the facts of the variant `parameters.family`. Variants may tolerate other faults, and have no lower
+        bound."""
         if parameters.family == "mysticeti":
             return cls.facts
         return replace(cls.facts, resilience=RESILIENCE.get(parameters.family, 3), shape=Dag())
@@ -418,25 +431,26 @@ class Mysticeti(Replica):
         self._last: Vertex | None = None
         self._made_ns = 0
         self._round = 0
-        """The round that the next vertex is for, once a quorum of the one before is held."""
+        """The round of this replica's next vertex: the one after the latest round with a quorum."""
         self._patient = True
         self._loose: dict[VertexId, Vertex] = {}
-        """Vertices on which no other one stands, but for those in `_new`."""
+        """Vertices that no other vertex references, not counting references from those in `_new`."""
         self._new: list[Vertex] = []
-        """Vertices that are of later rounds than the last own one could name, or came after it."""
+        """Vertices that arrived after this replica's last vertex, or whose round was too late for it to
+        reference them."""
         self._wanted: dict[VertexId, _Wanted] = {}
-        """What is missing, by its name."""
+        """The fetches of missing vertices, by vertex id."""
         self._ask_ns = 0
-        """The time at which the first of it is asked for."""
+        """The time for which the fetch timer is set."""
         self._waits = dict.fromkeys(range(seat.committee.n), 0)
         """The number of waiting vertices of each author."""
         self._waiting: dict[VertexId, Vertex] = {}
-        """All waiting vertices: they have come, and are not asked for."""
+        """The vertices that have arrived but still lack a referenced vertex, by id."""
         self._rounds_request: Request | None = None
-        """The fetch of whole rounds, while this member is behind."""
+        """The fetch of whole rounds, while this replica is behind."""
         self._quota = AnswerQuota(seat.delta_ns)
         self._spare: dict[VertexId, Vertex] = {}
-        """Second vertices of a place on which nobody stands yet."""
+        """Equivocating vertices that no other vertex references yet, by id."""
         self._blocks: set[BlockId] = set()
         self._vertices: set[VertexId] = set()
         self._to_repeat = 0
@@ -477,7 +491,7 @@ class Mysticeti(Replica):
             self.emit(SetTimer(_ROUND, self._timeout_ns))
             self._patient = False
             if self._last is not None and self._last.name.round == self._round:
-                # Nobody goes on without a quorum of this round, and what was lost does not come by itself.
+                # No replica advances without a quorum of this round, so resend in case the vertex was lost.
                 self.emit(Broadcast(self._last))
             self._make()
         elif timer == _NEXT:
@@ -486,10 +500,11 @@ class Mysticeti(Replica):
         elif timer == _FETCH:
             self._ask()
 
-    # Vertices come in
+    # Receiving vertices
 
     def _take_in(self, sender: ReplicaId, vertex: Vertex, ask_ns: int) -> None:
-        """Add a vertex to the graph once all that it stands on is there; what is missing is asked for at that time."""
+        """Validate `vertex` and add it to the graph once all its references are there. Missing ones are requested at
+        `ask_ns`."""
         if vertex.name.vertex in self.graph.held or vertex.name.vertex in self._waiting:
             return
         if fault := self._fault_in(vertex):
@@ -525,7 +540,10 @@ class Mysticeti(Replica):
         self._spare[vertex.name.vertex] = vertex
 
     def _fault_in(self, vertex: Vertex) -> Reason | None:
-        """What can be seen without the vertices it names: one of each author and round, and a quorum right before."""
+        """Return the reason to reject `vertex`, judged without the referenced vertices; None if it is well formed.
+
+        It must reference at most one vertex per author and round, and a quorum of the previous round.
+        """
         block, references = vertex.block, vertex.references
         places = {(each.round, each.author) for each in references}
         before = {author for number, author in places if number == block.view - 1}
@@ -537,15 +555,16 @@ class Mysticeti(Replica):
         return None
 
     def _names_true_places(self, vertex: Vertex) -> bool:
-        """Return whether each reference has the round and author of the held vertex that it names.
+        """Return True if each reference in `vertex` gives the true round and author of the stored vertex with its hash.
 
-        Quorums and votes are counted by these: with false ones, a vertex could claim any round, or be a certificate.
+        Quorums and votes are counted from the references, so false ones could fake a round or a certificate.
         """
         held = self.graph.held
         return tuple([held[each.vertex].name for each in vertex.references]) == vertex.references
 
     def _continues(self, vertex: Vertex) -> bool:
-        """True if the block is the child of its author's last one, which is named first."""
+        """Return True if the block of `vertex` is the child of its author's previous block, which is
+        referenced first."""
         first, block = next(iter(vertex.references), None), vertex.block
         own = first is not None and first.author == block.proposer
         last = self.graph.held[first.vertex].block if first is not None and own else GENESIS
@@ -555,14 +574,14 @@ class Mysticeti(Replica):
         self.graph.insert(vertex)
         self._quota.held_bytes += _vertex_bytes(vertex)
         if len(self.graph.at(vertex.name.round)[vertex.name.author]) == 1:
-            # Second ones are held for others' sake, and need not be named again.
+            # An equivocating vertex is stored only because another references it, so it needs no new reference.
             self._loose[vertex.name.vertex] = vertex
         self._new.append(vertex)
 
-    # Vertices go out
+    # Proposing vertices
 
     def _advance(self) -> None:
-        """Go to the newest round that may begin, and make its vertex if nothing is worth waiting for."""
+        """Advance to the round after the latest one with a quorum, and try to propose its vertex."""
         newest = self.graph.top
         while newest > 0 and self.graph.size(newest) < self.graph.family.advance:
             newest -= 1
@@ -572,7 +591,8 @@ class Mysticeti(Replica):
         self._make()
 
     def _make(self) -> None:
-        """Make the vertices of rounds that were missed, at once, and that of this round when it is worth it."""
+        """Propose vertices for missed rounds at once, and for the current round when its leaders are in or it has timed
+        out."""
         last = 0 if self._last is None else self._last.name.round
         if last >= self._round:
             return
@@ -591,7 +611,11 @@ class Mysticeti(Replica):
             self.emit(Entered(View(self._round), not self._patient))
 
     def _is_worth_it(self) -> bool:
-        """True if the new vertex would vote for its leaders and certify those before, or cannot any more."""
+        """Return True if there is no need to wait longer before proposing the current round's vertex.
+
+        That is when the previous round's leader vertices have arrived, and the slots of the round before have a quorum
+        for or against them.
+        """
         family, before = self.graph.family, self._round - 1
         if not family.awaits_leaders or before == 0:
             return True
@@ -613,7 +637,8 @@ class Mysticeti(Replica):
         self.emit(Persist(vertex.name.vertex, vertex), Persist("made", vertex), Broadcast(vertex))
 
     def _late(self, number: int) -> Collection[Vertex]:
-        """Vertices from before that round, one of each author, on which nothing stands that can be named with them."""
+        """Return unreferenced vertices from before round `number`, the newest of each other author, for the next vertex
+        to include."""
         came, self._new = self._new, []
         for vertex in came:
             if vertex.name.round > number:
@@ -627,7 +652,7 @@ class Mysticeti(Replica):
     # The order
 
     def _order(self) -> None:
-        """Commit what newly committed slots stand on."""
+        """Commit the blocks in the causal history of each newly committed slot, in order."""
         count = len(self._blocks)
         for anchor in self.graph.decide():
             for vertex in self._unordered(anchor):
@@ -650,10 +675,10 @@ class Mysticeti(Replica):
                     pending.append(self.graph.held[each.vertex])
         return sorted(found, key=lambda vertex: (vertex.name.round, vertex.name.author, vertex.name.vertex))
 
-    # What is missing
+    # Fetching missing vertices
 
     def _wait(self, vertex: Vertex, missing: VertexId, ask_ns: int) -> None:
-        """Let a vertex wait for another one, which is asked for at that time unless it comes by itself."""
+        """Buffer `vertex` until the vertex `missing` arrives, and schedule a request for the latter at `ask_ns`."""
         if missing not in self._wanted and (not self._wanted or ask_ns < self._ask_ns):
             self._ask_at(ask_ns)
         self._want(missing, vertex, ask_ns).waiting.append(vertex)
@@ -663,10 +688,11 @@ class Mysticeti(Replica):
             self._make_room()
 
     def _want(self, missing: VertexId, above: Vertex, ask_ns: int) -> _Wanted:
-        """Note that a vertex is missing, and that the author of `above`, which stands on it, should have it."""
+        """Schedule a fetch of the vertex `missing` from the author of `above`, which references it. Returns the fetch's
+        state."""
         name, wanted = above.name, self._wanted.get(missing)
         if wanted is None:
-            # Of an author that shows each member another history, each answer reveals more: ask for twice as much.
+            # An author that shows each replica a different history reveals more with each answer: double the depth.
             before = self._wanted.get(name.vertex)
             depth = min(2 * before.depth, ROUNDS_PER_ANSWER) if before and before.request.in_flight else 2
             wanted = self._wanted[missing] = _Wanted(Request(self._seat, name.author, ask_ns), name.round, depth)
@@ -676,7 +702,7 @@ class Mysticeti(Replica):
         return wanted
 
     def _waited_for(self, name: VertexId) -> list[Vertex]:
-        """The vertices that wait for this one; they do no longer."""
+        """End the fetch of the vertex `name`, and return the vertices that waited for it, removed from the buffer."""
         wanted = self._wanted.pop(name, None)
         waiting = [] if wanted is None else wanted.waiting
         for vertex in waiting:
@@ -685,7 +711,8 @@ class Mysticeti(Replica):
         return waiting
 
     def _make_room(self) -> None:
-        """Forget the newer half of the waiting vertices of whoever has most; what others stand on is fetched again."""
+        """Evict the newer half of the waiting vertices of the author with most. Any that are needed are
+        fetched again."""
         heaviest = max(self._waits, key=self._waits.__getitem__)
         theirs = [each.name for each in self._waiting.values() if each.name.author == heaviest]
         theirs.sort(key=lambda each: each.round)
@@ -698,7 +725,8 @@ class Mysticeti(Replica):
                 del self._wanted[name]
 
     def _ask(self) -> None:
-        """Ask for all that should have come: for whole rounds if this member is behind, and for single vertices."""
+        """Request all overdue vertices: whole rounds if this replica is behind, and single vertices near its
+        own round."""
         rounds = self._ask_for_rounds()
         near = [
             (name, wanted)
@@ -715,7 +743,7 @@ class Mysticeti(Replica):
                 continue
             if wanted.request.due_ns <= self.now_ns:
                 if wanted.request.exhausted:
-                    self._waited_for(name)  # nobody has it: the vertices that name it have made it up
+                    self._waited_for(name)  # no peer has it, so the reference was invented
                     continue
                 questions.setdefault((wanted.request.send(self.now_ns), wanted.round - wanted.depth), []).append(name)
             times_ns.append(wanted.request.due_ns)
@@ -726,16 +754,17 @@ class Mysticeti(Replica):
             self._ask_at(min(times_ns))
 
     def _want_other_references(self, wanted: _Wanted) -> None:
-        """Want all else that is missing below the vertices that wait for a waiting one, so that it comes meanwhile."""
+        """Schedule fetches for all missing references of the vertices in `wanted.waiting`, so that they run in
+        parallel."""
         for vertex in wanted.waiting:
             for each in vertex.references:
                 if each.vertex not in self.graph.held and each.vertex not in self._spare:
                     self._want(each.vertex, vertex, self.now_ns)
 
     def _ask_for_rounds(self) -> Request | None:
-        """Ask for the rounds between each author's last held vertex and its first waiting one, if that is due.
+        """Ask for the rounds between each author's last stored vertex and its first waiting one, if that is due.
 
-        Returns the request, or None unless f+1 authors show that this member is behind.
+        Returns the request, or None unless f+1 authors show that this replica is behind.
         """
         first: dict[ReplicaId, View] = {}
         for vertex in self._waiting.values():
@@ -757,7 +786,7 @@ class Mysticeti(Replica):
         return request
 
     def _on_vertices(self, sender: ReplicaId, answer: Vertices) -> None:
-        """Take in an answer and, if it has brought something new, ask for the next part at once."""
+        """Add the vertices of a fetch's answer and, if any was new, request the next part at once."""
         count = len(self.graph.held) + len(self._waiting)
         for vertex in answer.vertices:
             self._take_in(sender, vertex, self.now_ns)

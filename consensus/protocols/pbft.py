@@ -1,25 +1,25 @@
 """PBFT: Castro and Liskov, "Practical Byzantine Fault Tolerance", OSDI 1999, as a chain of blocks.
 
 Section 4.2, normal case: the leader of view v (the paper's primary) is replica v mod n; it sends a pre-prepare,
-everybody answers with a prepare to all, and once a quorum has prepared, with a commit to all. Sequence numbers are
+every replica broadcasts a prepare, and then a commit once a quorum has prepared. Sequence numbers are
 block heights. Section 4.3, checkpoints every `checkpoint_interval` blocks. Section 4.4, view changes: a replica whose
 block does not become final in time asks for the next view; the new leader proves with a quorum of such requests which
-blocks may have committed and has them prepared again. Section 4.5.2: the timer doubles with every view in a row
-that brings nothing, a replica joins when f+1 others are ahead, and waits for a quorum before it moves on.
+blocks may have committed and has them prepared again. Section 4.5.2: the timer doubles with each consecutive view
+without a commit; a replica joins when f+1 others are ahead, and waits for a quorum before it moves on.
 
 Deviations:
-- The leader sends a prepare too (its pre-prepare is not counted as one): 2n²-n-1 messages a decision.
+- The leader sends a prepare too (its pre-prepare is not counted as one): 2n²-n-1 messages per decision.
 - A block names its parent, so a commit certificate proves all before it and serves as the paper's stable
-  checkpoint in a view change; checkpoints are still exchanged, counted and used to forget.
+  checkpoint in a view change; checkpoints are still exchanged, counted and used for pruning.
 - A view change carries block headers; what a new view re-proposes keeps its identity. Where the paper fills a gap
   with null requests, the blocks above the gap are dropped: none of them can have committed, because a replica votes
   to commit a block only once it has prepared all below.
-- A Byzantine replica can keep its votes from an honest one, without which the others go on. The paper has that one
-  fetch a stable checkpoint, and the authors' library has replicas tell each other how far they are. Here a view change
-  tells, and whoever has committed more answers with the proof of it.
-- The network may lose messages: from the second view in a row that brings nothing, replicas repeat every timeout what
-  they have said in it.
-- A replica prepares a block only when it holds the parent, and fetches what it lacks.
+- A Byzantine replica can withhold its votes from an honest one, which then falls behind. In the paper that replica
+  fetches a stable checkpoint; in the authors' library replicas exchange status messages. Here a view change reports the
+  sender's progress, and any replica that has committed more answers with the proof.
+- The network may lose messages: from the second consecutive view without a commit, replicas resend their messages of
+  that view at every timeout.
+- A replica prepares a block only when it has the parent, and fetches missing blocks.
 - There are no client replies: transactions come from the workload.
 
 Faults: n > 3f. Constant delay δ: commit at exactly 3δ, the next block follows (window = 1), so the period is 3δ.
@@ -55,7 +55,7 @@ REQUEST, REPEAT, _PROPOSE = "request", "repeat", "propose"
 
 
 class PrePrepare(Message, frozen=True, array_like=True, tag=True):
-    """The leader gives `block.height` in `view` to a block."""
+    """The leader's proposal, which assigns `block` to the sequence number `block.height` in `view` (section 4.2)."""
 
     view: View
     block: Block
@@ -73,14 +73,15 @@ class PrePrepare(Message, frozen=True, array_like=True, tag=True):
 
 
 class Prepared(msgspec.Struct, frozen=True, array_like=True):
-    """Section 4.4, an element of P: a prepared certificate and the header it certifies."""
+    """A prepared certificate with the header of the block that it certifies: an element of P in section 4.4."""
 
     certificate: QuorumCertificate
     header: Block
 
 
 class ViewChange(Message, frozen=True, array_like=True, tag=True):
-    """Section 4.4: `replica` asks for `view`, with what it has committed and what it has prepared above that."""
+    """The request of `replica` to move to `view`, with its newest commit certificate and later prepared blocks (section
+    4.4)."""
 
     view: View
     replica: ReplicaId
@@ -98,7 +99,7 @@ class ViewChange(Message, frozen=True, array_like=True, tag=True):
 
 
 class StableCheckpoint(Message, frozen=True, array_like=True, tag=True):
-    """Section 4.4: the proof of the sender's newest commit, for a replica that has committed less."""
+    """The proof of the sender's newest commit, sent to a replica that has committed less (section 4.4)."""
 
     committed: QuorumCertificate
 
@@ -111,9 +112,10 @@ class StableCheckpoint(Message, frozen=True, array_like=True, tag=True):
 
 
 class NewView(Message, frozen=True, array_like=True, tag=True):
-    """Section 4.4: a quorum's view changes. What they let survive (O) follows from them, so it is not sent.
+    """The leader's start of a view, with a quorum's view changes (section 4.4).
 
-    Whoever passes it on to a replica that has missed it adds who began the view, and that replica's signature.
+    The surviving blocks (O in the paper) follow from the view changes, so they are not sent. A replica that relays the
+    message fills in `begun_by` and `begun` with the leader's number and signature.
     """
 
     view: View
@@ -137,7 +139,8 @@ class NewView(Message, frozen=True, array_like=True, tag=True):
             yield self.begun_by, NewView(self.view, self.changes), self.begun
 
     def passed_on(self, leader: ReplicaId) -> NewView:
-        """The same for another replica, from whoever has it; `leader` is the replica that began the view."""
+        """Return an unsigned copy for relaying, which embeds the signature of `leader`, the replica that began the
+        view."""
         if self.begun_by is not None:
             return msgspec.structs.replace(self, signature=b"")
         return NewView(self.view, self.changes, leader, self.signature)
@@ -158,9 +161,9 @@ class PbftParameters(BftParameters, frozen=True, forbid_unknown_fields=True, kw_
     """The keys that a scenario may set for PBFT."""
 
     window: int = 1
-    """Number of blocks that may be under way at once."""
+    """Number of blocks that may be in progress at once."""
     checkpoint_interval: int = 128
-    """Number of blocks from one checkpoint to the next; what is older than a checkpoint is forgotten."""
+    """Number of blocks from one checkpoint to the next; forks below a checkpoint are pruned."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -194,21 +197,21 @@ class Pbft(ChainReplica):
         super().__init__(seat)
         self.view = View(0)
         self.changing = False
-        """True from asking for `view` until it begins."""
+        """True during a view change: from requesting `view` until it begins."""
         self.accepted: dict[Height, Block] = {}
-        """Blocks that the leader of this view has given to a height."""
+        """The blocks whose pre-prepares were accepted in this view, by height."""
         self.prepared: dict[Height, Prepared] = {}
-        """The last prepared certificate of each height above the final one, of whatever view."""
+        """The latest prepared certificate, of any view, for each height above the final one."""
         self.committed = genesis_certificate(COMMIT)
         self._proofs: dict[Height, QuorumCertificate] = {}
-        """Commit certificates that are not acted upon yet."""
+        """Commit certificates whose blocks have not been committed here yet, by height."""
         self._survivors: list[Block] = []
-        """Blocks that this view has taken over and that wait to be accepted, lowest first."""
+        """Blocks that survived the view change and have not been accepted yet, lowest first."""
         self._votes = seat.tally(seat.committee.quorum, seat.committee.stakes)
         self._checkpoints = seat.tally(seat.committee.quorum, seat.committee.stakes)
         self._certified: dict[tuple[View, Height], QuorumCertificate] = {}
         self._early: list[tuple[ReplicaId, PrePrepare]] = []
-        """Pre-prepares that overtook the new view they belong to."""
+        """Pre-prepares that arrived before the `NewView` of their view."""
         self._changes: dict[ReplicaId, ViewChange] = {}
         """The latest view change of each replica."""
         self._new_view: NewView | None = None
@@ -248,10 +251,10 @@ class Pbft(ChainReplica):
         if timer == REQUEST:
             settled, lacking = self._settle(give_up_waiting=True), self._lacking()
             for proof in lacking:
-                # In a long partition its block was given up.
+                # The fetch of its block may have been abandoned during a long partition.
                 self.want(proof.block, proof.height, self.me)
             if settled or lacking:
-                # Others go on, so a new view would not help.
+                # The others are making progress, so a new view would not help.
                 self._await_progress()
             else:
                 self._no_progress()
@@ -265,7 +268,7 @@ class Pbft(ChainReplica):
     # Section 4.2: normal case
 
     def _propose(self) -> None:
-        """Extend my last block, as its view's leader, as far as the window reaches and the pace allows."""
+        """Propose the next block, if this replica leads and the window and the block interval allow it."""
         if self.leader(self.view) != self.me or self.changing or self._survivors or self._lacking():
             return
         final = self.tree.final
@@ -299,7 +302,7 @@ class Pbft(ChainReplica):
         elif self.holds_or_waits(block.parent, block.height - 1, sender, message):
             accepted = self.accepted.get(block.height)
             if view < self.view:
-                # We gave that view up and others work in it: no vote from us, but we follow its blocks.
+                # This replica has left that view but others have not: store the block, but do not vote.
                 self.hold(block)
             elif self._survivors or (accepted is not None and accepted != block):
                 self.reject(sender, Reason.EQUIVOCATION)
@@ -309,7 +312,7 @@ class Pbft(ChainReplica):
                 self._propose()
 
     def _accept(self, block: Block) -> None:
-        """Take the block for its height in this view, promise it, and say so to all."""
+        """Accept `block` for its height in this view, persist that, and broadcast a prepare vote."""
         self.accepted[block.height] = block
         self._persist_promise()
         self.emit(Adopted(block), Broadcast(Vote(PREPARE, self.view, block.height, block.id)))
@@ -333,9 +336,11 @@ class Pbft(ChainReplica):
                 self._on_commit_certificate(sender, certificate)
 
     def _advance(self, height: Height) -> None:
-        """prepared(m, v, n): the pre-prepare and a quorum of prepares; committed-local: a quorum of commits too.
+        """From `height` upwards, vote to commit each block with a quorum of prepares, and commit it on a quorum of
+        commits.
 
-        In order, so that a quorum that votes to commit a block has prepared all below: see `surviving`.
+        These are the paper's predicates prepared and committed-local. Heights are handled in order, so a quorum that
+        votes to commit a block has prepared all below it; `surviving` relies on that.
         """
         while self._is_certified(height) and (height == self.tree.final.height + 1 or self._is_prepared(height - 1)):
             block = self.accepted[height]
@@ -384,9 +389,10 @@ class Pbft(ChainReplica):
     # Section 4.4: view changes
 
     def _no_progress(self) -> None:
-        """Ask for the next view when the request timer runs out, but wait for a quorum before going further still.
+        """Handle a request timeout: ask for the next view, or repeat the pending view change until a quorum has joined
+        it.
 
-        Whoever asks for a later view has given this one up too; not to count it would keep two groups apart for ever.
+        Replicas that ask for a later view count towards that quorum. Otherwise two groups could stay apart for ever.
         """
         given_up = [asker for asker, change in self._changes.items() if change.view >= self.view]
         if not self.changing or self.committee.votes(given_up) >= self.committee.quorum:
@@ -413,7 +419,10 @@ class Pbft(ChainReplica):
         return ViewChange(self.view, self.me, self.committed, prepared)
 
     def _on_view_change(self, sender: ReplicaId, change: ViewChange) -> None:
-        """Collect; help those behind; join f+1 who are ahead; as the new leader, begin with a quorum."""
+        """Record a view change, and send proofs to a sender that is behind.
+
+        The replica joins a view change once f+1 are ahead. The new leader broadcasts `NewView` once a quorum has asked.
+        """
         if change.replica != sender or not self._sound(change):
             self.reject(sender, Reason.WEAK_CERTIFICATE)
             return
@@ -426,7 +435,7 @@ class Pbft(ChainReplica):
         held = self._changes.get(sender)
         if held is not None and held.view > change.view:
             return
-        # Who says it again, because it cannot know that it was heard, makes nobody wait anew.
+        # A repeated view change must not restart the timer.
         news = held is None or held.view < change.view
         self._changes[sender] = change
         ahead = {asker: other.view for asker, other in self._changes.items() if other.view > self.view}
@@ -444,8 +453,8 @@ class Pbft(ChainReplica):
     def _on_new_view(self, sender: ReplicaId, message: NewView) -> None:
         """Enter a view that a quorum has asked for and its leader has begun.
 
-        The quorum inside proves only that the view may begin. Another quorum may let other blocks survive, so whoever
-        could choose one for some replicas could keep the view from ever committing.
+        The quorum inside proves only that the view may begin. A different quorum may let different blocks survive, so
+        the leader must have signed the choice. Otherwise an attacker could keep the view from committing.
         """
         stale = message.view < self.view or (message.view == self.view and not self.changing)
         if stale:
@@ -476,7 +485,8 @@ class Pbft(ChainReplica):
         self._propose()
 
     def _accept_survivors(self, source: ReplicaId) -> None:
-        """Accept what survived, in order, as far as it is held; `source` should have the rest."""
+        """Accept the blocks that survived the view change, lowest first. Stop at a missing one and fetch it from
+        `source`."""
         while self._survivors:
             lowest = self._survivors[0]
             if self.tree.get(lowest.id, lowest.height) is None:
@@ -485,7 +495,7 @@ class Pbft(ChainReplica):
             self._accept(self._survivors.pop(0))
 
     def _sound(self, change: ViewChange) -> bool:
-        """True if every certificate is a quorum of distinct signers', for the block beside it."""
+        """Return True if every certificate in `change` has a quorum of distinct signers and matches its block."""
         return self._is_commit_proof(change.committed) and all(
             prepared.certificate.phase == PREPARE
             and prepared.certificate.block == prepared.header.id
@@ -501,13 +511,14 @@ class Pbft(ChainReplica):
         return certificate.phase == COMMIT and certificate.proves(self.committee.quorum, self.committee.stakes)
 
     def _await_progress(self) -> None:
-        """Start the request timer; it doubles with every view in a row that brought nothing (section 4.5.2)."""
+        """Start the request timer, which doubles with each consecutive view without a commit (section 4.5.2)."""
         self.emit(SetTimer(REQUEST, self._timeout_ns << min(self._doublings, MAX_DOUBLINGS)))
         if self._doublings:
             self.emit(SetTimer(REPEAT, self._timeout_ns))
 
     def _say_again(self) -> None:
-        """Repeat what I have said in this view, while the timer is a doubled one: the network may lose messages."""
+        """Resend this replica's messages of the current view, in case they were lost. Runs only while the timer is
+        doubled."""
         if not self._doublings:
             return
         self.emit(SetTimer(REPEAT, self._timeout_ns))
@@ -554,7 +565,10 @@ class Pbft(ChainReplica):
             self._advance(Height(proof.height + 1))
 
     def _settle(self, give_up_waiting: bool = False) -> bool:
-        """Commit by proof what came another way than by pre-prepare, or, out of time, what never got prepared."""
+        """Commit the highest stored block that has a commit certificate but was not accepted here. Returns True if any.
+
+        With `give_up_waiting`, a block that was accepted but never prepared also qualifies.
+        """
         for height in sorted(self._proofs, reverse=True):
             proof = self._proofs[height]
             waiting = self._accepted_id(height) == proof.block and not give_up_waiting
@@ -564,23 +578,24 @@ class Pbft(ChainReplica):
         return False
 
     def _lacking(self) -> list[QuorumCertificate]:
-        """The proofs of blocks that others have committed and that are still being fetched."""
+        """Return the commit certificates whose blocks have not arrived yet."""
         return [proof for height, proof in self._proofs.items() if self.tree.get(proof.block, height) is None]
 
     def on_held(self, block: Block) -> None:
         self._accept_survivors(self.leader(self.view))
 
-    # Remembering and forgetting
+    # Persistence and pruning
 
     def _persist_promise(self) -> None:
-        """Make durable what the next vote or view change relies on."""
+        """Persist the view and the accepted, prepared and committed blocks. Call this before sending a vote or view
+        change."""
         accepted = tuple(self.accepted.values())
         prepared = tuple(self.prepared.values())
         promise = PbftPromise(self.view, self.changing, accepted, tuple(self._survivors), prepared, self.committed)
         self.emit(Persist("promise", promise))
 
     def _recover_promise(self, recovered: Recovered) -> None:
-        """Take up again what was promised before a crash."""
+        """Restore the state that was persisted before a crash, if any."""
         promise: PbftPromise | None = recovered.get("promise")
         if promise is not None:
             self.view, self.changing, self.committed = promise.view, promise.changing, promise.committed
@@ -597,11 +612,11 @@ class Pbft(ChainReplica):
 
 
 def surviving(changes: Iterable[ViewChange]) -> tuple[QuorumCertificate, list[Prepared]]:
-    """Section 4.4, min-s and O: the newest commit certificate among the view changes, and what follows it.
+    """Return the newest commit certificate in `changes`, and the prepared blocks above it (min-s and O in section 4.4).
 
-    Above that certificate, at each height, the block prepared in the highest view survives, as long as each
-    extends the one below. Nothing above a gap can have committed: whoever votes to commit a block has prepared all
-    between it and the certificate that it reports.
+    At each height, the block prepared in the highest view survives, as long as it extends the block below. Nothing
+    above a gap can have committed, because a replica votes to commit a block only after preparing all blocks between it
+    and the certificate that it reports.
     """
     changes = list(changes)
     base = max((change.committed for change in changes), key=lambda certificate: certificate.height)

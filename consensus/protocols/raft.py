@@ -1,38 +1,38 @@
 """Raft: Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", USENIX ATC 2014, extended version.
 
-The baseline of those who run databases: replicas may crash, come back and be cut off, but none may lie. A term is a
-view, an entry of the log is a block, and a replica's log is the chain that ends with its `tip`.
+The crash-tolerant baseline, common in databases: replicas may crash, restart and be partitioned, but none is Byzantine.
+A term is a view, an entry of the log is a block, and a replica's log is the chain that ends with its `tip`.
 
-- Section 5.2, elections: who has not heard from a leader for its timeout, drawn between 8Δ and 16Δ, begins a term and
-  asks all for their votes. A replica votes for one candidate a term. A majority makes the leader, who leads until it
-  fails.
+- Section 5.2, elections: a replica that has not heard from a leader for a random timeout between 8Δ and 16Δ begins a
+  term and asks all for their votes. A replica votes for one candidate per term. A majority elects the leader, who leads
+  until it fails.
 - Section 5.3, replication: the leader extends its log, and sends the block to all. A block names its parent, which is
-  the paper's consistency check: who holds the parent has the leader's log up to there. Whatever contradicts it goes.
-  Once a majority has acknowledged a block, it is final with all below it. The next message tells the others.
-- Section 5.4.1, votes go only to candidates whose log is at least as new: its last block is of a later term, or of the
-  same term and as high.
+  the paper's consistency check: a replica with the parent has the leader's log up to there. Conflicting entries are
+  dropped. Once a majority has acknowledged a block, it is final with all below it. The next message tells the others.
+- Section 5.4.1, votes go only to candidates whose log is at least as up to date: its last block is of a later term, or
+  of the same term and at least as high.
 - Section 5.4.2, only blocks of the leader's own term are counted. So a new leader proposes one at once, the paper's
-  no-op, and older blocks, which keep their names and terms, become final below it.
+  no-op, and older blocks, which keep their ids and terms, become final below it.
 - Term, vote and log are persisted before any answer that relies on them.
 
-Known faults of the published protocol: a replica that was cut off comes back with a later term, which ends that of a
-working leader; and where some pairs of replicas cannot reach each other, such elections may never end (Howard and
-Abraham, decentralizedthoughts.github.io, 12 December 2020). So, as etcd can and unless `prevote` is false, a replica
-first asks whether it would be elected; one that has heard a leader within the timeout ignores that question and real
-requests for votes alike; and a leader that a majority has not answered for a timeout steps down (sections 4.2.3, 6.2
+Known faults of the published protocol: a replica that was cut off comes back with a later term, which deposes a working
+leader; and where some pairs of replicas cannot reach each other, such elections may never end (Howard and Abraham,
+decentralizedthoughts.github.io, 12 December 2020). So three rules of etcd apply unless `prevote` is false: a replica
+first asks whether it would be elected (pre-vote); a replica that has heard a leader within the timeout ignores both
+pre-vote and vote requests; and a leader that a majority has not answered for a timeout steps down (sections 4.2.3, 6.2
 and 9.6 of Ongaro's thesis; `PreVote` and `CheckQuorum` in `raft.go` of github.com/etcd-io/raft, August 2026). As there,
 the lease ends with a new term, a restart or the replica's own candidacy, and every heartbeat is answered.
 
 Deviations:
 - The first term needs no election: all begin as if they had voted for the replica whose turn is first.
 - A replica that lacks blocks fetches them, instead of having its leader go back through the log entry by entry.
-- A leader that has nothing to propose when a block is final says so at once, as etcd does, and not with its next
-  heartbeat.
+- A leader that has nothing to propose when a block is final announces the commit at once, as etcd does, and not with
+  its next heartbeat.
 - A refused vote is not answered, so a candidate that has lost waits for its timeout or for the winner.
-- There are no clients' requests to answer, no snapshots and no changes of membership.
+- There are no replies to clients, no snapshots and no changes of membership.
 
 Faults: n > 2f crashes, and nothing Byzantine. Constant delay δ: final for the leader after 2δ, for the others after 3δ;
-a block every 2δ (window = 1), of 2(n-1) messages. A dead leader costs a timeout and 4δ.
+a block every 2δ (window = 1), of 2(n-1) messages. A crashed leader costs a timeout and 4δ.
 """
 
 from __future__ import annotations
@@ -52,12 +52,12 @@ from quorbit.consensus.types import BlockId, Committee, Height, Leaders, Replica
 ACKNOWLEDGE = "acknowledge"
 TIMEOUT_DELTAS = 8.0
 HEARTBEATS = 4
-"""Heartbeats of an idle leader in the shortest election timeout: two in a row may be lost."""
+"""Number of heartbeats that an idle leader sends per minimum election timeout, so that two in a row may be lost."""
 ELECTION, HEARTBEAT, _PROPOSE = "election", "heartbeat", "propose"
 
 
 class AppendEntries(Message, frozen=True, array_like=True, tag=True):
-    """Section 5.3: the leader's next block, and the height up to which its log is final."""
+    """The leader's next block, and the height up to which its log is committed (section 5.3)."""
 
     block: Block
     final: Height
@@ -75,7 +75,8 @@ class AppendEntries(Message, frozen=True, array_like=True, tag=True):
 
 
 class LeaderHeartbeat(Message, frozen=True, array_like=True, tag=True):
-    """Section 5.2: the leader of `view` is alive. Its log ends with `tip`, and is final up to the height `final`."""
+    """The leader's heartbeat in the term `view`: its log ends with `tip` and is committed up to `final`
+    (section 5.2)."""
 
     view: View
     tip: BlockId
@@ -88,9 +89,9 @@ class LeaderHeartbeat(Message, frozen=True, array_like=True, tag=True):
 
 
 class RequestVote(Message, frozen=True, array_like=True, tag=True):
-    """Section 5.2: a candidate asks for votes in `view`, and says where its log ends.
+    """A candidate's request for votes in the term `view`, with the term and height of its last block (section 5.2).
 
-    With `early`, it asks who would vote for it, and the term has not begun.
+    If `early` is set, it is a pre-vote request, and the term has not begun.
     """
 
     view: View
@@ -104,7 +105,7 @@ class RequestVote(Message, frozen=True, array_like=True, tag=True):
 
 
 class Granted(Message, frozen=True, array_like=True, tag=True):
-    """The sender votes for the receiver in `view`, or would."""
+    """A vote for the receiver in the term `view`; a pre-vote if `early` is set."""
 
     view: View
     early: bool
@@ -115,13 +116,14 @@ class Granted(Message, frozen=True, array_like=True, tag=True):
 
 
 class Outdated(Message, frozen=True, array_like=True, tag=True):
-    """The sender has seen the term `view`, which is later than that of the message that it answers."""
+    """The reply to a message from an old term, which tells its sender the current term `view`."""
 
     view: View
 
 
 class Behind(Message, frozen=True, array_like=True, tag=True):
-    """The answer to a heartbeat of `view` from a follower that lacks the leader's tip: it is alive, and fetches."""
+    """A follower's reply to a heartbeat whose tip it lacks. It tells the leader that the follower is alive and
+    fetching."""
 
     view: View
 
@@ -139,10 +141,10 @@ class RaftParameters(BftParameters, frozen=True, forbid_unknown_fields=True, kw_
     """The keys that a scenario may set for Raft."""
 
     window: int = 1
-    """Number of blocks that may be under way at once."""
+    """Number of blocks that may be in progress at once."""
     prevote: bool = True
-    """If true, a replica asks whether it would be elected before it begins a term, and a leader whom no quorum answers
-    steps down. If false, one that comes back from a contact gap ends the term of a working leader."""
+    """If true, a replica asks whether it would be elected before it begins a term, and a leader that no quorum answers
+    steps down. If false, a replica that returns from a contact gap deposes a working leader."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -179,18 +181,19 @@ class Raft(ChainReplica):
         self.view = View(1)
         self.voted_for: ReplicaId | None = self.leader(self.view)
         self.tip = GENESIS
-        """The end of my log."""
+        """The last block of this replica's log."""
         self.leads = False
         self._request: RequestVote | None = None
-        """My latest question for votes, as long as I am a candidate."""
+        """This replica's pending request for votes; None unless it is a candidate."""
         self._for_me: set[ReplicaId] = set()
-        """The replicas that have said yes to it."""
+        """The replicas that have granted the pending request."""
         self._answered: set[ReplicaId] = set()
-        """The replicas that have answered since I last looked, as a leader, whether a majority does."""
+        """The replicas that have answered this leader since its last check for a quorum."""
         self._votes = Tally(seat.committee.quorum, seat.committee.stakes)
         self._timeout_ns = timeout_ns(seat, TIMEOUT_DELTAS)
         self._heard_ns: int | None = None
-        """When I last heard from the leader of my term; None if I know of none, or have given it up."""
+        """The time of the last message from the current leader; None if there is none, or this replica is a
+        candidate."""
         self._pace = ProposalPace.of(seat, self._timeout_ns)
         self._proposed, self._proposed_ns = GENESIS, 0
 
@@ -200,7 +203,7 @@ class Raft(ChainReplica):
 
     @classmethod
     def proposers(cls, committee: Committee, view: int, lead: Leaders) -> Collection[ReplicaId]:
-        """Anybody may be elected, except in the first term, whose leader is given."""
+        """Return all replicas, since any may be elected. In the first term, return only its predetermined leader."""
         return super().proposers(committee, view, lead) if view == 1 else [*map(ReplicaId, range(committee.n))]
 
     # Events
@@ -252,7 +255,7 @@ class Raft(ChainReplica):
     # Section 5.2: elections
 
     def _await_leader(self) -> None:
-        """Stand for election after one to two timeouts without a leader: chance keeps votes from being split."""
+        """Restart the election timer with a random duration of one to two timeouts, which avoids split votes."""
         self.emit(SetTimer(ELECTION, round(self._timeout_ns * (1 + self.random.random()))))
 
     def _on_silence(self) -> None:
@@ -265,7 +268,7 @@ class Raft(ChainReplica):
             self._await_leader()
 
     def _ask_for_votes(self, view: View, *, early: bool) -> None:
-        """Ask all for their votes, myself included, in a term that begins with this unless it is `early`."""
+        """Broadcast a request for votes in the term `view`, and enter that term. If `early`, ask only for pre-votes."""
         if not early:
             self._enter(view)
         self._request = RequestVote(view, self.tip.view, self.tip.height, early)
@@ -275,7 +278,7 @@ class Raft(ChainReplica):
         self._await_leader()
 
     def _enter(self, view: View) -> None:
-        """Follow whoever will lead a later term."""
+        """Enter the later term `view` as a follower that has not voted, and persist that."""
         if self.leads:
             self._await_leader()
         self.view, self.voted_for, self.leads, self._request = view, None, False, None
@@ -284,7 +287,7 @@ class Raft(ChainReplica):
         self.emit(Entered(view, timed_out=True))
 
     def _on_request_vote(self, sender: ReplicaId, request: RequestVote) -> None:
-        # Section 5.4.1: a leader must have all that is final, which is in the log of some replica of each majority.
+        # Section 5.4.1: a leader must have every committed block, and every majority has a replica that does.
         as_new = (request.last_view, request.last_height) >= (self.tip.view, self.tip.height)
         if request.view < self.view or (request.early and request.view == self.view):
             self.emit(Send(sender, Outdated(self.view)))
@@ -303,7 +306,8 @@ class Raft(ChainReplica):
                 self.emit(Send(sender, Granted(request.view, early=False)))
 
     def _in_lease(self) -> bool:
-        """Return whether I lead, or have heard my leader within the shortest timeout: etcd's `inLease`."""
+        """Return True if `prevote` is on and this replica leads or heard its leader within a timeout (etcd's
+        `inLease`)."""
         heard = self._heard_ns is not None and self.now_ns - self._heard_ns < self._timeout_ns
         return self.parameters.prevote and (self.leads or heard)
 
@@ -326,7 +330,7 @@ class Raft(ChainReplica):
         self._propose()
 
     def _watch_followers(self) -> None:
-        """Begin to count anew who answers me."""
+        """Start a new period in which the leader checks that a quorum answers it (etcd's `CheckQuorum`)."""
         self._answered.clear()
         if self.parameters.prevote:
             self.emit(SetTimer(ELECTION, self._timeout_ns))
@@ -336,7 +340,8 @@ class Raft(ChainReplica):
     # Section 5.3: log replication, the leader
 
     def _propose(self) -> bool:
-        """Extend my log by a block, as far as the window reaches and the pace allows; true if there is one."""
+        """Propose the next block if this replica leads and the window and block interval allow it. Returns True if it
+        did."""
         begins = self.tip.view < self.view
         under_way = self.tip.height - self.tree.final.height
         if not self.leads or not (begins or (self.tip == self._proposed and under_way < self.parameters.window)):
@@ -355,11 +360,15 @@ class Raft(ChainReplica):
         return LeaderHeartbeat(self.view, self.tip.id, self.tip.height, self.tree.final.height)
 
     def _tell(self, message: AppendEntries | LeaderHeartbeat) -> None:
-        """Send to all, and again when they might begin to miss me."""
+        """Broadcast a leader's message and restart the heartbeat timer."""
         self.emit(Broadcast(message), SetTimer(HEARTBEAT, self._timeout_ns // HEARTBEATS))
 
     def _on_acknowledged(self, sender: ReplicaId, vote: Vote) -> None:
-        """Section 5.4.2: what followers acknowledge is of my term, as I have begun it with a block of my own."""
+        """Count a follower's acknowledgement, and commit the block on a majority.
+
+        Section 5.4.2 holds because each term begins with a block of its own, so every acknowledged block is of this
+        term.
+        """
         if not self.leads or vote.view != self.view:
             return
         self._answered.add(sender)
@@ -369,7 +378,7 @@ class Raft(ChainReplica):
             if not self._propose():
                 self._tell(self._heartbeat())
 
-    # Section 5.3: log replication, everybody
+    # Section 5.3: log replication, all replicas
 
     def _on_append_entries(self, leader: ReplicaId, message: AppendEntries) -> None:
         block = message.block
@@ -387,7 +396,8 @@ class Raft(ChainReplica):
                 self.emit(Send(leader, Behind(self.view)))
 
     def _follows(self, leader: ReplicaId, view: View) -> bool:
-        """True if a message is from the leader of my term, which may have begun without me."""
+        """Accept `leader` for the term `view`, entering it if it is new. For an old term, reply `Outdated` and return
+        False."""
         if view < self.view:
             self.emit(Send(leader, Outdated(self.view)))
             return False
@@ -399,7 +409,10 @@ class Raft(ChainReplica):
         return True
 
     def _match(self, leader: ReplicaId, block: Block, final: Height) -> None:
-        """Take over the leader's log up to a block. What follows it in mine stays, unless it contradicts the block."""
+        """Adopt the leader's log up to `block`, acknowledge it, and commit up to the height `final`.
+
+        Later blocks in this replica's log are kept unless they conflict with `block`.
+        """
         if not self.tree.extends(self.tip, block):
             self.tip = block
             self._persist_promise()
@@ -408,5 +421,5 @@ class Raft(ChainReplica):
         self.commit(self.tree.ancestor(block, min(final, block.height)))
 
     def _persist_promise(self) -> None:
-        """Make durable what the next answer relies on."""
+        """Persist the term, the vote and the end of the log. Call this before sending a reply that relies on them."""
         self.emit(Persist("promise", RaftPromise(self.view, self.voted_for, self.tip.id, self.tip.height)))

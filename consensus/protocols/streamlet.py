@@ -10,23 +10,23 @@ a nanosecond, so that a vote which takes all of Δ is in time).
   Epochs must be consecutive and lengths are what is compared: comparing epochs instead can stall.
 
 Deviations:
-- Leaders take turns instead of being drawn from a hash; of equally long chains the newest is extended.
-- The paper echoes every message to all, O(n³) a block. Here a proposal carries its parent's certificate, missing
-  blocks are fetched, and whoever refuses a proposal because it knows a longer chain sends that one's certificate and
-  last block to all. So a Byzantine leader whose block only some have seen notarized costs the next honest leader its
-  epoch, and not the one after that, which holds all that it needs.
+- Leaders rotate round robin instead of being drawn from a hash; of equally long chains the newest is extended.
+- The paper echoes every message to all, O(n³) per block. Here a proposal carries its parent's certificate, missing
+  blocks are fetched, and a replica that refuses a proposal because it knows a longer chain broadcasts that chain's
+  certificate and last block. So a Byzantine leader whose block only some have seen notarized costs the next honest
+  leader its epoch, but not the leader after that, who then has everything that it needs.
 - For liveness the paper needs honest leaders in a row, and so does this: with n = 4 three of them always are. If the
   first is refused, its two followers and the next Byzantine leader's block, without which nothing could be refused, are
   the three in a row; if that leader stays silent, the next three honest ones are.
-- A leader that is still fetching a notarized chain two blocks longer than its own leaves its epoch out: a quorum would
-  refuse its block, which would only take the links' time.
-- A certificate speaks for the chain below its block: somebody honest saw that notarized before it voted.
-- The scenario's `block_interval_ms` makes epochs longer than 2Δ; with `propose_empty` off, a leader with nothing to
-  say or to bring to its end leaves its epoch out.
+- A leader that is still fetching a notarized chain two blocks longer than its own skips its epoch: a quorum would
+  refuse its block, which would only waste bandwidth.
+- A certificate also covers its block's ancestors: an honest replica saw them notarized before it voted.
+- The scenario's `block_interval_ms` makes epochs longer than 2Δ; with `propose_empty` off, a leader skips its epoch if
+  there are no transactions to propose or to finalize.
 
 Faults: n > 3f. Not responsive. Constant delay δ: a block is final E + 2δ after its proposal, when the next epoch's
-block is notarized; one block an epoch; (n-1) + n(n-1) = n²-1 messages a block. A dead leader costs its epoch, and the
-two blocks before it wait for the next three in a row.
+block is notarized; one block per epoch; (n-1) + n(n-1) = n²-1 messages per block. A crashed leader costs its epoch, and
+the two blocks before it wait for the next three in a row.
 """
 
 from __future__ import annotations
@@ -58,7 +58,8 @@ _EPOCH = "epoch"
 
 
 class Echo(Message, frozen=True, array_like=True, tag=True):
-    """A longest notarized chain, for a leader that did not know it and for all others, with its last block."""
+    """The certificate and last block of the longest notarized chain, broadcast when a leader proposed on a
+    shorter one."""
 
     notarization: QuorumCertificate
     block: Block | None = None
@@ -114,11 +115,11 @@ class Streamlet(ChainReplica):
         self._epoch_ns = epoch_ns(seat.timeout_ns, seat.delta_ns, EPOCH_DELTAS, self.parameters)
         self._proposed = self._echoed = View(0)
         self._heard_length = 0
-        """The length of the longest notarized chain that a proposal has proved, held or not."""
+        """The length of the longest notarized chain that a proposal has proved, even if its blocks are missing."""
         self._votes = seat.tally(seat.committee.quorum, seat.committee.stakes)
 
     def length(self, certificate: QuorumCertificate) -> int:
-        """The number of blocks in a notarized chain, which tells the longest."""
+        """Return the number of blocks in the chain that `certificate` notarizes. Chains are compared by this."""
         return certificate.height
 
     # Events
@@ -149,7 +150,8 @@ class Streamlet(ChainReplica):
     # Propose
 
     def _begin_epoch(self) -> None:
-        """Enter the epoch that the clock shows, whatever became of the last one."""
+        """Enter the epoch that the clock shows, regardless of the last one's outcome, and propose if this replica
+        leads."""
         self.view = View(self.now_ns // self._epoch_ns + 1)
         self.emit(
             Entered(self.view, self.longest.view < self.view - 1),
@@ -215,7 +217,7 @@ class Streamlet(ChainReplica):
     # Notarized chains
 
     def _on_echo(self, sender: ReplicaId, echo: Echo) -> None:
-        """Take in a certificate, from votes or from a peer, once its block is held."""
+        """Validate a notarization, built from votes or sent by a peer, and apply it once its block has arrived."""
         certificate, block = echo.notarization, echo.block
         if certificate.height <= self.tree.final.height:
             return
@@ -232,13 +234,14 @@ class Streamlet(ChainReplica):
                 self._learn(certificate)
 
     def _sound(self, certificate: QuorumCertificate) -> bool:
-        """True with a quorum of distinct signers; the host has verified the signatures."""
+        """Return True if a quorum of distinct replicas signed `certificate`. The host has verified the signatures."""
         if certificate.view == 0:
             return certificate == genesis_certificate(PHASE)
         return certificate.phase == PHASE and certificate.proves(self.committee.quorum, self.committee.stakes)
 
     def _learn(self, certificate: QuorumCertificate) -> None:
-        """Take in the certificate of a held block: its chain may be the longest now, and have a new final block."""
+        """Apply the notarization of a stored block: adopt its chain if it is the longest, and commit any newly final
+        block."""
         newest = self.tree.get(certificate.block, certificate.height)
         if newest is None or newest.height <= self.tree.final.height:
             return
@@ -253,7 +256,7 @@ class Streamlet(ChainReplica):
                 return
 
     def finalizes(self, last: Block) -> bool:
-        """True if a notarized block is the last of three adjacent ones from consecutive epochs."""
+        """Return True if the notarized block `last` is the third of three adjacent blocks from consecutive epochs."""
         middle = self.tree.parent(last)
         return last.view == middle.view + 1 == self.tree.parent(middle).view + 2
 
