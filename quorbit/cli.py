@@ -24,29 +24,17 @@ from typer.core import TyperCommand, TyperGroup
 from quorbit.commands.terminal import INTERRUPTED, MISTAKE, speak_plainly
 from quorbit.ctrl_c import stopped
 
-FILES: Final = {
-    "run": "run",
-    "report": "report",
-    "view": "view",
-    "trace": "tracing",
-    "plot": "plot",
-    "export": "export",
-    "sweep": "study",
-    "compare": "study",
-    "reproduce": "reproduce",
-    "sky": "sky",
-    "emulate": "emulate",
-    "bound": "bound",
-    "fuzz": "fuzz",
-    "scenarios": "scenarios",
-    "protocols": "protocols",
-    "init": "init",
-    "doctor": "doctor",
-    "schema": "json_schema",
-    "node": "node",
+GROUPS: Final = {
+    "Get started": {"scenarios": "scenarios", "run": "run", "report": "report", "doctor": "doctor"},
+    "Inspect a run": {"view": "view", "trace": "tracing", "plot": "plot", "export": "export"},
+    "Run studies": {"sweep": "study", "compare": "study", "reproduce": "reproduce"},
+    "Analyse a scenario": {"sky": "sky", "bound": "bound", "schema": "json_schema"},
+    "Develop a protocol": {"protocols": "protocols", "init": "init", "fuzz": "fuzz"},
+    "Run real processes": {"emulate": "emulate", "node": "node"},
 }
-"""The commands in the order of `quorbit --help`, each with the file in `quorbit/commands/` that has a function of its
-name."""
+"""The commands as `quorbit --help` groups them. Each maps to the module in `quorbit/commands/` that defines a function
+of the same name."""
+FILES: Final = {name: file for group in GROUPS.values() for name, file in group.items()}
 NOBODY_READS: Final = 141
 """The exit code of a process that SIGPIPE ended, which is what `quorbit schema | head` expects."""
 
@@ -74,13 +62,12 @@ class _Entry(TyperCommand):
     """A command in the list of commands, which need not be imported for that."""
 
     def get_short_help_str(self, limit: int = 45) -> str:
-        """The beginning of the command's help, which is the first text in its function."""
+        """Return the first line of the command's docstring, read from its source. It is never truncated."""
         file = Path(__file__).with_name("commands") / f"{FILES[str(self.name)]}.py"
         found = re.search(
             rf'^def {self.name}\(.*?"""(.*?)"""', file.read_text(encoding="utf-8"), re.DOTALL | re.MULTILINE
         )
-        self.help = found[1] if found is not None else ""
-        return super().get_short_help_str(limit)
+        return found[1].partition("\n")[0] if found is not None else ""
 
     def make_context(self, *args: Any, **extra: Any) -> Any:
         """Read the words of the command itself, which is what runs from here on."""
@@ -91,6 +78,13 @@ class _Menu(TyperGroup):
     def __init__(self, **settings: Any) -> None:
         """List all commands, and import none."""
         super().__init__(**{**settings, "commands": {name: _Entry(name) for name in FILES}})
+
+    def format_commands(self, ctx: Any, formatter: Any) -> None:
+        """List the commands in their groups, with the summaries aligned across groups."""
+        width = max(map(len, FILES))
+        for heading, names in GROUPS.items():
+            with formatter.section(heading):
+                formatter.write_dl([(name.ljust(width), self.commands[name].get_short_help_str()) for name in names])
 
     def make_context(self, *args: Any, **extra: Any) -> Any:
         """Read the words of a command line, which takes Typer long enough to be interrupted."""
@@ -111,7 +105,10 @@ def quorbit(
     context: typer.Context,
     version: Annotated[bool, typer.Option("--version", help="Print the version.")] = False,
 ) -> None:
-    """Consensus protocols whose network is in orbit."""
+    """A testbed for blockchain consensus on satellite networks.
+
+    Start here: quorbit run smoke
+    """
     if version:
         from importlib import metadata
 

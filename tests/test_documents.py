@@ -19,7 +19,7 @@ from rich.console import Console
 from benchmarks.limits import LIMITS
 from quorbit import Observer
 from quorbit.commands.protocol_facts import parameters_markdown
-from quorbit.report.table import render
+from quorbit.report.summary import render_summary
 from quorbit.result.model import Result
 from quorbit.result.schema import metrics_markdown
 from quorbit.scenario.reference import scenario_markdown
@@ -34,9 +34,9 @@ COLUMNS = 100
 def printed(result: Result) -> str:
     """What `quorbit run` prints, but for what hangs on the machine: its speed, and the last bits of a cosine."""
     text = StringIO()
-    Console(file=text, width=COLUMNS).print(render(result))
+    Console(file=text, width=COLUMNS).print(render_summary(result))
     lines = [line.rstrip() for line in text.getvalue().splitlines()]
-    return "\n".join(line for line in lines if not line.startswith((" engine ", " digest ")))
+    return "\n".join(line for line in lines if not line.startswith((" Engine ", " Digest ")))
 
 
 def demo() -> str:

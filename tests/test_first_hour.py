@@ -55,7 +55,7 @@ def shown(done: subprocess.CompletedProcess[str], which: str) -> str:
     if which == "warning":
         (warning,) = (line for line in done.stderr.splitlines() if line.startswith("warning: "))
         return textwrap.fill(warning, COLUMNS) + "\n"
-    lines = [line.rstrip() for line in done.stdout.splitlines() if not line.startswith((" engine ", " digest "))]
+    lines = [line.rstrip() for line in done.stdout.splitlines() if not line.startswith((" Engine ", " Digest "))]
     first, _, last = which.partition("-")
     return "\n".join(lines[int(first) - 1 : int(last or first)] if which else lines).strip("\n") + "\n"
 

@@ -169,7 +169,7 @@ def test_a_tree_that_breaks_the_rules_is_caught(tmp_path: Path) -> None:
         "network/outside.py": "from consensus.messages import Vote\n",
         "node/reporter.py": "from quorbit import simulate\n",
         "quorbit/measure/fine.py": "import quorbit.consensus, quorbit.world, numpy\n",
-        "quorbit/measure/vain.py": "from quorbit.report.table import render\n",
+        "quorbit/measure/vain.py": "from quorbit.report.summary import render_summary\n",
         "quorbit/checks/nosy.py": "from quorbit.bounds.compare import compare\n",
         "quorbit/checks/vain.py": "from quorbit import virtual\n",
     }
@@ -187,7 +187,7 @@ def test_a_tree_that_breaks_the_rules_is_caught(tmp_path: Path) -> None:
     assert climbs(tmp_path) == [
         "quorbit/checks/nosy.py imports quorbit.bounds.compare",
         "quorbit/checks/vain.py imports quorbit.virtual",
-        "quorbit/measure/vain.py imports quorbit.report.table",
+        "quorbit/measure/vain.py imports quorbit.report.summary",
     ]
 
 

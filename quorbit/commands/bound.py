@@ -7,12 +7,12 @@ from quorbit.commands.terminal import DONE, print_json, print_table, sentences_f
 
 @sentences_for_mistakes
 def bound(scenario: ScenarioFile, seed: Seed = None, sets: Sets = None, as_json: AsJson = False) -> int:
-    """Compute the zero-load latency or fork-rate bound, without a run."""
+    """Predict minimum finality or fork rate without a run."""
     from quorbit.scenario import load_scenario
 
     loaded = load_scenario(scenario, settings_of(seed, sets))
     from quorbit.bounds.prediction import scenario_bound
-    from quorbit.report.table import bound_table
+    from quorbit.report.run_tables import bound_table
 
     with ProgressLine("working out the bound"):
         found = scenario_bound(loaded)

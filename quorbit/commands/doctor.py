@@ -41,7 +41,7 @@ class Diagnosis:
 
 
 def doctor() -> int:
-    """Say what is installed, what is missing, and what to do about it."""
+    """Check the installation and suggest fixes."""
     first = _run()
     print_line(first)
     for diagnosis in _others():

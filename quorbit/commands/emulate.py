@@ -55,7 +55,7 @@ def emulate(
     out: ArtefactsFolder = None,
     as_json: AsJson = False,
 ) -> int:
-    """Run real programs in real time, each at its own member, over the scenario's network."""
+    """Run your own programs over a scenario's network."""
     if enter is not None:
         return _enter_member(enter, words or (), out)
     if not words:

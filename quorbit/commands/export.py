@@ -22,7 +22,7 @@ def export(
         ),
     ],
 ) -> int:
-    """Write a run for other tools: Cesium, Perfetto, Gephi, spreadsheets."""
+    """Export a run to Cesium, Perfetto, Gephi or Excel."""
     from quorbit.report.exports.formats import export_run
 
     with sentence_if_unwritable(file, "FILE"):

@@ -79,7 +79,7 @@ def fuzz(
     out: Annotated[Path, typer.Option(metavar="DIR", help="Folder for the scenarios that fail.")] = Path("."),
     as_json: AsJson = False,
 ) -> int:
-    """Test a protocol with random networks, faults and adversaries, and shrink any failing scenario."""
+    """Test a protocol with random faults and adversaries."""
     if runs is None and minutes is None:
         runs = 100 if engine else 150
     _check_length(minutes, {"--runs": runs, "--twins": twins, "--steps": steps})

@@ -10,7 +10,7 @@ from quorbit.commands.terminal import DONE
 def schema(
     which: Annotated[str | None, typer.Argument(metavar="[scenario|result]", help="Print only this schema.")] = None,
 ) -> int:
-    """Print the JSON Schema of a scenario and of a result."""
+    """Print the JSON Schema of scenarios and results."""
     from quorbit.result.schema import SCHEMAS, schema_text
 
     if which not in (None, *SCHEMAS):

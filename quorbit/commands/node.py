@@ -14,7 +14,7 @@ SETTINGS: Final[dict[str, Any]] = {
 
 
 def node(context: typer.Context) -> int:
-    """Run one replica as a process of its own, on a broker."""
+    """Run one replica as a process on an MQTT broker."""
     if (why := why_no_nodes()) is not None:
         raise typer.BadParameter(why)
     from quorbit.node.__main__ import main

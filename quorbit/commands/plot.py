@@ -64,7 +64,7 @@ def plot(
     x_scale: Annotated[str | None, typer.Option(metavar="auto|linear|log", help="For a study: scale of x.")] = None,
     y_scale: Annotated[str | None, typer.Option(metavar="auto|linear|log", help="For a study: scale of y.")] = None,
 ) -> int:
-    """Draw one figure of a run for a paper."""
+    """Draw a figure of a run or a study for a paper."""
     import_matplotlib()
     from quorbit.report.figures.gallery import FIGURES
 

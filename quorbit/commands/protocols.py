@@ -40,7 +40,7 @@ def protocols(
     ] = False,
     as_json: AsJson = False,
 ) -> int:
-    """List the protocols and their properties, or all about one."""
+    """List the protocols, or describe one."""
     if name is not None:
         return _show_protocol(name, as_json)
     return _show_adversaries(as_json) if adversaries else _show_protocols(as_json)

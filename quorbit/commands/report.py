@@ -71,7 +71,7 @@ def report(
     ] = None,
     metric: StudyMetrics = None,
 ) -> int:
-    """Write the report of a run, or of a study: one HTML file, the answer first."""
+    """Write the HTML report of a run or a study."""
     folder = run_place(run)
     file = out or folder / "report.html"
     study = read_study_in(folder)

@@ -34,7 +34,7 @@ def reproduce(
     workers: Workers = None,
     as_json: AsJson = False,
 ) -> int:
-    """Repeat published experiments, and say whose numbers come out here."""
+    """Compare Quorbit with published measurements."""
     from quorbit.study.published import Experiment
 
     try:

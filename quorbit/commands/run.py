@@ -48,7 +48,9 @@ def run(
     scenario: ScenarioFile,
     seed: Seed = None,
     sets: Sets = None,
-    bus: Annotated[str, typer.Option(metavar="virtual|mqtt", help="Carrier of the messages.")] = "virtual",
+    bus: Annotated[
+        str, typer.Option(metavar="virtual|mqtt", help="Run in virtual time, or as real nodes over an MQTT broker.")
+    ] = "virtual",
     broker: Annotated[
         str | None,
         typer.Option(
@@ -71,9 +73,10 @@ def run(
     live: Annotated[
         bool, typer.Option("--live", help="Show the globe in the browser while it runs, and write the report.")
     ] = False,
+    verbose: Annotated[bool, typer.Option("--verbose", "-v", help="Print all measurements and checks.")] = False,
     as_json: AsJson = False,
 ) -> int:
-    """Run a scenario; a table on stdout, artefacts in a folder."""
+    """Run a scenario, print a summary, store the result."""
     # Whatever can be found wrong is found before the run.
     if bus not in ("virtual", "mqtt"):
         raise typer.BadParameter(f"{bus}: must be virtual or mqtt", param_hint="--bus")
@@ -98,7 +101,7 @@ def run(
             result = _run_nodes(loaded, frozenset(by_hand or ()), password_file, begin_live)
         else:
             result = _watched_run(loaded, begin_live)
-        return _keep(result, folder, out, as_json, report=live)
+        return _keep(result, folder, out, as_json, report=live, verbose=verbose)
 
 
 def _check_broker(broker: str) -> None:
@@ -118,13 +121,13 @@ def _refuse_mqtt(**given: object) -> None:
             raise typer.BadParameter("goes with --bus mqtt", param_hint=f"--{name.replace('_', '-')}")
 
 
-def _keep(result: "Result", folder: Path, out: Path | None, as_json: bool, *, report: bool) -> int:
+def _keep(result: "Result", folder: Path, out: Path | None, as_json: bool, *, report: bool, verbose: bool) -> int:
     """Print a result and write its files, its report too if asked for; returns the exit code."""
     if result.partial and out is None:
         folder = folder.with_name(f"{folder.name}-partial")  # the whole run may be there already
     with uninterrupted():  # Ctrl-C keeps what was measured
         try:
-            _print(result, as_json)
+            _print(result, as_json, verbose)
         finally:  # a full disk must not cost the table, nor a closed pipe the files
             with sentence_if_unwritable(folder, "--out"):
                 result.write(folder)
@@ -274,10 +277,10 @@ def _check_by_hand(world: "World", by_hand: frozenset[int]) -> None:
         )
 
 
-def _print(result: "Result", as_json: bool) -> None:
+def _print(result: "Result", as_json: bool, verbose: bool) -> None:
     if as_json:
         print_json(result.to_dict())
         return
-    from quorbit.report.table import render
+    from quorbit.report.summary import render_summary
 
-    print_table(render(result))
+    print_table(render_summary(result, verbose=verbose))

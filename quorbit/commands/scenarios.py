@@ -32,7 +32,7 @@ def scenarios(
     ] = None,
     as_json: AsJson = False,
 ) -> int:
-    """List the scenarios that come with Quorbit, and what each asks."""
+    """List or copy the example scenarios and studies."""
     if copy is None:
         _list_examples(as_json)
     else:

@@ -55,7 +55,7 @@ def sky(
     sets: Sets = None,
     as_json: AsJson = False,
 ) -> int:
-    """Show the network alone: satellites, links, routes, delays."""
+    """Show the network: satellites, links, routes, delays."""
     at_s = _seconds_of(at or ())
     if spread_from and (between or delays or graph):
         raise typer.BadParameter("goes with --at alone", param_hint="--spread-from")

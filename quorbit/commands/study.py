@@ -75,7 +75,7 @@ def sweep(
     out: StudyFolder = None,
     form: Form = "table",
 ) -> int:
-    """Run a scenario's variants over and over, and compare them."""
+    """Vary a scenario's keys and compare the results."""
     given = _given_keys(vary, settings_of(seed, sets), repeat, until, metric, over)
     given |= {"saturate": True} if saturate else {}
     return _sweep(scenario, given, Carrying(workers, scheduler, out, form))
@@ -102,7 +102,7 @@ def compare(
     out: StudyFolder = None,
     form: Form = "table",
 ) -> int:
-    """Compare scenarios, or stored runs."""
+    """Compare scenarios or stored runs."""
     for path in what:
         tell_hidden_example(path)
     given = _given_keys(None, settings_of(seed, sets), repeat, until, metric, over)
@@ -205,14 +205,14 @@ def _compare_scenarios(paths: Sequence[Path], given: Mapping[str, Any], carrying
 def _compare_runs(runs: "Mapping[str, Result]", given: Mapping[str, Any], carrying: Carrying) -> int:
     """Compare single runs, without a verdict that one run each could not support."""
     from quorbit.report.figures.block_times import is_mined
-    from quorbit.report.table import doubts
+    from quorbit.report.summary import status_marks
     from quorbit.study.analysis import analyse, name_columns, note_programs
     from quorbit.study.comparison import default_metric
     from quorbit.study.differences import differences
     from quorbit.study.row import row_of
 
     scenarios = {name: result.scenario for name, result in runs.items()}
-    doubted = {name: doubts(partial=result.partial, invalid=result.invalid) for name, result in runs.items()}
+    doubted = {name: status_marks(partial=result.partial, invalid=result.invalid) for name, result in runs.items()}
     warn(f"{name}: {doubt.strip()}" for name, doubt in doubted.items() if doubt)
     rows = [row_of(result, key=result.digest, variant=name, repetition=1) for name, result in runs.items()]
     metric = given.get("metric") or default_metric(mined=all(map(is_mined, runs.values())))

@@ -3,8 +3,10 @@
 import codecs
 import json
 import os
+import shutil
 import signal
 import sys
+import textwrap
 import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, redirect_stdout
@@ -93,9 +95,13 @@ def exit_code(*, partial: bool, ok: bool, invalid: str | None) -> int:
 
 
 def warn(sentences: Iterable[str]) -> None:
-    """One line on stderr for each warning."""
+    """Print warnings on stderr: wrapped between words on a terminal, otherwise one per line."""
     for sentence in sentences:
-        print(f"warning: {sentence}", file=sys.stderr)
+        line = f"warning: {sentence}"
+        if sys.stderr.isatty():
+            width = min(WIDE, shutil.get_terminal_size().columns)
+            line = textwrap.fill(line, width, subsequent_indent="  ", break_long_words=False, break_on_hyphens=False)
+        print(line, file=sys.stderr)
 
 
 def print_json(value: Mapping[str, Any] | Sequence[Any]) -> None:

@@ -60,7 +60,7 @@ def trace(
     ] = None,
     as_json: AsJson = False,
 ) -> int:
-    """Show what replicas said and did, one event a line."""
+    """Print the messages and events of a run."""
     if around not in (None, "failure"):
         raise typer.BadParameter(f"{around}: must be failure", param_hint="--around")
     if between and (len(between) != 2 or between[0] > between[1]):

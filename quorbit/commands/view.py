@@ -30,7 +30,7 @@ def view(
     show: Show = False,
     run_protocol: RunProtocol = False,
 ) -> int:
-    """Write a run's globe: one HTML file that fills the window."""
+    """Write an interactive globe of a run, as HTML."""
     import_matplotlib()
     from quorbit.report.globe.page import globe_page, page_of
     from quorbit.report.globe.scene import why_no_globe

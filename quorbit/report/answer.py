@@ -1,8 +1,9 @@
-"""The answer of a run: one sentence with its number, and the range over the run's blocks."""
+"""The answer of a run: a one-sentence headline, followed by sentences with the details and caveats."""
 
 from __future__ import annotations
 
 import math
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
@@ -21,194 +22,236 @@ if TYPE_CHECKING:
     from quorbit.result.model import Result
 
 
-PAUSE: Final = 2.0
-"""How many times the median time between commits a pause must last to be called one."""
-ENOUGH: Final = 10
-"""Number of times between commits of which a median says what is usual."""
-AT_ONCE_S: Final = 1e-3
-"""Blocks that are committed within this time are committed together."""
+STALL_FACTOR: Final = 2.0
+"""A gap between commits is a stall if it lasts longer than this multiple of the median gap."""
+MIN_GAPS: Final = 10
+"""Number of gaps between commits that are needed for their median to be meaningful."""
+SIMULTANEOUS_S: Final = 1e-3
+"""Commits within this time count as one when gaps are measured."""
 NOTABLE_PENDING, NOTABLE_FAILED = 0.05, 0.01
-"""Shares of transactions that the answer mentions: of those merely under way, and of those dropped or overdue."""
-SPEAK_FOR_THEMSELVES: Final = frozenset({"something happened", "no double vote", "zero-load bound"})
-"""Checks that are called after what should be: their violations are told without that name."""
+"""Smallest fractions of transactions that the answer mentions: still in flight, and dropped or overdue."""
+UNNAMED_CHECKS: Final = frozenset({"something happened", "no double vote", "zero-load bound"})
+"""Checks whose names would read as the opposite of a violation, so their violations are printed without the name."""
 
 
 class Answer(NamedTuple):
-    """A sentence around the number that it is about."""
+    """A headline, split around the figure that pages emphasise, and the sentences that follow it."""
 
     before: str
     figure: str
     after: str
+    details: tuple[str, ...] = ()
+
+    @property
+    def headline(self) -> str:
+        """The first sentence."""
+        return f"{self.before}{self.figure}{self.after}"
 
     @property
     def text(self) -> str:
-        """The whole sentence."""
-        return f"{self.before}{self.figure}{self.after}"
+        """The headline and the details as one paragraph."""
+        return " ".join((self.headline, *self.details))
+
+    def with_details(self, *sentences: str) -> Answer:
+        """Return a copy with the non-empty `sentences` appended to the details."""
+        return self._replace(details=(*self.details, *filter(None, sentences)))
 
 
 def answer(result: Result) -> Answer:
-    """Build the headline of a run. If its scenario has programs, say that the numbers are not theirs."""
-    found = _of_run(result)
+    """Build the answer of a run. If its scenario has programs, say that the numbers are not theirs."""
+    found = _describe_run(result)
     if not result.scenario.program:
         return found
-    simulated = f" This is simulated {result.scenario.consensus.protocol}: the scenario's programs did not run."
-    return found._replace(after=found.after + simulated)
+    simulated = f"This is simulated {result.scenario.consensus.protocol}: the scenario's programs did not run."
+    return found._replace(details=(simulated, *found.details))
 
 
-def _of_run(result: Result) -> Answer:
-    """What a run says of its question: what broke or, if nothing did, how soon transactions of clients or else blocks
-    are final, and what faults cost; for a longest chain, how many blocks are in vain. An invalid run says nothing."""
+def _describe_run(result: Result) -> Answer:
+    """Describe the first violation if there is one, otherwise the main measurement and the cost of faults.
+
+    The main measurement is transaction latency if there are clients, the stale rate for a longest chain, and finality
+    in all other runs. An invalid run reports no measurement.
+    """
     consensus = result.consensus
     if result.safety.first_violation is not None:
-        return _of_violation(result.safety.first_violation)
+        return _describe_violation(result.safety.first_violation)
     if result.invalid:
         return Answer("This run is ", "invalid", f": {result.invalid}.")
     if result.scenario.client and consensus.transaction_latency_ms is not None:
-        found = _of_transactions(result, consensus.transaction_latency_ms)
+        found = _describe_transactions(result, consensus.transaction_latency_ms)
     elif result.scenario.client and result.workload.submitted:
-        found = _of_no_transaction(result)
+        found = _describe_no_transaction(result)
     elif consensus.reversals is not None:
-        return _of_longest_chain(result)
+        return _describe_longest_chain(result)
     elif consensus.finality_ms is None:
-        least = " for half of the replicas" if consensus.committed_blocks else ""
-        return Answer("In ", length_text(result.engine.virtual_s), f" no block became final{least}.")
+        scope = " for half of the replicas" if consensus.committed_blocks else ""
+        return Answer("In ", length_text(result.engine.virtual_s), f" no block became final{scope}.")
     else:
-        found = _of_blocks(result, consensus.finality_ms)
-        found = found._replace(after=found.after + _not_final(result, also_under_way=False))
-    after = found.after + (_cost_of_faults(result) if result.faults else "")
-    if consensus.never_committed:
-        after += f" {named_replicas(consensus.never_committed).capitalize()} committed nothing."
-    return found._replace(after=after)
+        found = _describe_blocks(result, consensus.finality_ms)
+    silent = consensus.never_committed
+    return found.with_details(
+        _describe_fault_cost(result) if result.faults else "",
+        f"{named_replicas(silent).capitalize()} committed nothing." if silent else "",
+    )
 
 
-def reach(result: Result) -> str:
-    """How soon everybody has a block, as a sentence beside the answer; "" where that says it already, where it is about
-    no times, and where most blocks never got so far."""
-    consensus, held_ms = result.consensus, result.propagation.t100_ms
+def describe_propagation(result: Result) -> str:
+    """Say how soon all replicas have received a block.
+
+    Returns "" if the answer already covers propagation or reports no time, or if few blocks reached all replicas.
+    """
+    consensus, received_ms = result.consensus, result.propagation.t100_ms
     silent = result.safety.first_violation is not None or result.invalid or consensus.finality_ms is None
-    if silent or consensus.reversals is not None or held_ms is None or len(result.replicas) == 1:
+    if silent or consensus.reversals is not None or received_ms is None or len(result.replicas) == 1:
         return ""
-    most = 2 * held_ms.count > consensus.proposed_blocks
+    if 2 * received_ms.count <= consensus.proposed_blocks:
+        return ""
     satellites_ms = result.propagation.satellites_ms
     others = "" if satellites_ms is None else f", and every satellite could have it after {time_text(satellites_ms)}"
-    return f"All replicas have a block after {time_text(held_ms.p50)}{others}." if most else ""
+    return f"All replicas have received a block after {time_text(received_ms.p50)}{others}."
 
 
-def untold(result: Result) -> list[str]:
-    """The violations that the answer does not name already, each once."""
+def other_violations(result: Result) -> list[str]:
+    """Return the distinct violations of a run, except the first one, which is in the headline."""
     first = result.safety.first_violation
-    told = "" if first is None else f"{first.check}: {first.sentence}"
-    return [violation_text(sentence) for sentence in dict.fromkeys(result.safety.violations) if sentence != told]
+    shown = "" if first is None else f"{first.check}: {first.sentence}"
+    return [violation_text(sentence) for sentence in dict.fromkeys(result.safety.violations) if sentence != shown]
 
 
 def violation_text(violation: str) -> str:
-    """A violation for people: with the name of its check, unless that says the opposite."""
+    """Format a violation, which is stored as "check: sentence". Omit the name for `UNNAMED_CHECKS`."""
     check, _, sentence = violation.partition(": ")
-    return sentence if check in SPEAK_FOR_THEMSELVES else violation
+    return sentence if check in UNNAMED_CHECKS else violation
 
 
-def _of_violation(found: Violation) -> Answer:
+def has_stalled(result: Result) -> bool:
+    """Return True if a run finalised no block or no transaction, was overloaded, or was stalled by a fault."""
+    consensus, workload = result.consensus, result.workload
+    if consensus.finality_ms is None or (workload.submitted and consensus.transaction_latency_ms is None):
+        return True
+    return workload.stable is False or (bool(result.faults) and _longest_stall_s(result) is not None)
+
+
+def _describe_violation(found: Violation) -> Answer:
     at = "" if found.at_s is None else f" after {moment_texts([found.at_s])[0]}"
-    if found.check in SPEAK_FOR_THEMSELVES:
+    if found.check in UNNAMED_CHECKS:
         return Answer("", "Failed", f"{at}: {found.sentence}.")
     return Answer("", f"{found.check.capitalize()} failed", f"{at}: {found.sentence}.")
 
 
-def _of_transactions(result: Result, latency_ms: Summary) -> Answer:
-    took, most, finality_ms = latency_ms.p50, latency_ms.p99, result.consensus.finality_ms
-    block = "" if finality_ms is None else f"; its block takes {time_text(finality_ms.p50)}{_beside_bound(result)}"
-    others = _not_final(result, also_under_way=True)
-    within = f"99 %{' of the final ones' if others else ''} within {time_text(most)}"
-    return Answer(
-        "A transaction is final ", time_text(took), f" after its client has sent it ({within}){block}.{others}"
+def _describe_transactions(result: Result, latency_ms: Summary) -> Answer:
+    finality_ms, unfinished = result.consensus.finality_ms, _describe_unfinished(result, also_in_flight=True)
+    which = "the final transactions" if unfinished else "the transactions"
+    return Answer("A transaction is final ", time_text(latency_ms.p50), " after its client has sent it.").with_details(
+        f"99 % of {which} take at most {time_text(latency_ms.p99)}.",
+        "" if finality_ms is None else f"A block takes {time_text(finality_ms.p50)}{_compare_with_bound(result)}.",
+        unfinished,
     )
 
 
-def _of_no_transaction(result: Result) -> Answer:
+def _describe_no_transaction(result: Result) -> Answer:
     finality_ms, sent = result.consensus.finality_ms, f"{result.workload.submitted:,}"
-    block = "nor did a block" if finality_ms is None else f"a block takes {time_text(finality_ms.p50)}"
-    after = f" became final, of {sent} that clients sent; {block}{_beside_bound(result)}."
-    return Answer(f"In {length_text(result.engine.virtual_s)} ", "no transaction", after)
+    block = "Nor did any block" if finality_ms is None else f"A block takes {time_text(finality_ms.p50)}"
+    after = f" became final, of {sent} that clients sent."
+    found = Answer(f"In {length_text(result.engine.virtual_s)} ", "no transaction", after)
+    return found.with_details(f"{block}{_compare_with_bound(result)}.")
 
 
-def _not_final(result: Result, *, also_under_way: bool) -> str:
-    """Say in a sentence what share of the transactions is pending or was dropped; "" if that is negligible.
+def _describe_unfinished(result: Result, *, also_in_flight: bool) -> str:
+    """Say what fraction of the transactions is pending or was dropped; return "" if that is negligible.
 
-    Even a healthy run ends with transactions under way: at most those submitted within the longest latency, give or
-    take three standard deviations of their count. These are mentioned only if asked for.
+    Even a healthy run ends with transactions in flight: at most those submitted within the longest latency, give or
+    take three standard deviations of their count. These are mentioned only with `also_in_flight`.
     """
     workload, latency_ms = result.workload, result.consensus.transaction_latency_ms
     if not workload.submitted or result.scenario.workload.block_bytes is not None:
         return ""
     if latency_ms is None:
-        return f" No transaction became final, of {workload.submitted:,} that were submitted."
+        return f"No transaction became final, of {workload.submitted:,} that were submitted."
     pending, dropped = (count / workload.submitted for count in (workload.backlog, sum(workload.dropped.values())))
     usual = (workload.submitted_per_s or 0.0) * latency_ms.max / 1e3
     overdue = workload.stable is False or workload.backlog > usual + 3 * math.sqrt(usual) + 1
     parts = []
-    if pending >= (NOTABLE_FAILED if overdue else NOTABLE_PENDING if also_under_way else math.inf):
+    if pending >= (NOTABLE_FAILED if overdue else NOTABLE_PENDING if also_in_flight else math.inf):
         expected = "" if overdue else " (as expected at this latency)"
         parts.append(f"{rate(pending)} were still pending when the run ended{expected}")
     if dropped >= NOTABLE_FAILED:
         parts.append(f"{rate(dropped)} were dropped")
-    return f" Of all transactions, {' and '.join(parts)}." if parts else ""
+    return f"Of all transactions, {' and '.join(parts)}." if parts else ""
 
 
-def _of_blocks(result: Result, finality_ms: Summary) -> Answer:
+def _describe_blocks(result: Result, finality_ms: Summary) -> Answer:
     each_ms = [took / MS for took in result.blocks["finality_ns"].to_pylist() if took is not None]
-    least, most = time_text(min(each_ms)), time_text(max(each_ms))
-    count = f"{len(each_ms):,} blocks"
-    spread = (
-        f"{times_between(min(each_ms), max(each_ms))} over {count}" if least != most else f"the same for all {count}"
-    )
-    spread = spread if len(each_ms) > 1 else "only 1 block became final"
-    return Answer("A block is final after ", time_text(finality_ms.p50), f" ({spread}){_beside_bound(result)}.")
+    if len(each_ms) == 1:
+        spread = "Only 1 block became final."
+    elif time_text(min(each_ms)) == time_text(max(each_ms)):
+        spread = f"All {len(each_ms):,} blocks took the same time."
+    else:
+        spread = (
+            f"That is the median of {len(each_ms):,} blocks, which took {times_between(min(each_ms), max(each_ms))}."
+        )
+    found = Answer("A block is final after ", time_text(finality_ms.p50), f"{_compare_with_bound(result)}.")
+    return found.with_details(spread, _describe_unfinished(result, also_in_flight=False))
 
 
-def _beside_bound(result: Result) -> str:
-    """A clause that compares a finality with its bound. There is none for a replica alone, whose bound is no time at
-    all, nor where blocks that have no bound in truth are below it."""
+def _compare_with_bound(result: Result) -> str:
+    """Return a clause that compares finality with its lower bound.
+
+    Returns "" for a single replica, whose bound is zero, and when blocks that have no valid bound are faster than it.
+    """
     bound, finality_ms = result.bound, result.consensus.finality_ms
-    least = f"the least that the {'intact ' if bound.ignored_faults else ''}network's delays allow"
     if bound.ok is False and bound.finality_ms is not None and finality_ms is not None:
         if finality_ms.p50 < bound.finality_ms:
-            return f", less than the network's delays allow ({time_text(bound.finality_ms)}): this cannot be right"
-        return "; some blocks took less than the network's delays allow: this cannot be right"
-    ratio = _times_bound(result)
+            return f", below the lower bound of {time_text(bound.finality_ms)}: this cannot be right"
+        return "; some blocks were faster than their lower bound: this cannot be right"
+    ratio = _ratio_to_bound(result)
+    name = f"the lower bound{' of the intact network' if bound.ignored_faults else ''}"
     if ratio is None or ratio == math.inf or ratio < 0.995:
         return ""
-    return f", {three_digits(ratio)} times {least}" if ratio >= 1.005 else f", {least}"
+    if ratio < 1.005:
+        return f", which is {name}"
+    return f", {100 * (ratio - 1):.0f} % above {name}" if ratio < 1.995 else f", {three_digits(ratio)} times {name}"
 
 
-def _times_bound(result: Result) -> float | None:
-    """How many times its bound the median block takes, as the sentence has the median finality; the ratio of means
-    where blocks have no bounds of their own."""
+def _ratio_to_bound(result: Result) -> float | None:
+    """Return the median over blocks of finality ÷ lower bound, or the ratio of means if blocks have no own bounds."""
     took, bound = (result.blocks[name].to_numpy().astype(np.float64) for name in ("finality_ns", "bound_ns"))
     ratios = took[bound > 0] / bound[bound > 0]
     known = ratios[~np.isnan(ratios)]
     return float(np.quantile(known, 0.5, method="inverted_cdf")) if len(known) else result.bound.ratio
 
 
-def _cost_of_faults(result: Result) -> str:
-    """A sentence of its own: how long nothing new was committed, if that is longer than usual, and how many blocks were
-    in vain."""
+def _describe_fault_cost(result: Result) -> str:
+    """Say how long the longest stall lasted, and how many blocks went stale."""
+    stale, stall_s = result.consensus.stale_blocks, _longest_stall_s(result)
+    lost = f"{counted(stale, 'block') if stale else 'no block'} went stale"
+    if stall_s is None:
+        return f"New blocks were committed at the usual pace all the time, and {lost}."
+    return f"Nothing new was committed for up to {lasting(stall_s, 0.01)}, and {lost}."
+
+
+def _longest_stall_s(result: Result) -> float | None:
+    """Return the longest gap between commits of new blocks, or None if it is not unusually long."""
     honest = result.replicas["honest"].to_numpy()
     committed_ns = result.arrivals["committed_ns"].fill_null(NOT_YET).to_numpy().reshape(-1, len(honest))
     until_ns = round(result.engine.virtual_s * SECOND_NS)
-    pauses_s = pauses_ns(committed_ns, honest, result.consensus.finality_ms, until_ns) / SECOND_NS
-    pauses_s = pauses_s[pauses_s > AT_ONCE_S] if (pauses_s > AT_ONCE_S).any() else pauses_s
-    stale = result.consensus.stale_blocks
-    lost = f"{counted(stale, 'block') if stale else 'no block'} went stale"
-    longest_s = float(pauses_s.max())
-    if len(pauses_s) >= ENOUGH and longest_s <= PAUSE * float(np.median(pauses_s)):
-        return f" New blocks were committed at the usual pace all the time, and {lost}."
-    return f" Nothing new was committed for up to {lasting(longest_s, 0.01)}, and {lost}."
+    gaps_s = pauses_ns(committed_ns, honest, result.consensus.finality_ms, until_ns) / SECOND_NS
+    gaps_s = gaps_s[gaps_s > SIMULTANEOUS_S] if (gaps_s > SIMULTANEOUS_S).any() else gaps_s
+    longest_s = float(gaps_s.max())
+    return None if len(gaps_s) >= MIN_GAPS and longest_s <= STALL_FACTOR * float(np.median(gaps_s)) else longest_s
 
 
-def _of_longest_chain(result: Result) -> Answer:
-    stale, reach_ms = result.consensus.stale_rate, result.propagation.t90_ms
+def _describe_longest_chain(result: Result) -> Answer:
+    stale = result.consensus.stale_rate
     if stale.value is None:
         return Answer("In ", length_text(result.engine.virtual_s), " no block became final.")
     figure, _, counts = rate_in_words(replace(stale, predicted=None), "blocks").partition(" (")
-    reach = "" if reach_ms is None else f"; 90 % of the replicas have a new one after {time_text(reach_ms.p50)}"
-    return Answer("", figure[:1].upper() + figure[1:], f" of the blocks went stale ({counts}{reach}.")
+    found = Answer("", figure[:1].upper() + figure[1:], " of the blocks went stale.")
+    return found.with_details(*_longest_chain_details(result, counts.removesuffix(")")))
+
+
+def _longest_chain_details(result: Result, counts: str) -> Iterator[str]:
+    count, _, interval = counts.partition("; ")
+    yield f"That is {count}{f' ({interval})' if interval else ''}."
+    if (reach_ms := result.propagation.t90_ms) is not None:
+        yield f"A new block reaches 90 % of the replicas after {time_text(reach_ms.p50)}."

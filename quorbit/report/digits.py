@@ -29,15 +29,30 @@ def number(value: object, width: float = 0.0) -> str:
         return "–"
     if not isinstance(value, float):
         return f"{value:,}" if isinstance(value, int) else str(value)
-    places = 6
-    if width > 0 and value:
-        places = max(-math.floor(math.log10(width)), 1 - math.floor(math.log10(abs(value))))
+    places = known_decimals(value, width) if width > 0 else 6
     if 0 < abs(value) < _LEAST:
         return f"<{_LEAST:g}"
     value = round(value, places)
     if abs(value) < 10 and places > 0:
         return f"{value:,.3g}"
     return f"{value:,.{max(0, min(places, 1 if abs(value) >= 100 else 2))}f}"
+
+
+def known_decimals(value: float, width: float) -> int:
+    """Return the number of decimals up to the first digit that an interval of this `width` leaves uncertain.
+
+    The value keeps at least two significant digits, and four if it is exact. The result is negative if the value must
+    be rounded to tens or more.
+    """
+    if not value:
+        return 6
+    magnitude = math.floor(math.log10(abs(value)))
+    return max(-math.floor(math.log10(width)), 1 - magnitude) if width > 0 else max(0, 3 - magnitude)
+
+
+def format_rate(count: float | None) -> str:
+    """Format a count per second or per block: rounded to an integer from 10 up, else with two significant digits."""
+    return "–" if count is None else f"{count:,.0f}" if count >= 10 else f"{count:.2g}"
 
 
 def time_text(time_ms: float) -> str:

@@ -6,10 +6,11 @@ from base64 import b64encode
 from html import escape
 from typing import TYPE_CHECKING
 
-from quorbit.report.answer import answer, untold
+from quorbit.report.answer import answer, other_violations
 from quorbit.report.figures.canvas import Drawing
 from quorbit.report.figures.gallery import FIGURES, figures_of
-from quorbit.report.table import cells, head, times_table
+from quorbit.report.run_tables import cells
+from quorbit.report.summary import summary_table
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
@@ -17,12 +18,11 @@ if TYPE_CHECKING:
 
 def notebook_html(result: Result) -> str:
     """HTML that needs nothing around it."""
-    failed = "".join(f"<p><b>FAILED</b> {escape(sentence)}</p>" for sentence in untold(result))
-    times = times_table(result)
-    names = "".join(f"<th>{name}</th>" for name in head(times))
-    rows = "".join(f"<tr>{''.join(f'<td>{escape(cell)}</td>' for cell in row)}</tr>" for row in cells(times))
+    failed = "".join(f"<p><b>FAILED</b> {escape(sentence)}</p>" for sentence in other_violations(result))
+    table = summary_table(result)
+    rows = "".join(f"<tr>{''.join(f'<td>{escape(cell)}</td>' for cell in row)}</tr>" for row in cells(table))
     figure = "".join(_picture(result, name) for name in figures_of(result)[:1])
-    return f"<p>{escape(answer(result).text)}</p>{failed}<table><tr>{names}</tr>{rows}</table>{figure}"
+    return f"<p>{escape(answer(result).text)}</p>{failed}<table>{rows}</table>{figure}"
 
 
 def _picture(result: Result, name: str) -> str:

@@ -61,7 +61,7 @@ def test_numbers_on_the_page_are_those_of_the_result(name: str, open_page: OpenP
     result, page = result_of(name), open_page(page_of(name), java_script_enabled=False).page
     checks = page.locator("section", has_text="Checks").last.locator("tr")
     assert checks.count() == len(result.safety.checks)
-    assert page.locator(".verdict").inner_text().startswith("Safe" if result.ok else "FAILED")
+    assert page.locator(".verdict").inner_text().startswith("No safety violation" if result.ok else "FAILED")
     finality, figure = result.consensus.finality_ms, page.locator("h1 strong").inner_text()
     if not result.ok:
         assert figure == "Agreement failed"

@@ -12,7 +12,7 @@ from quorbit.consensus.replica import Lottery
 from quorbit.node.protocol_menu import load_protocol, protocol_names
 from quorbit.report.answer import answer
 from quorbit.report.page.run_page import report_page
-from quorbit.report.table import render
+from quorbit.report.summary import render_summary
 from quorbit.result.model import Result
 from quorbit.scenario import make_scenario
 from tests.few_satellites import START, five_satellites
@@ -37,7 +37,7 @@ def warnings(result):
 
 def printed(result):
     text = StringIO()
-    Console(file=text, width=250).print(render(result))
+    Console(file=text, width=250).print(render_summary(result, verbose=True))
     return text.getvalue()
 
 
@@ -132,8 +132,8 @@ def test_a_client_that_the_network_does_not_connect_is_told_the_key(at, cause):
     sent = result.workload.submitted
     assert f"{sent} of {sent} transactions of client[0] at {at} reached no replica: " in result.warnings[-1]
     assert result.warnings[-1].endswith(cause)
-    assert answer(result).text.startswith(f"In 2 s no transaction became final, of {sent} that clients sent; a block")
-    assert f"{sent} no_route" in printed(result).partition("transactions dropped")[2]
+    assert answer(result).text.startswith(f"In 2 s no transaction became final, of {sent} that clients sent. A block")
+    assert f"{sent} no_route" in printed(result).partition("Transactions dropped")[2]
 
 
 @pytest.mark.validate
@@ -171,7 +171,7 @@ def test_a_growing_backlog_is_blamed_on_the_load_only_if_that_is_its_cause(table
 def test_transactions_under_way_at_the_end_of_a_healthy_run_are_no_alarm():
     short, _ = run([client("lab/1", 300)], duration_s=0.5)
     assert not short.warnings
-    assert "(99 % of the final ones within" in answer(short).text
+    assert "99 % of the final transactions take at most" in answer(short).text
     assert answer(short).text.endswith("were still pending when the run ended (as expected at this latency).")
     long, _ = run([client("lab/1", 100)], duration_s=3, consensus={"protocol": "raft"})
     without_clients = run_matrix("pbft", constant(4, 10), 0.2, workload={"transactions_per_s": 1000})
@@ -193,7 +193,7 @@ def test_the_bound_is_called_that_of_the_intact_network_where_it_ignores_a_fault
     result.write(tmp_path / "run")
     stored = Result.read(tmp_path / "run")
     assert list(stored.bound.ignored_faults) == ["partition of replica/3"]
-    assert "the least that the intact network's delays allow" in answer(stored).text
+    assert "the lower bound of the intact network" in answer(stored).text
     assert "the bound is that of the intact network, without: partition of replica/3" in printed(stored)
 
 
@@ -248,4 +248,4 @@ def test_a_block_that_fits_into_no_pass_names_the_key(block_max_bytes, fits):
 
 def test_the_headline_says_that_a_scenario_s_programs_did_not_run():
     result = run_matrix("pbft", constant(4, 10), 0.1, program=[{"command": ["etcd"]}])
-    assert answer(result).after.endswith("This is simulated pbft: the scenario's programs did not run.")
+    assert answer(result).details[0] == "This is simulated pbft: the scenario's programs did not run."

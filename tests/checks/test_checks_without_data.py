@@ -41,7 +41,7 @@ def test_a_single_replica_has_no_messages_to_check():
 
 
 def test_the_terminal_lists_such_checks_apart(tmp_path, capsys):
-    assert main(["run", "smoke", "--set", "consensus.protocol=raft", "duration_s=2", "--out", str(tmp_path)]) == 0
+    assert main(["run", "smoke", "--set", "consensus.protocol=raft", "duration_s=2", "-v", "--out", str(tmp_path)]) == 0
     passed, idle = " ".join(capsys.readouterr().out.split()).split("checks passed: ")[1].split("not applicable: ")
     assert "no double vote" in passed
     assert "certificate soundness" not in passed

@@ -102,7 +102,7 @@ def test_an_unwritable_folder_is_found_before_the_run(capsys, tiny, tmp_path):
 def test_a_run_in_which_nobody_proposes_is_told_like_others(capsys, tiny, tmp_path):
     crash = 'fault=[{ kind = "crash", target = "all" }]'
     assert main(["run", tiny, "--out", str(tmp_path / "run"), "--set", "consensus.protocol=hotstuff", crash]) == 1
-    assert "0 proposed" in capsys.readouterr().out
+    assert "Progress failed: nothing was committed." in capsys.readouterr().out
     assert main(["report", str(tmp_path / "run")]) == 0
 
 
@@ -152,11 +152,12 @@ def test_help_and_version(capsys):
 
 
 @pytest.mark.parametrize("name", FILES)
-def test_the_list_of_commands_has_the_first_words_of_their_help(capsys, name):
+def test_the_list_of_commands_has_the_complete_summary_of_each(capsys, name):
     assert main(["--help"]) == 0
     listed = " ".join(capsys.readouterr().out.partition(f"\n  {name} ")[2].partition("\n")[0].split())
     assert listed
-    assert command(name).help.startswith(listed.rstrip("."))
+    assert listed == command(name).help.splitlines()[0]
+    assert len(listed) <= 55
 
 
 def test_protocols_are_a_table_that_fits_a_terminal(capsys):

@@ -12,11 +12,11 @@ from rich.console import Console
 
 from quorbit import load_scenario, simulate
 from quorbit.checks.invariants import Violation
-from quorbit.report.answer import answer, reach, untold
+from quorbit.report.answer import answer, describe_propagation, has_stalled, other_violations
 from quorbit.report.digits import counted_in
 from quorbit.report.limits import Limits, limits
 from quorbit.report.page.run_page import report_page
-from quorbit.report.table import render
+from quorbit.report.summary import render_summary
 from tests.few_satellites import HOUR_MS, five_satellites
 from tests.laboratory import constant, run_matrix
 from tests.shipped_runs import demo
@@ -29,21 +29,21 @@ def test_the_answer_has_the_number_and_the_range_over_blocks() -> None:
     assert finality is not None
     found = answer(result)
     assert found.figure == f"{finality.p50:.0f} ms"
-    assert f" to {finality.max:.0f} ms over {finality.count} blocks), 1.04 times the least" in found.after
+    assert found.after == ", 4 % above the lower bound."
+    assert found.details[0].startswith(f"That is the median of {finality.count} blocks, which took ")
+    assert found.details[0].endswith(f" to {finality.max:.0f} ms.")
 
 
 def test_a_run_that_reaches_its_bound_says_so() -> None:
     text = answer(run_matrix("pbft", constant(4, 10), 1.0)).text
-    assert (
-        text == "A block is final after 30 ms (the same for all 33 blocks), the least that the network's delays allow."
-    )
+    assert text == "A block is final after 30 ms, which is the lower bound. All 33 blocks took the same time."
 
 
 @pytest.mark.validate
 def test_the_page_also_says_when_everybody_has_a_block() -> None:
     result = run_matrix("pbft", constant(4, 10), 1.0)
-    assert reach(result) == "All replicas have a block after 10 ms."
-    assert f"delays allow. {reach(result)}</h1>" in report_page(result, Path("runs/one")).replace("\xa0", " ")
+    assert describe_propagation(result) == "All replicas have received a block after 10 ms."
+    assert " have received a block after 10 ms.</p>" in report_page(result, Path("runs/one")).replace("\xa0", " ")
 
 
 @pytest.mark.validate
@@ -52,21 +52,21 @@ def test_nothing_is_said_of_everybody_where_that_is_no_answer() -> None:
     alone = run_matrix("pbft", constant(1, 10), 0.1, compute={"signatures": "modelled", "sign_us": 1000})
     mined = run_matrix("longest_chain", constant(4, 10), 20.0)
     short = run_matrix("pbft", constant(4, 10), 0.015)
-    assert [reach(result) for result in (alone, mined, short)] == ["", "", ""]
+    assert [describe_propagation(result) for result in (alone, mined, short)] == ["", "", ""]
 
 
 @pytest.mark.validate
 def test_a_replica_alone_has_no_bound_to_speak_of() -> None:
     compute = {"signatures": "modelled", "sign_us": 1000}
-    assert "least" not in answer(run_matrix("pbft", constant(1, 10), 0.1, compute=compute)).text
+    assert "bound" not in answer(run_matrix("pbft", constant(1, 10), 0.1, compute=compute)).text
 
 
 def test_nothing_is_the_least_if_blocks_were_faster_than_possible() -> None:
     result = run_matrix("pbft", constant(4, 10), 1.0)
-    for bound_ms, told in ((50.0, ", less than the network's delays allow (50 ms)"), (29.0, "; some blocks took less")):
+    for bound_ms, told in ((50.0, ", below the lower bound of 50 ms"), (29.0, "; some blocks were faster")):
         wrong = replace(result, bound=replace(result.bound, ok=False, finality_ms=bound_ms))
         assert told in answer(wrong).text
-        assert answer(wrong).text.endswith(": this cannot be right.")
+        assert answer(wrong).headline.endswith(": this cannot be right.")
         assert limits(wrong) is None
 
 
@@ -76,7 +76,7 @@ def test_what_broke_comes_first() -> None:
     safety = replace(result.safety, first_violation=first, violations=["agreement: two blocks", *2 * ["validity: odd"]])
     broken = replace(result, safety=safety)
     assert answer(broken).text == "Agreement failed after 0.120 s: two blocks."
-    assert untold(broken) == ["validity: odd"]
+    assert other_violations(broken) == ["validity: odd"]
 
 
 def test_clients_ask_for_their_transactions() -> None:
@@ -85,7 +85,7 @@ def test_clients_ask_for_their_transactions() -> None:
     assert latency is not None
     assert finality is not None
     assert answer(result).text.startswith(f"A transaction is final {latency.p50:.0f} ms after its client has sent it")
-    assert f"; its block takes {finality.p50:.0f} ms, 1.0" in answer(result).text
+    assert f" A block takes {finality.p50:.0f} ms, 2 % above the lower bound." in answer(result).text
 
 
 def test_faults_cost_time_and_blocks() -> None:
@@ -106,7 +106,7 @@ def test_faults_cost_time_and_blocks() -> None:
 def test_a_longest_chain_answers_with_its_stale_blocks() -> None:
     result = simulate(load_scenario("iridium_forks", ["duration_s=100"]))
     stale = result.consensus.stale_rate
-    assert f" of the blocks went stale ({stale.count} of {stale.of} blocks" in answer(result).text
+    assert f" of the blocks went stale. That is {stale.count} of {stale.of} blocks" in answer(result).text
 
 
 def test_nothing_was_final() -> None:
@@ -123,8 +123,9 @@ def test_a_fault_that_stops_nobody_is_no_pause() -> None:
 
 def test_a_fault_that_lasts_for_most_of_a_run_is_a_pause() -> None:
     away = {"kind": "partition", "target": ["replica/2", "replica/3"], "window_s": [0.1]}
-    text = answer(run_matrix("pbft", constant(4, 10), 2, fault=[away])).text
-    assert " Nothing new was committed for up to 1.9" in text
+    result = run_matrix("pbft", constant(4, 10), 2, fault=[away])
+    assert " Nothing new was committed for up to 1.9" in answer(result).text
+    assert has_stalled(result)
 
 
 def test_who_never_committed_anything_is_named() -> None:
@@ -140,7 +141,7 @@ def test_an_invalid_run_answers_nothing_else() -> None:
     late = replace(result, engine=replace(result.engine, broker="nats", invalid="messages were late"))
     assert answer(late).text == "This run is invalid: messages were late."
     text = StringIO()
-    Console(file=text, width=120).print(render(late))
+    Console(file=text, width=120).print(render_summary(late, verbose=True))
     assert "INVALID: too late to say anything about its network" in text.getvalue().splitlines()[0]
     assert "<strong>INVALID</strong>" in report_page(late, Path("here"))
     assert ", INVALID, digest" in repr(late)
@@ -149,7 +150,9 @@ def test_an_invalid_run_answers_nothing_else() -> None:
 def test_one_view_change_is_told_in_the_singular() -> None:
     result = run_matrix("pbft", constant(4, 10), 0.1)
     text = StringIO()
-    Console(file=text, width=120).print(render(replace(result, consensus=replace(result.consensus, view_changes=1))))
+    Console(file=text, width=120).print(
+        render_summary(replace(result, consensus=replace(result.consensus, view_changes=1)), verbose=True)
+    )
     assert "1 view change " in text.getvalue()
 
 
@@ -238,5 +241,5 @@ def test_the_table_says_what_follows_from_contacts_also_if_nothing_was_sent() ->
     result = simulate(five_satellites(duration_s=60, consensus={"protocol": "longest_chain", "parameters": {}}))
     assert result.network.messages == 0
     text = StringIO()
-    Console(file=text, width=150).print(render(result))
+    Console(file=text, width=150).print(render_summary(result, verbose=True))
     assert "block interval" in text.getvalue()

@@ -386,7 +386,7 @@ def test_the_same_run_gives_the_same_bytes_and_no_warning_without_a_home(
 def test_notebooks_show_the_answer_a_table_and_a_figure(runs: dict[str, Result]) -> None:
     html = runs["demo"]._repr_html_()
     assert "A block is final after" in html
-    assert "finality, median replica" in html
+    assert "<td>Finality</td>" in html
     assert html.count("<img ") == 1
     assert runs["demo"].plot.finality()._repr_png_()[0].startswith(b"\x89PNG")
     assert dir(runs["demo"].plot) == sorted(HAS["demo"])

@@ -18,7 +18,8 @@ from quorbit.report.figures.scales import span_times, with_unit
 from quorbit.report.notebook import notebook_html
 from quorbit.report.page.run_page import report_page
 from quorbit.report.repeating import Witness
-from quorbit.report.table import cells, head, render, times_table
+from quorbit.report.run_tables import cells, head, times_table
+from quorbit.report.summary import render_summary
 from quorbit.report.trace.excerpts import Selection, excerpt
 from quorbit.time_units import unit_of
 
@@ -49,7 +50,7 @@ def runs() -> dict[str, Result]:
 
 def in_terminal(result: Result) -> str:
     text = io.StringIO()
-    Console(file=text, width=300).print(render(result))
+    Console(file=text, width=300).print(render_summary(result, verbose=True))
     return text.getvalue()
 
 
@@ -67,9 +68,9 @@ def test_no_time_has_five_digits_before_its_unit(runs: dict[str, Result], protoc
 def test_a_table_has_one_unit_that_its_head_names(runs: dict[str, Result]) -> None:
     table = times_table(runs["pbft"])
     rows = {name: values for name, *values in cells(table)}
-    assert head(table)[0] == "min, over blocks"
-    assert rows["finality, median replica"] == ["60.00"] * 5
-    assert rows["until 50 % of replicas hold it"] == ["20.00"] * 5
+    assert head(table)[0] == "Latency (min)"
+    assert rows["Final at the median replica"] == ["60"] * 5
+    assert rows["Propagation to 50 %"] == ["20"] * 5
 
 
 def test_axes_have_the_unit_of_their_range_and_ticks_of_a_clock(runs: dict[str, Result]) -> None:

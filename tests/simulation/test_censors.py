@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorbit.report.table import cells, facts_table
+from quorbit.report.run_tables import cells, facts_table
 from quorbit.scenario import ScenarioError, make_scenario
 from quorbit.world.build import build_world
 from tests.simulation.client_runs import Diary, run
@@ -51,7 +51,7 @@ def test_who_is_left_out_waits_for_the_next_honest_leader():
     more_ms = censored.latency_ms.mean - censored.others_ms.mean
     assert more_ms == pytest.approx(1.5 * result.consensus.block_interval_ms.mean, rel=0.1)
     assert censored.final_share > 0.9
-    (row,) = (text for name, text in cells(facts_table(result)) if name == "left out by censors")
+    (row,) = (text for name, text in cells(facts_table(result)) if name == "Censored transactions")
     assert row.startswith(f"lab/3: {censored.latency_ms.mean:.0f}")
 
 

@@ -18,7 +18,7 @@ from quorbit.consensus.replica import Payloads
 from quorbit.node.protocol_menu import protocol_names
 from quorbit.node.random_streams import numpy_random
 from quorbit.protocol import AnyPayload, Block, Seat
-from quorbit.report.table import cells, times_table
+from quorbit.report.run_tables import cells, times_table
 from quorbit.scenario import make_scenario
 from quorbit.virtual.client_streams import poisson
 from quorbit.virtual.simulation import simulate
@@ -75,7 +75,7 @@ def test_a_few_transactions_are_not_called_blocks(tmp_path: Path) -> None:
     client = {"at": "lab/1", "to": "replica/0", "trace": trace(tmp_path, 0.105)}
     result, _ = run([client], consensus=EVERY_100_MS, duration_s=1.0)
     names = [name for name, *_ in cells(times_table(result))]
-    assert "transaction to final" in names
+    assert "Transaction latency" in names
 
 
 def test_a_trace_is_replayed_to_the_nanosecond(tmp_path: Path) -> None:

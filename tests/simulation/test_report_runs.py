@@ -9,7 +9,7 @@ import pytest
 from rich.console import Console
 
 from quorbit.report.digits import number
-from quorbit.report.table import render
+from quorbit.report.summary import render_summary
 from quorbit.result.model import Result
 from quorbit.virtual.simulation import simulate
 from tests.simulation.test_adversaries import mine
@@ -18,7 +18,7 @@ from tests.simulation.test_links_runs import STATIONS, run, scenario
 
 def table_of(result: Result) -> str:
     text = StringIO()
-    Console(file=text, width=160).print(render(result))
+    Console(file=text, width=160).print(render_summary(result, verbose=True))
     return text.getvalue()
 
 
@@ -45,11 +45,11 @@ def test_satellites_and_stations_are_told_apart() -> None:
     busiest = max(entry["busiest"]["utilisation"] for entry in network["by_link_class"].values())
     assert busiest == max(entry["utilisation"]["max"] for entry in network["by_link_class"].values())
     table = table_of(result)
-    assert "until 90 % of ground hold it" in table
-    assert "until 90 % of orbit hold it" in table
-    assert "one-way delay, ms" in table
-    assert "busiest link" in table
-    assert "chain quality" not in table
+    assert "Propagation to 90 % of ground" in table
+    assert "Propagation to 90 % of orbit" in table
+    assert "One-way delay (ms)" in table
+    assert "Busiest link" in table
+    assert "Chain quality" not in table
     assert "gossip" not in table
 
 
@@ -75,7 +75,7 @@ def test_clients_are_no_replicas() -> None:
 @pytest.mark.validate
 def test_the_table_shows_the_quality_of_a_chain_with_adversaries() -> None:
     result = mine("selfish_mining", 0.45, blocks=100)
-    assert "chain quality" in table_of(result)
+    assert "Chain quality" in table_of(result)
 
 
 def test_replicas_have_a_row_each() -> None:

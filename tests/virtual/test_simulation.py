@@ -21,7 +21,8 @@ from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.protocol import Seat
 from quorbit.report.digits import number, rate
-from quorbit.report.table import bound_table, render
+from quorbit.report.run_tables import bound_table
+from quorbit.report.summary import render_summary
 from quorbit.result.model import TABLES, EngineMetrics, LatenessPercentiles, Result
 from quorbit.result.schema import result_schema
 from quorbit.scenario import load_scenario, make_scenario
@@ -68,7 +69,7 @@ def test_ctrl_c_keeps_what_was_measured_and_says_partial() -> None:
     assert result.partial
     assert 0 < report["engine"]["virtual_s"] < 4000
     assert report["consensus"]["committed_blocks"] > 0
-    assert "PARTIAL" in text_of(render(result))
+    assert "PARTIAL" in text_of(render_summary(result, verbose=True))
     assert signal.getsignal(signal.SIGINT) is before
 
 
@@ -215,7 +216,7 @@ def test_a_result_with_a_key_too_many_or_too_few_is_noticed() -> None:
 def test_the_table_names_units_and_what_failed() -> None:
     """A network that loses everything: no progress, said in words."""
     result = simulate(make_scenario({**LABORATORY, "network": {"model": "fixed", "delay_ms": 100, "loss": 0.9999}}))
-    table = text_of(render(result))
+    table = text_of(render_summary(result, verbose=True))
     assert not result.ok
     assert "FAILED progress: nothing was committed" in table
     assert "four replicas [in a laboratory]" in table

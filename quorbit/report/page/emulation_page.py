@@ -24,7 +24,8 @@ from quorbit.report.figures.themed_svg import themed_svg
 from quorbit.report.globe.page import page_of
 from quorbit.report.globe.scene import Scene, SeenRun, Stage, empty_table, shown_s, why_no_globe
 from quorbit.report.page.run_page import page_template, report_style
-from quorbit.report.table import BAD, doubts
+from quorbit.report.run_tables import BAD
+from quorbit.report.summary import status_marks
 from quorbit.time_units import TimeUnit, column_unit, length_text
 from quorbit.world.build import build_world
 
@@ -53,7 +54,7 @@ def emulation_page(result: EmulationResult, folder: Path) -> str:
         question=scenario.question or scenario.title,
         expectation=scenario.expectation,
         ran="" if said == ran else ran,
-        headline=said + doubts(partial=result.partial, invalid=result.invalid),
+        headline=said + status_marks(partial=result.partial, invalid=result.invalid),
         warnings=[*result.warnings, *filter(None, (result.invalid, result.never_started))],
         globe="" if why_no_globe(scenario) else page_of(emulation_scene(result)),
         program_header=PROGRAM_HEADER,
@@ -100,7 +101,9 @@ def emulation_table(result: EmulationResult) -> Group:
     facts = Table(show_header=False, box=None)
     for name, text in emulation_facts(result):
         facts.add_row(name, text)
-    title = Text.assemble((headline(result), "bold"), (doubts(partial=result.partial, invalid=result.invalid), BAD))
+    title = Text.assemble(
+        (headline(result), "bold"), (status_marks(partial=result.partial, invalid=result.invalid), BAD)
+    )
     answer = [told_answer(result)] if told_answer(result) else []
     parts = [part for table in (events, programs, pairs) if table.rows for part in (table, "")]
     return Group(title, *answer, "", *parts, facts)

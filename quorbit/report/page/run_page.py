@@ -12,16 +12,19 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined, Template
 from markupsafe import Markup, escape
 
 from quorbit.escaping import command_line
-from quorbit.report.answer import answer, reach, untold
+from quorbit.report.answer import answer, describe_propagation, has_stalled, other_violations
 from quorbit.report.digits import counted, number, time_text
 from quorbit.report.figures.canvas import FULL_IN
 from quorbit.report.figures.gallery import FIGURES, figure_svg, figures_of
 from quorbit.report.figures.message_picker import message_picker
 from quorbit.report.globe.page import globe_page
 from quorbit.report.globe.scene import why_no_globe
+from quorbit.report.page.glossary import Glossary
 from quorbit.report.protocol_notes import failure_excerpt, finality_parts_ms
-from quorbit.report.table import cells, facts_table, head, times_table
+from quorbit.report.run_tables import cells, facts_table, head, times_table
+from quorbit.report.summary import count_checks
 from quorbit.scenario import ScenarioError
+from quorbit.scenario.assumptions import list_assumptions
 from quorbit.time_units import length_text
 
 if TYPE_CHECKING:
@@ -33,7 +36,7 @@ _HERE: Final = Path(__file__).parent
 _STYLES: Final = ("../figures/figures.css", "report.css")
 
 _PARTS: Final = {
-    "light": ("light", "The least that the network's delays allow."),
+    "light": ("propagation delay", "The lower bound, which the lengths of the routes set."),
     "transmission": ("transmission", ""),
     "transport": (
         "transport",
@@ -50,7 +53,7 @@ _PARTS: Final = {
 }
 """The parts of finality: what each is called on the page, and what it is."""
 _WHERE_MESSAGES_WAIT: Final = {
-    "light": ("contacts", "The least that the network's contacts allow."),
+    "light": ("contacts", "The lower bound, which the times of the contacts set."),
     "transmission": ("missed contacts", "Pauses between blocks and busy links make messages miss contacts."),
     "timeouts": ("faults and timeouts", ""),
 }
@@ -73,8 +76,9 @@ def report_page(result: Result, folder: Path, progress: Callable[[Progress], Non
         style=Markup(report_style()),
         number=number,
         time_text=time_text,
-        answer=answer(result),
-        reach=reach(result),
+        answer=answer(result).with_details(describe_propagation(result)),
+        assumptions=list_assumptions(result.scenario),
+        glossary=Glossary(),
         lacking=list(lacking),
         **shown,
         **_head(result),
@@ -120,7 +124,6 @@ def report_style() -> str:
 def _head(result: Result) -> dict[str, Any]:
     """What stands above all pictures."""
     scenario, safety = result.scenario, result.safety
-    applied = [check for check in safety.checks if check.applies]
     replicas = counted(len(result.replicas), "replica")
     run = f"{scenario.consensus.protocol}, {replicas}, {length_text(result.engine.virtual_s)}"
     no_blocks = [] if len(result.blocks) else ["No block was proposed in this run, so there are no figures of blocks."]
@@ -128,11 +131,11 @@ def _head(result: Result) -> dict[str, Any]:
         "title": scenario.title or scenario.consensus.protocol,
         "question": scenario.question or scenario.title,
         "expectation": scenario.expectation,
-        "safe": result.ok and not result.invalid,
+        "tone": "bad" if not result.ok or result.invalid else "neutral" if has_stalled(result) else "good",
         "verdict": _verdict(result),
-        "passed": f"{sum(check.ok for check in applied)} of {len(applied)} checks passed.",
+        "passed": count_checks(result),
         "violated": bool(safety.violations),
-        "violations": untold(result),
+        "violations": other_violations(result),
         "run": f"{run}, seed {result.seed}{', stopped before its end' if result.partial else ''}",
         "warnings": [*result.warnings, *([result.invalid] if result.invalid else []), *no_blocks],
     }
@@ -141,7 +144,7 @@ def _head(result: Result) -> dict[str, Any]:
 def _verdict(result: Result) -> str:
     if not result.ok:
         return "FAILED"
-    return "INVALID" if result.invalid else "As expected" if result.safety.violations else "Safe"
+    return "INVALID" if result.invalid else "As expected" if result.safety.violations else "No safety violation"
 
 
 def _limits(result: Result) -> list[dict[str, Any]]:

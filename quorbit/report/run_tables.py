@@ -1,8 +1,9 @@
-"""A result as a table for the terminal: units in every row, the bound beside what was measured."""
+"""The detailed tables of a run and of a lower bound, for `--verbose`, report pages and notebooks."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import math
+from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 import numpy as np
@@ -14,12 +15,13 @@ from quorbit.measure.metrics import is_stale
 from quorbit.measure.statistics import NORMAL_95, Summary, median_width
 from quorbit.measure.throughput import growth_in_words
 from quorbit.node.client_intake import KINDS
-from quorbit.report.answer import answer, violation_text
 from quorbit.report.digits import (
     counted,
     counted_in,
     exact_time,
+    format_rate,
     in_unit,
+    known_decimals,
     lasting,
     megabytes,
     named_replicas,
@@ -29,7 +31,7 @@ from quorbit.report.digits import (
     targeted,
     time_text,
 )
-from quorbit.time_units import MILLISECONDS, SECONDS, TimeUnit, column_unit, length_text, unit_of
+from quorbit.time_units import MILLISECONDS, SECONDS, TimeUnit, column_unit, unit_of
 
 if TYPE_CHECKING:
     from quorbit.bounds.prediction import ScenarioBound
@@ -43,42 +45,43 @@ if TYPE_CHECKING:
     from quorbit.scenario.models import Consensus
 
 DEPTHS = 6
-"""Number of depths at which blocks were reversed that have rows of their own, beside the greatest."""
-FEWER, UNDER_WAY = 0.9, 3
-"""The share of all blocks or transactions below which a row says of how many it is, and blocks that may be missing."""
+"""Number of reversal depths that get their own row, besides the greatest depth."""
+MOST = 0.9
+"""A row that covers less than this fraction of the blocks or transactions says so in its label."""
+IN_FLIGHT = 3
+"""Number of blocks that a row may lack because they were in flight when the run ended."""
+MAX_DECIMALS = 3
 BAD = "bold red"
-"""The style of what nobody must overlook."""
+"""The style of failures and other text that must not be overlooked."""
 STATISTICS = ("mean", "p50", "p90", "p99", "max")
-"""The statistics that tables show of times."""
-
-
-def render(result: Result) -> RenderableType:
-    """Everything a person asks first."""
-    return Group(
-        _title(result), answer(result).text, "", times_table(result), "", facts_table(result), "", _checks(result)
-    )
+_BOUND_ROWS = {
+    "first_ms": "Final at the first replica",
+    "finality_ms": "Final at the median replica",
+    "quorum_th_ms": "Final at a quorum",
+    "last_ms": "Final at the last replica",
+}
 
 
 def bound_table(found: ScenarioBound) -> RenderableType:
-    """A scenario's bound as tables: single values, then statistics over leaders in one unit."""
+    """Build the tables of `quorbit bound`: single values, then statistics over leaders in one unit."""
     reported = [(key, value) for key, value in found.reported() if key not in ("title", "warnings")]
-    unit = _common_unit([value for _, value in reported if isinstance(value, Summary)])
+    summaries = [(_BOUND_ROWS.get(key, key), value) for key, value in reported if isinstance(value, Summary)]
+    unit = _common_unit([value for _, value in summaries])
     title = Text(found.title or "bound", "bold")
     single = Table(show_header=False, box=None)
     spread = Table(box=None, title=f"over leaders, {unit.name}", title_justify="left")
-    spread.add_column("zero-load finality")
+    spread.add_column("Lower bound")
     for name in STATISTICS:
         spread.add_column(name, justify="right")
+    _add_statistics(spread, summaries, unit)
     for key, value in reported:
-        if isinstance(value, Summary):
-            spread.add_row(key.removesuffix("_ms").replace("_", " "), *_cells(value, unit))
-        else:
+        if not isinstance(value, Summary):
             single.add_row(*_single(key, value))
     return Group(title, "", single, "", spread) if spread.row_count else Group(title, "", single)
 
 
 def _single(key: str, value: object) -> tuple[str, str]:
-    """The name of a value, with its unit behind it, and the value."""
+    """Return the label (with its unit) and the formatted value of one row."""
     ms_in_unit = next((unit.ms for unit in (MILLISECONDS, SECONDS) if key.endswith(f"_{unit.name}")), None)
     if isinstance(value, float) and ms_in_unit is not None:
         unit = unit_of(ms_in_unit * value)
@@ -88,73 +91,74 @@ def _single(key: str, value: object) -> tuple[str, str]:
 
 
 def _common_unit(rows: Sequence[Summary]) -> TimeUnit:
-    """The unit of a table with these rows."""
+    """Choose one time unit for a table with these rows."""
     return column_unit([values.p50 for values in rows], max((values.max for values in rows), default=0.0))
 
 
-def _cells(values: Summary, unit: TimeUnit) -> tuple[str, ...]:
-    width_ms = median_width(values)
-    ms = values.mean, values.p50, values.p90, values.p99, values.max
-    return tuple(in_unit(value_ms, unit, width_ms) for value_ms in ms)
+def _add_statistics(table: Table, rows: Sequence[tuple[str, Summary]], unit: TimeUnit) -> None:
+    """Add rows of statistics, all with the same number of decimals.
 
-
-def _title(result: Result) -> Text:
-    protocol = result.scenario.consensus.protocol
-    return Text.assemble(
-        (result.scenario.title or protocol, "bold"),
-        f"  {protocol}, {length_text(result.engine.virtual_s)}, seed {result.seed}",
-        (doubts(partial=result.partial, invalid=result.invalid), BAD),
-    )
-
-
-def doubts(*, partial: bool, invalid: str | None) -> str:
-    """What must stand before any number of a run that was stopped, or that was too late to be evidence."""
-    late = "  INVALID: too late to say anything about its network" if invalid else ""
-    return f"{late}{'  PARTIAL: stopped before its end' if partial else ''}"
+    The least precise row decides that number, but the smallest median keeps two significant digits.
+    """
+    known = [known_decimals(values.p50 / unit.ms, median_width(values) / unit.ms) for _, values in rows]
+    smallest = min((values.p50 / unit.ms for _, values in rows if values.p50 > 0), default=10.0)
+    decimals = min(MAX_DECIMALS, max(0, min(known, default=0), 1 - math.floor(math.log10(smallest))))
+    for (label, values), row_decimals in zip(rows, known, strict=True):
+        rounding = row_decimals if row_decimals < 0 else decimals
+        numbers = (round(getattr(values, name) / unit.ms, rounding) for name in STATISTICS)
+        table.add_row(label, *(f"{each:,.{decimals}f}" for each in numbers))
 
 
 def times_table(result: Result) -> Table:
-    """How long everything about blocks took, as statistics over blocks, all in one unit."""
+    """Build the table of latencies: statistics over blocks or transactions, all in one unit."""
     consensus, propagation = result.consensus, result.propagation
-    transactions, share = "transaction to final", result.workload.final_share
-    if result.workload.stable is False or (share is not None and share < FEWER):
-        transactions += f", of {rate(share)} only"
+    finality = {
+        "Final at the first replica": consensus.finality_first_ms,
+        "Final at the median replica": consensus.finality_ms,
+        "Final at a quorum": consensus.finality_quorum_ms,
+        "Final at the last replica": consensus.finality_last_ms,
+        "Speculative finality": consensus.speculative_finality_ms,
+        "Block interval": consensus.block_interval_ms,
+    }
+    spread = {
+        "Propagation to 50 %": propagation.t50_ms,
+        "Propagation to 90 %": propagation.t90_ms,
+        "Propagation to all": propagation.t100_ms,
+        **{f"Propagation to 90 % of {place}": each.t90_ms for place, each in (propagation.by_place or {}).items()},
+    }
     rows = [
-        ("finality, first replica", consensus.finality_first_ms),
-        ("finality, median replica", consensus.finality_ms),
-        ("finality, quorum-th replica", consensus.finality_quorum_ms),
-        ("finality, last replica", consensus.finality_last_ms),
-        ("finality by speculation", consensus.speculative_finality_ms),
-        ("time between blocks", consensus.block_interval_ms),
-        (transactions, consensus.transaction_latency_ms),
-        ("until 50 % of replicas hold it", propagation.t50_ms),
-        ("until 90 % of replicas hold it", propagation.t90_ms),
-        ("until all replicas hold it", propagation.t100_ms),
+        *_with_scope(finality, consensus.finality_ms),
+        *_with_scope({f"Transaction latency{describe_pending(result)}": consensus.transaction_latency_ms}, None),
+        *_with_scope(spread, propagation.t50_ms),
     ]
-    rows += [
-        (f"until 90 % of {place} hold it", reached.t90_ms) for place, reached in (propagation.by_place or {}).items()
-    ]
-    unit = _common_unit([values for _, values in rows if values is not None])
+    unit = _common_unit([values for _, values in rows])
     table = Table(box=None)
-    table.add_column(f"{unit.name}, over blocks")
+    table.add_column(f"Latency ({unit.name})")
     for name in STATISTICS:
         table.add_column(name, justify="right")
-    for label, values in rows:
-        if values is not None:
-            usual = propagation.t50_ms if label.startswith("until") else consensus.finality_ms
-            scope = "" if label == transactions else _only(values, usual)
-            table.add_row(label + scope, *_cells(values, unit))
+    _add_statistics(table, rows, unit)
     return table
 
 
-def _only(values: Summary, usual: Summary | None) -> str:
-    """Of how many blocks these times are, where clearly fewer got so far than is usual: not just those of the end."""
-    most = 0 if usual is None else usual.count
-    return f", of {number(values.count)} blocks only" if values.count + UNDER_WAY < FEWER * most else ""
+def describe_pending(result: Result) -> str:
+    """Return a remark such as " (25 % still pending)" if a notable fraction of transactions is not final, else ""."""
+    workload = result.workload
+    if workload.final_share is None or (workload.stable is not False and workload.final_share >= MOST):
+        return ""
+    return f" ({rate(1 - workload.final_share)} {'pending or dropped' if workload.dropped else 'still pending'})"
+
+
+def _with_scope(rows: Mapping[str, Summary | None], reference: Summary | None) -> Iterator[tuple[str, Summary]]:
+    """Yield the rows that have data. Add the block count to the label if it is clearly below that of `reference`."""
+    expected = 0 if reference is None else reference.count
+    for label, values in rows.items():
+        if values is not None:
+            few = values.count + IN_FLIGHT < MOST * expected
+            yield f"{label} ({counted(values.count, 'block')} only)" if few else label, values
 
 
 def facts_table(result: Result) -> Table:
-    """All that is no time: a name and a few words with numbers in each row."""
+    """Build the table of all measurements other than latencies, with a label and a short text in each row."""
     table = Table(show_header=False, box=None)
     _add_blocks(table, result)
     _add_bound(table, result)
@@ -162,22 +166,26 @@ def facts_table(result: Result) -> Table:
     if any(value for _, value in result.compute.work_ms.reported()):
         table.add_row("CPU", _cpu(result.compute))
     _add_workload(table, result)
+    add_faults(table, result)
+    engine = result.engine
+    table.add_row(
+        "Engine",
+        f"{number(engine.deliveries)} deliveries in {engine.cpu_s:.1f} CPU-s, {number(engine.peak_rss_mb)} MB",
+    )
+    add_nodes(table, engine)
+    table.add_row("Digest", result.digest[:16])
+    return table
+
+
+def add_faults(table: Table, result: Result) -> None:
+    """Add a row for each fault with its effect and the recovery from it, and one for the replicas' downtime."""
     for fault in result.faults:
-        target = targeted(fault.target, fault.during)
-        did = counted_in(fault.effect.count, fault.effect.unit)
-        table.add_row(f"fault: {fault.behaviour or fault.kind}", f"{target}: {did}")
+        effect = counted_in(fault.effect.count, fault.effect.unit)
+        table.add_row(f"Fault: {fault.behaviour or fault.kind}", f"{targeted(fault.target, fault.during)}: {effect}")
         if fault.recovery is not None:
             table.add_row("", _recovery(fault.recovery))
     if (found := result.consensus.downtime) is not None and found.at_once:
-        table.add_row("replicas down", _downtime(found))
-    engine = result.engine
-    table.add_row(
-        "engine",
-        f"{number(engine.deliveries)} deliveries in {engine.cpu_s:.1f} CPU-s, {number(engine.peak_rss_mb)} MB",
-    )
-    _add_nodes(table, engine)
-    table.add_row("digest", result.digest[:16])
-    return table
+        table.add_row("Replicas down", _downtime(found))
 
 
 def _downtime(found: Downtime) -> str:
@@ -186,40 +194,43 @@ def _downtime(found: Downtime) -> str:
 
 
 def _recovery(found: FaultRecovery) -> str:
-    level = (
+    caught_up = (
         "not all replicas caught up"
         if found.level_ms is None
         else f"all replicas had caught up {exact_time(found.level_ms)}"
     )
     blocks = f"{counted(found.committed_blocks, 'block')} committed during the fault, {number(found.lost_blocks)} lost"
-    return f"{blocks}; {level} after it"
+    return f"{blocks}; {caught_up} after it"
 
 
 def _add_blocks(table: Table, result: Result) -> None:
     consensus = result.consensus
     undecided = consensus.proposed_blocks - consensus.stale_rate.of  # which is about blocks up to the last final one
     table.add_row(
-        "blocks",
+        "Blocks",
         f"{number(consensus.proposed_blocks)} proposed, {number(consensus.committed_blocks)} committed, "
         f"{number(consensus.stale_blocks)} stale, {number(undecided)} undecided, "
         f"{counted(consensus.view_changes, 'view change')}",
     )
     if result.bound.fork_rate is not None:
-        table.add_row("fork rate", rate_in_words(consensus.fork_rate, "heights"))
-        table.add_row("stale rate", rate_in_words(consensus.stale_rate, "blocks"))
+        table.add_row("Fork rate", rate_in_words(consensus.fork_rate, "heights"))
+        table.add_row("Stale rate", rate_in_words(consensus.stale_rate, "blocks"))
     _add_reversals(table, consensus)
     quality = consensus.chain_quality
     if quality.whole not in (None, 1.0):
         least = "" if quality.min is None else f", at least {rate(quality.min)} of {quality.k} in a row"
-        table.add_row("chain quality", f"{rate(quality.whole)} of final blocks by honest replicas{least}")
+        table.add_row("Chain quality", f"{rate(quality.whole)} of final blocks by honest replicas{least}")
     if consensus.never_committed:
-        table.add_row(Text("committed nothing", BAD), named_replicas(consensus.never_committed))
+        table.add_row(Text("Committed nothing", BAD), named_replicas(consensus.never_committed))
     if (worst := _worst_served(result)) is not None:
-        table.add_row("worst served", worst)
+        table.add_row("Most stale blocks", worst)
 
 
 def _worst_served(result: Result) -> str | None:
-    """The honest replica of whose blocks the least share is final; None without liars, or if all blocks are final."""
+    """Name the honest replica with the smallest fraction of final blocks.
+
+    Returns None if all replicas are honest, or if no honest block went stale.
+    """
     honest = result.replicas["honest"].to_numpy(zero_copy_only=False)
     height, final = (result.blocks[name].to_numpy(zero_copy_only=False) for name in ("height", "final"))
     proposer = result.blocks["proposer"].to_numpy()
@@ -237,80 +248,94 @@ def _add_reversals(table: Table, consensus: ConsensusMetrics) -> None:
         return
     seen = [each for each in rates[:-1] if each.rate.count]
     for each in [*seen[:DEPTHS], *rates[-1:]]:
-        table.add_row(f"reversed, {each.confirmations} deep", rate_in_words(each.rate, "blocks"))
-    table.add_row("deepest reorganisation", counted(consensus.max_reorg_depth, "block"))
+        table.add_row(f"Reversed, {each.confirmations} deep", rate_in_words(each.rate, "blocks"))
+    table.add_row("Deepest reorganisation", counted(consensus.max_reorg_depth, "block"))
     for miner in consensus.byzantine_revenue or ():
         earned = rate_in_words(miner.revenue, "final blocks")
-        table.add_row(f"revenue of replica/{miner.replica}", f"{earned}; its power is {rate(miner.power)}")
+        table.add_row(f"Revenue of replica/{miner.replica}", f"{earned}; its power is {rate(miner.power)}")
     ratio = consensus.leader_share_ratio
     if ratio.min is not None:
-        table.add_row("revenue ÷ power", f"{number(ratio.min)} to {number(ratio.max)} over miners")
+        table.add_row("Revenue ÷ power", f"{number(ratio.min)} to {number(ratio.max)} over miners")
 
 
 def _add_bound(table: Table, result: Result) -> None:
     bound, finality = result.bound, result.consensus.finality_ms
     if bound.finality_ms is not None and finality is not None:
-        least = "" if bound.ratio_min is None else f", at least {bound.ratio_min:.4f}"
+        least = "" if bound.ratio_min is None else f" (smallest ratio {bound.ratio_min:.4f})"
         unit = unit_of(bound.finality_ms)
         error = "" if bound.se_ms is None else f" ± {NORMAL_95 * bound.se_ms / unit.ms:.2g} (95 %)"
-        # Which blocks the bound is about, where it is not about all that the finality is about.
-        scope = "" if bound.blocks == finality.count else f" ({bound.blocks} of {finality.count} blocks)"
-        # A replica alone waits for no message.
-        ratio = f"; measured ÷ bound = {bound.ratio:.4f}{least}{scope}" if bound.finality_ms else ""
-        table.add_row("zero-load bound", f"{in_unit(bound.finality_ms, unit)}{error} {unit.name}{ratio}")
+        # The bound may cover only some of the final blocks.
+        scope = "" if bound.blocks == finality.count else f", over {bound.blocks} of {finality.count} blocks"
+        # A single replica waits for no message, so its bound is zero.
+        ratio = f"; finality is {bound.ratio:.4f} times the bound{least}{scope}" if bound.finality_ms else ""
+        table.add_row("Lower bound", f"{in_unit(bound.finality_ms, unit)}{error} {unit.name}{ratio}")
     if bound.ignored_faults:
         table.add_row("", Text(f"the bound is that of the intact network, without: {'; '.join(bound.ignored_faults)}"))
-    table.add_row("bound check", bound.check)
+    table.add_row("Bound check", bound.check)
+
+
+def describe_traffic(result: Result) -> str:
+    """Format the number of messages, the consensus messages per committed block, and the bytes sent."""
+    network, committed = result.network, result.consensus.committed_blocks
+    submitted = sum(network.by_kind[kind].messages for kind in KINDS if kind in network.by_kind)
+    scope = " for consensus" if submitted else ""
+    per_block = f" ({format_rate((network.messages - submitted) / committed)} per block{scope})" if committed else ""
+    return f"{counted(network.messages, 'message')}{per_block}, {megabytes(network.bytes)}"
+
+
+def describe_throughput(result: Result) -> str:
+    """Format the committed and the offered transactions per second."""
+    committed, offered = result.consensus.transactions_per_s, result.workload.submitted_per_s
+    return f"{format_rate(committed)} tx/s ({format_rate(offered)} offered)"
 
 
 def _add_network(table: Table, result: Result) -> None:
-    network, committed = result.network, result.consensus.committed_blocks
-    submitted = sum(network.by_kind[kind].messages for kind in KINDS if kind in network.by_kind)
-    what = " of consensus" if submitted else ""
-    per_block = f", {(network.messages - submitted) / committed:,.1f}{what} a block" if committed else ""
-    table.add_row("messages", f"{number(network.messages)}{per_block}, {megabytes(network.bytes)}")
+    network = result.network
+    table.add_row("Traffic", describe_traffic(result))
     if network.link_transmissions:
         table.add_row(
-            "over links", f"{number(network.link_transmissions)} transmissions, {megabytes(network.link_bytes)}"
+            "Link traffic", f"{number(network.link_transmissions)} transmissions, {megabytes(network.link_bytes)}"
         )
     if network.busiest_lasers_share is not None:
-        table.add_row("busiest 10 % of lasers", f"{rate(network.busiest_lasers_share)} of the bytes on lasers")
+        table.add_row(
+            "Busiest 10 % of ISLs", f"{rate(network.busiest_lasers_share)} of the bytes on inter-satellite links"
+        )
     if network.storage:
         stays = sum(place.messages for place in network.storage.values())
         mean_ms = sum(place.mean_ms * place.messages for place in network.storage.values()) / stays
         where, longest = max(network.storage.items(), key=lambda item: item[1].longest_ms)
         most = f"at most {time_text(longest.longest_ms)}, at {where}"
-        table.add_row("waits for a contact", f"{number(stays)}, {time_text(mean_ms)} on average, {most}")
+        table.add_row("Waits for a contact", f"{number(stays)}, {time_text(mean_ms)} on average, {most}")
     if result.network.storage is not None:
-        table.add_row("settings", _settings(result.scenario.consensus))
+        table.add_row("Settings", _settings(result.scenario.consensus))
     _add_load(table, network)
-    for what, counts in (("drops", network.drops), ("rejected", network.rejected)):
+    for what, counts in (("Dropped messages", network.drops), ("Rejected messages", network.rejected)):
         if counts:
             table.add_row(what, _reasons(counts))
 
 
 def _settings(consensus: Consensus) -> str:
-    """What a run takes from the contacts of its network, unless its scenario says otherwise."""
-    told = {"Δ": consensus.delta_ms, "first view": consensus.timeout_ms}
+    """Format Δ, the first timeout and the block interval, whose defaults follow from the contact plan."""
+    times_ms = {"Δ": consensus.delta_ms, "first view": consensus.timeout_ms}
     for key, value in consensus.parameters.items():
         name, interval, unit = key.rpartition("_interval_")
         if interval:
-            told[f"{name} interval"] = float(str(value)) * {"ms": 1.0, "s": 1e3}[unit]
-    return ", ".join(f"{name} {time_text(time_ms)}" for name, time_ms in told.items() if time_ms)
+            times_ms[f"{name} interval"] = float(str(value)) * {"ms": 1.0, "s": 1e3}[unit]
+    return ", ".join(f"{name} {time_text(time_ms)}" for name, time_ms in times_ms.items() if time_ms)
 
 
 def _add_workload(table: Table, result: Result) -> None:
-    workload, transactions_per_s = result.workload, result.consensus.transactions_per_s
-    if transactions_per_s:
+    workload = result.workload
+    if result.consensus.transactions_per_s:
         table.add_row(
-            "throughput",
-            f"{number(transactions_per_s)} of {number(workload.submitted_per_s)} transactions/s, "
+            "Throughput",
+            f"{describe_throughput(result)}, "
             f"{number((workload.goodput_bytes_per_s or 0) / 1e6)} MB/s{_of_all_sent(workload.goodput_share)}",
         )
     if workload.dropped:
-        table.add_row("transactions dropped", _reasons(workload.dropped))
+        table.add_row("Transactions dropped", _reasons(workload.dropped))
     if workload.censored is not None:
-        table.add_row("left out by censors", _left_out(workload.censored))
+        table.add_row("Censored transactions", _left_out(workload.censored))
     if workload.stable is False:
         sentence = (
             f"{number(workload.backlog)} transactions wait, and their number grows by {growth_in_words(workload)}"
@@ -319,7 +344,7 @@ def _add_workload(table: Table, result: Result) -> None:
 
 
 def _left_out(found: Censorship) -> str:
-    """Whose transactions censors leave out, and how long these wait beside all others."""
+    """Name the censored clients, and compare their transaction latency with that of all other clients."""
     theirs, others = (
         "nothing final" if waits is None else _until_final(waits) for waits in (found.latency_ms, found.others_ms)
     )
@@ -347,7 +372,7 @@ def _add_load(table: Table, network: NetworkMetrics) -> None:
         delays = network.delays_ms
         unit = unit_of(delays.one_way or 0.0)
         table.add_row(
-            f"one-way delay, {unit.name}",
+            f"One-way delay ({unit.name})",
             f"{in_unit(delays.one_way, unit)} = {in_unit(delays.propagation, unit)} propagation + "
             f"{in_unit(delays.transmission, unit)} transmission + {in_unit(delays.queueing, unit)} queueing + "
             f"{in_unit(delays.processing, unit)} processing",
@@ -357,39 +382,39 @@ def _add_load(table: Table, network: NetworkMetrics) -> None:
             (load.busiest for load in network.by_link_class.values()), key=lambda link: link.utilisation or 0.0
         )
         table.add_row(
-            "busiest link",
+            "Busiest link",
             f"{busiest.source} to {busiest.target}: {rate(busiest.utilisation)} busy; messages wait "
             f"{exact_time(busiest.queueing_ms)}, at most {exact_time(busiest.longest_queueing_ms)}",
         )
     if network.gossip is not None:
         gossip = network.gossip
         table.add_row(
-            "gossip",
+            "Gossip",
             f"{number(gossip.redundancy)} copies to each replica; {number(gossip.duplicates)} of "
-            f"{number(gossip.bodies)} were had already; {number(gossip.announcements)} announcements, "
+            f"{number(gossip.bodies)} were duplicates; {number(gossip.announcements)} announcements, "
             f"{number(gossip.requests)} requests",
         )
 
 
-def _add_nodes(table: Table, engine: EngineMetrics) -> None:
+def add_nodes(table: Table, engine: EngineMetrics) -> None:
     """Add the rows that only runs over real processes have."""
     late = engine.lateness_ms
     if late is None:
         return
     table.add_row(
-        "lateness",
+        "Lateness",
         f"p50 {exact_time(late.p50)}, p99 {exact_time(late.p99)}, max {exact_time(late.max)}, over "
         f"{engine.broker or ''}, {engine.time_scale:g} s for each emulated one",
     )
     if engine.broker_outages_s:
         windows = ", ".join(f"{begin:g}-{end:g} s" for begin, end in engine.broker_outages_s)
-        table.add_row("broker away", f"{windows}; {number(engine.frames_resent)} words said again")
+        table.add_row("Broker unreachable", f"{windows}; {number(engine.frames_resent)} frames resent")
     if engine.undelivered:
-        table.add_row("undelivered", f"{number(engine.undelivered)} messages that were due never came")
+        table.add_row("Undelivered", f"{number(engine.undelivered)} messages that were due never arrived")
     if engine.node_deaths:
-        table.add_row("nodes", f"{number(engine.node_deaths)} processes killed")
+        table.add_row("Nodes", f"{number(engine.node_deaths)} processes killed")
     if engine.frames_refused:
-        table.add_row("frames refused", _reasons(engine.frames_refused))
+        table.add_row("Frames refused", _reasons(engine.frames_refused))
     if engine.invalid:
         table.add_row(Text("INVALID", BAD), engine.invalid)
 
@@ -403,22 +428,12 @@ def _cpu(compute: ComputeMetrics) -> str:
     return f"{busy}; messages wait {exact_time(queueing.mean)}, at most {exact_time(queueing.max)}"
 
 
-def _checks(result: Result) -> RenderableType:
-    safety = result.safety
-    passed = [check.name for check in safety.checks if check.ok and check.applies]
-    lines = [Text.assemble(("checks passed", "green"), f": {', '.join(passed)}")] if passed else []
-    if idle := [check.name for check in safety.checks if not check.applies]:
-        lines.append(Text.assemble(("not applicable", "dim"), f": {', '.join(idle)}"))
-    lines += [Text.assemble(("FAILED", BAD), f" {violation_text(each)}") for each in safety.violations]
-    return Group(*lines)
-
-
 def cells(table: Table) -> list[list[str]]:
-    """What a table says, row by row, for those who draw it themselves."""
+    """Return the cells of a table as plain text, row by row."""
     columns = [[str(cell) for cell in column.cells] for column in table.columns]
     return [list(row) for row in zip(*columns, strict=True)]
 
 
 def head(table: Table) -> list[str]:
-    """The names of its columns."""
+    """Return the column headings of a table."""
     return [str(column.header) for column in table.columns]

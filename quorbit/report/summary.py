@@ -1,0 +1,112 @@
+"""The terminal summary of a run: its title, the answer, a short table and the checks. `--verbose` adds all tables."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final
+
+from rich.console import Group, RenderableType
+from rich.table import Table
+from rich.text import Text
+
+from quorbit.report.answer import answer, violation_text
+from quorbit.report.digits import counted, rate_in_words, time_text
+from quorbit.report.run_tables import (
+    BAD,
+    add_faults,
+    add_nodes,
+    describe_pending,
+    describe_throughput,
+    describe_traffic,
+    facts_table,
+    times_table,
+)
+from quorbit.time_units import length_text
+
+if TYPE_CHECKING:
+    from quorbit.measure.statistics import Summary
+    from quorbit.result.model import Result
+
+P99_SAMPLES: Final = 100
+"""With fewer samples than this, the summary shows the maximum instead of the 99th percentile."""
+
+
+def render_summary(result: Result, *, verbose: bool = False) -> RenderableType:
+    """Build the terminal summary of a run. Tables without rows are omitted."""
+    tables = (times_table(result), facts_table(result)) if verbose else (summary_table(result),)
+    spaced = [part for table in tables if table.row_count for part in (table, "")]
+    return Group(_title(result), answer(result).text, "", *spaced, *_check_lines(result, verbose))
+
+
+def summary_table(result: Result) -> Table:
+    """Build the short table: the main measurements, the effect of each fault, and the lateness of real nodes."""
+    table = Table(show_header=False, box=None)
+    if result.consensus.committed_blocks:
+        for name, text in _measurements(result):
+            table.add_row(name, text)
+    add_faults(table, result)
+    add_nodes(table, result.engine)
+    return table
+
+
+def _measurements(result: Result) -> Iterator[tuple[str, str]]:
+    consensus, spread_ms = result.consensus, result.propagation.t90_ms
+    if consensus.finality_ms is not None:
+        yield "Finality", _median_and_tail(consensus.finality_ms)
+    if spread_ms is not None and len(result.replicas) > 1:
+        yield "Propagation to 90 %", _median_and_tail(spread_ms)
+    if consensus.reversals is None:
+        yield "Stale blocks", f"{consensus.stale_blocks:,} of {consensus.stale_rate.of:,}"
+    elif consensus.fork_rate.value is not None:
+        yield "Fork rate", rate_in_words(consensus.fork_rate, "heights")
+    if consensus.transactions_per_s:
+        overloaded = ", overloaded" if result.workload.stable is False else ""
+        yield "Throughput", describe_throughput(result) + overloaded
+    if consensus.transaction_latency_ms is not None:
+        yield "Transaction latency", _median_and_tail(consensus.transaction_latency_ms) + describe_pending(result)
+    yield "Traffic", describe_traffic(result)
+
+
+def _median_and_tail(times_ms: Summary) -> str:
+    tail = f"p99 {time_text(times_ms.p99)}" if times_ms.count >= P99_SAMPLES else f"max {time_text(times_ms.max)}"
+    return f"median {time_text(times_ms.p50)}, {tail}"
+
+
+def _title(result: Result) -> Text:
+    protocol = result.scenario.consensus.protocol
+    return Text.assemble(
+        (result.scenario.title or protocol, "bold"),
+        f"  {protocol}, {length_text(result.engine.virtual_s)}, seed {result.seed}",
+        (status_marks(partial=result.partial, invalid=result.invalid), BAD),
+    )
+
+
+def status_marks(*, partial: bool, invalid: str | None) -> str:
+    """Return the marks that follow the title of a run that was interrupted, or too late to be valid."""
+    late = "  INVALID: too late to say anything about its network" if invalid else ""
+    return f"{late}{'  PARTIAL: stopped before its end' if partial else ''}"
+
+
+def count_checks(result: Result) -> str:
+    """Say how many of the checks that apply to a run have passed."""
+    applied = [check for check in result.safety.checks if check.applies]
+    passed = sum(check.ok for check in applied)
+    if not applied:
+        return "No check applies."
+    if passed == len(applied) > 1:
+        return f"All {passed} checks passed."
+    return f"{passed} of {counted(len(applied), 'check')} passed."
+
+
+def _check_lines(result: Result, verbose: bool) -> Iterator[Text]:
+    safety = result.safety
+    if not verbose:
+        style = "green" if all(check.ok for check in safety.checks) else ""
+        yield Text.assemble((count_checks(result), style), (" Add --verbose for all measurements.", "dim"))
+    else:
+        if passed := [check.name for check in safety.checks if check.ok and check.applies]:
+            yield Text.assemble(("checks passed", "green"), f": {', '.join(passed)}")
+        if idle := [check.name for check in safety.checks if not check.applies]:
+            yield Text.assemble(("not applicable", "dim"), f": {', '.join(idle)}")
+    for violation in safety.violations:
+        yield Text.assemble(("FAILED", BAD), f" {violation_text(violation)}")

@@ -1,0 +1,90 @@
+"""The settings of a scenario that decide its result, written as sentences for reports. Many of them are defaults."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Iterator
+from typing import Final, NamedTuple
+
+from quorbit.network.delivery.delay_models import MODELS
+from quorbit.scenario.models import Scenario, label_of
+
+_DISSEMINATIONS: Final = {
+    "unicast": "The sender sends a separate copy to each replica",
+    "multicast": "One copy crosses each link of a shortest-path tree",
+    "flood": "One copy crosses every link",
+    "gossip": "Replicas forward messages to their peers",
+    "shreds": "Messages are split into erasure-coded pieces, which replicas forward",
+}
+
+
+class Assumption(NamedTuple):
+    topic: str
+    text: str
+    key: str
+    """The scenario key or table that changes the assumption."""
+
+
+def list_assumptions(scenario: Scenario) -> list[Assumption]:
+    """Return the assumptions about links, antennas, queues, transport, broadcasts and processors that apply."""
+    network, compute = scenario.network, scenario.compute
+    found = list(_without_geometry(scenario) if network.laboratory else _with_geometry(scenario))
+    times = f"{compute.sign_us:g} µs to sign and {compute.verify_us:g} µs to verify a signature"
+    execution = f"{compute.execute_us:g} µs per transaction" if compute.execute_us else "no time"
+    return [
+        *found,
+        Assumption("Broadcasts", f"{_DISSEMINATIONS[network.dissemination]}.", "network.dissemination"),
+        Assumption("Processors", f"Each replica takes {times}. Execution takes {execution}.", "compute"),
+    ]
+
+
+def _without_geometry(scenario: Scenario) -> Iterator[Assumption]:
+    model = MODELS[scenario.network.model]
+    yield Assumption("Delays", f"No orbits are used: {model.does}.", "network.model")
+
+
+def _with_geometry(scenario: Scenario) -> Iterator[Assumption]:
+    network, stations = scenario.network, scenario.ground_station
+    rates = []
+    if linked := [shell for shell in scenario.shell if shell.isl != "none"]:
+        isl_gbps = (shell.isl_rate_gbps or network.isl_rate_gbps for shell in linked)
+        rates.append(f"between satellites {_format_range('network.isl_rate_gbps', isl_gbps)}")
+    if scenario.shell and stations:
+        for direction in ("up", "down"):
+            default = getattr(network.gsl_rate_mbps, direction)
+            mbps = (getattr(station.gsl_rate_mbps, direction, None) or default for station in stations)
+            rates.append(f"{direction}links {_format_range(f'network.gsl_rate_mbps.{direction}', mbps)}")
+    if stations and (network.hybrid or not scenario.shell):
+        rates.append(f"fibre {_format_range('network.terrestrial_rate_gbps', [network.terrestrial_rate_gbps])}")
+    if rates:
+        text = "; ".join(rates)
+        yield Assumption("Link rates", f"{text[0].upper()}{text[1:]}.", "network")
+    if scenario.shell and stations:
+        yield Assumption("Antennas", _describe_antennas(scenario), "network.gsl_policy")
+    yield Assumption("Queues", _describe_queues(scenario), "network.model")
+
+
+def _describe_antennas(scenario: Scenario) -> str:
+    network = scenario.network
+    if network.gsl_policy == "all":
+        return "Each ground station links to all satellites in view at once, as if it had unlimited antennas."
+    return f"Each ground station links to at most {network.gsl_best} of the satellites in view at once."
+
+
+def _describe_queues(scenario: Scenario) -> str:
+    network = scenario.network
+    if network.store_and_forward:
+        return "A message without a route is stored until the next contact."
+    if network.model == "links":
+        return "Messages queue at every link on their route."
+    if network.isl_busy:
+        return f"Messages wait only for other traffic, which occupies links {100 * network.isl_busy:g} % of the time."
+    return "Messages do not queue at links, so several messages can each use a link's full rate."
+
+
+def _format_range(key: str, values: Iterable[float]) -> str:
+    """Format the smallest and the largest of some values with the unit of a scenario key."""
+    label, ordered = label_of(key), sorted(values)
+    if ordered[0] == ordered[-1] or math.isinf(ordered[0]):
+        return label.value(ordered[0])
+    return f"{label.number(ordered[0])} to {label.value(ordered[-1])}"

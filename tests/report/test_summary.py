@@ -1,0 +1,102 @@
+"""The short terminal summary of a run, and the assumptions and terms on its page."""
+
+from __future__ import annotations
+
+import re
+from io import StringIO
+
+import pytest
+from rich.console import Console
+
+from quorbit import load_scenario
+from quorbit.commands.terminal import warn
+from quorbit.network.spreading import DISSEMINATIONS
+from quorbit.report.answer import has_stalled
+from quorbit.report.page.glossary import Glossary
+from quorbit.report.run_tables import cells, times_table
+from quorbit.report.summary import render_summary, summary_table
+from quorbit.scenario.assumptions import list_assumptions
+from tests.laboratory import constant, run_matrix
+
+
+def printed(result, **options):
+    text = StringIO()
+    Console(file=text, width=120).print(render_summary(result, **options))
+    return text.getvalue()
+
+
+def assumptions(example, *settings):
+    return {each.topic: each.text for each in list_assumptions(load_scenario(example, settings))}
+
+
+def test_the_summary_has_six_measurements_and_counts_the_checks():
+    result = run_matrix("pbft", constant(4, 10), 0.5, workload={"transactions_per_s": 1000})
+    rows = dict(cells(summary_table(result)))
+    assert list(rows) == [
+        "Finality",
+        "Propagation to 90 %",
+        "Stale blocks",
+        "Throughput",
+        "Transaction latency",
+        "Traffic",
+    ]
+    assert rows["Finality"] == "median 30 ms, max 30 ms"
+    assert rows["Stale blocks"] == "0 of 16"
+    assert f"All {sum(check.applies for check in result.safety.checks)} checks passed." in printed(result)
+    assert "Digest" not in printed(result)
+    assert result.digest[:16] in printed(result, verbose=True)
+    assert not has_stalled(result)
+
+
+def test_a_run_without_blocks_prints_no_empty_table():
+    result = run_matrix("pbft", constant(4, 10), 0.005)
+    assert summary_table(result).row_count == 0
+    assert "p50" not in printed(result, verbose=True)
+    assert "FAILED progress" in printed(result)
+    assert has_stalled(result)
+
+
+@pytest.mark.parametrize("delay_ms", [0.02, 0.7, 45])
+def test_all_latencies_have_the_same_number_of_decimals(delay_ms):
+    result = run_matrix("pbft", constant(4, delay_ms), delay_ms / 50)
+    rows = {label: numbers for label, *numbers in cells(times_table(result))}
+    assert len({len(number.partition(".")[2]) for numbers in rows.values() for number in numbers}) == 1
+    assert float(rows["Propagation to all"][1]) == pytest.approx(delay_ms)
+
+
+def test_warnings_are_wrapped_only_on_a_terminal(capsys, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "40")
+    warn(["word " * 20])
+    assert capsys.readouterr().err.count("\n") == 1
+    monkeypatch.setattr("sys.stderr.isatty", lambda: True)
+    warn(["word " * 20])
+    assert max(map(len, capsys.readouterr().err.splitlines())) <= 40
+
+
+def test_the_assumptions_follow_the_scenario():
+    assert assumptions("smoke")["Link rates"] == "Between satellites 100 Gbit/s."
+    assert assumptions("smoke", "network.isl_rate_gbps=inf")["Link rates"] == "Between satellites unlimited."
+    assert "do not queue" in assumptions("smoke")["Queues"]
+    assert "queue at every link" in assumptions("smoke", "network.model=links")["Queues"]
+    assert "Antennas" not in assumptions("smoke")
+    assert "; uplinks 20 Mbit/s;" in assumptions("clients_hotstuff", "network.gsl_rate_mbps.up=20")["Link rates"]
+    best = assumptions("clients_hotstuff", "network.gsl_policy=best", "network.gsl_best=2")
+    assert "at most 2 of" in best["Antennas"]
+    assert assumptions("fibre_pbft")["Link rates"] == "Fibre 10 Gbit/s."
+    assert "No orbits" in assumptions("internet_gossip")["Delays"]
+
+
+def test_every_dissemination_is_described():
+    texts = {
+        assumptions("smoke", "network.model=links", f"network.dissemination={name}")["Broadcasts"]
+        for name in DISSEMINATIONS
+    }
+    assert len(texts) == len(DISSEMINATIONS)
+
+
+def test_terms_are_linked_once_and_other_text_stays_text():
+    glossary = Glossary()
+    html = glossary.link("<b>Replicas</b> & a replica reach a quorum finally")
+    assert re.findall(r'href="#([\w-]+)"', html) == ["term-replica", "term-quorum"]
+    assert "<b>" not in html
+    assert [term.name for term in glossary.used_terms()] == ["Quorum", "Replica"]
