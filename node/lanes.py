@@ -1,10 +1,10 @@
 """Mempools of runs with clients: each replica has a lane, which holds the transactions that entered at it, in order.
 
-Clients whom a censor singles out have lanes of their own there, since a chain takes each lane in order (`Span`).
+Clients that a censor targets have separate lanes at each replica, because a chain takes each lane in order (`Span`).
 
 A payload says how far along each lane its chain has come (`Payload.lanes`), so a child continues where its parent
-ended, and transactions in stale blocks return by themselves. A replica proposes from its own lane and from what others
-have shared with it, oldest first. A mempool is durable: a replica that restarts still has it.
+ended, and transactions in stale blocks become pending again automatically. A replica proposes from its own lane and
+from what others have shared with it, oldest first. A mempool is durable: a replica that restarts still has it.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.node.trace import Observer
 
 Ready = Mapping[int, tuple[int, int]]
-"""By lane: the number of the first transaction that may be proposed, and of the first that may not."""
+"""For each lane, the range (first, end) of the transactions that may be proposed; `end` is excluded."""
 
 
 class Lane:
@@ -56,16 +56,18 @@ class Lane:
         return bisect_right(self._end_bytes, self._end_bytes[first] + max_bytes) - 1
 
     def entered_by(self, now_ns: int) -> int:
-        """The number of transactions that entered by `now_ns`; a host's own clock runs ahead, so there may be more."""
+        """Return the number of transactions that entered by `now_ns`. Later ones may exist, because a host's clock runs
+        ahead."""
         return bisect_right(self.entered_ns, now_ns)
 
     def bytes_of(self, first: int, end: int) -> int:
-        """The size of transactions `first` to `end - 1` together."""
+        """Return the total size of transactions `first` to `end - 1`."""
         return self._end_bytes[end] - self._end_bytes[first]
 
 
 class KnownRanges:
-    """The transactions of another's lane that a replica has, as ranges; more than one only if batches were lost."""
+    """The transactions of a peer's lane that a replica has received, as ranges. There are several only after a lost
+    batch."""
 
     __slots__ = ("_ranges", "requested_ns")
 
@@ -86,17 +88,18 @@ class KnownRanges:
         self._ranges = sorted([*apart, [min([first, *starts]), max([end, *ends])]])
 
     def end_from(self, first: int) -> int:
-        """The end of what is known without a gap from transaction `first` on; `first` if that is not known."""
+        """Return the end of the contiguous known range that contains transaction `first`; `first` itself if it is not
+        known."""
         return max((end for start, end in self._ranges if start <= first <= end), default=first)
 
     def gap(self) -> tuple[int, int] | None:
-        """The first range that is missing although later transactions are known; None if there is none."""
+        """Return the first missing range (first, end) below a known transaction; None if there is no gap."""
         return (self._ranges[0][1], self._ranges[1][0]) if len(self._ranges) > 1 else None
 
 
 @dataclass(slots=True)
 class ClientRecord:
-    """What happened to the transactions of one client on their way to a replica."""
+    """The submission times of one client's transactions, and how many reached a replica or were lost."""
 
     submitted_ns: array[int] = field(default_factory=lambda: array("q"))
     arrived: int = 0
@@ -106,20 +109,22 @@ class ClientRecord:
 
 
 class Lanes(Observer):
-    """A `Pool` made of all replicas' mempools, and of what each replica knows of the others' lanes."""
+    """The `Pool` of a run with clients: every replica's mempool, and the parts of its peers' lanes that each has
+    received."""
 
     def __init__(self, n: int, max_bytes: int | None, *, side_by_side: bool = False) -> None:
-        """`max_bytes` limits the uncommitted transactions in a replica's own lane; None means no limit.
+        """Create the mempools of `n` replicas. `max_bytes` limits each one's own uncommitted transactions; None is no
+        limit.
 
-        Where all replicas propose `side_by_side`, their blocks continue their own, and each takes its own lane alone.
+        Set `side_by_side` if all replicas propose in parallel, each extending its own chain from its own lane only.
         """
         self._side_by_side = side_by_side
         self.lanes = {replica: Lane() for replica in range(n)}
         self._lanes_at: list[list[int]] = [[replica] for replica in range(n)]
-        """By replica: the lanes of what entered there."""
+        """For each replica, the numbers of the lanes of the transactions that entered there."""
         self.drops = Counter[str]()
         self.clients = defaultdict[int, ClientRecord](ClientRecord)
-        """By the number of the client, which follows those of the replicas; filled by `Intake`."""
+        """The record of each client, by its number; clients are numbered after the replicas. `Intake` fills it in."""
         self._max_bytes = max_bytes
         self._known: list[dict[int, KnownRanges]] = [{} for _ in range(n)]
         self._final: list[AnyPayload] = [GENESIS.payload] * n
@@ -138,8 +143,10 @@ class Lanes(Observer):
         self._lost_ns.append(now_ns)
 
     def enter(self, replica: int, submitted_ns: int, now_ns: int, size_bytes: int, singled_out: int = 0) -> bool:
-        """Add a transaction to a replica's lane, or to that of its client if this one is `singled_out`; returns False
-        if there is no room for it."""
+        """Add a transaction to the mempool of `replica`. Returns False, and counts a drop, if the mempool is full.
+
+        `singled_out` is the number of a censored client, which has its own lane, or 0 for the replica's common lane.
+        """
         if self._max_bytes is not None:
             waiting = sum(self._waiting_bytes(replica, each) for each in self._lanes_at[replica])
             if waiting + size_bytes > self._max_bytes:
@@ -153,29 +160,33 @@ class Lanes(Observer):
         return True
 
     def _waiting_bytes(self, replica: int, number: int) -> int:
-        """The size of the transactions in a lane that are not final for a replica."""
+        """Return the size of the transactions in lane `number` that `replica` has not committed yet."""
         lane = self.lanes[number]
         return lane.bytes_of(min(end_of(self._final[replica], number), len(lane)), len(lane))
 
     def unshared(self, replica: int, shared: Counter[int], now_ns: int) -> Iterator[tuple[int, int, int]]:
-        """The lane, begin and end of what entered at a replica by `now_ns` beyond what it has `shared` of each lane."""
+        """Yield (lane, first, end) for the transactions that entered at `replica` by `now_ns` and are not shared yet.
+
+        `shared` gives the number of transactions already shared from each lane.
+        """
         for number in self._lanes_at[replica]:
             end = self.lanes[number].entered_by(now_ns)
             if shared[number] < end:
                 yield number, shared[number], end
 
     def next_ns(self, replica: int, shared: Counter[int]) -> int | None:
-        """When the first of what a replica has not shared entered; None if it has shared everything."""
+        """Return the entry time of the oldest transaction that `replica` has not shared yet; None if there is none."""
         rest = [each for each in self._lanes_at[replica] if shared[each] < len(self.lanes[each])]
         return min((self.lanes[each].entered_ns[shared[each]] for each in rest), default=None)
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
-        """Make room: what is final for a replica leaves its mempool."""
+        """Remove the transactions of the committed `block` from the mempool of `replica`."""
         if block.payload.lanes and (not self._side_by_side or block.proposer == replica):
             self._final[replica] = block.payload
 
     def known(self, replica: int, lane: int) -> KnownRanges:
-        """Transactions of another's lane that a replica has: those shared with it, and those in its final blocks."""
+        """Return the ranges of a peer's `lane` that `replica` has, from shared batches and from its committed
+        blocks."""
         known = self._known[replica].get(lane)
         if known is None:
             known = self._known[replica][lane] = KnownRanges()
@@ -185,11 +196,12 @@ class Lanes(Observer):
     # Payloads go out
 
     def payloads(self, me: ReplicaId) -> Payloads:
-        """See `Pool.payloads`."""
+        """Return the function that builds the payloads of replica `me`."""
         return partial(self._payload, me)
 
     def _payload(self, me: ReplicaId, now_ns: int, max_bytes: int, parent: Block) -> LanePayload:
-        """The payload of `me` for a child of `parent`: the oldest transactions that fit, by entry, then by lane."""
+        """Build the payload of `me` for a child of `parent`: the oldest transactions that fit, by entry time, then by
+        lane."""
         begins = {lane: first + count for lane, first, count in parent.payload.lanes}
         ready = {lane: (begins.get(lane, 0), len(self.lanes[lane])) for lane in self._lanes_at[me]}
         for lane, known in self._known[me].items():
@@ -205,7 +217,8 @@ class Lanes(Observer):
         return LanePayload(parent.payload.end, count, self._size(spans), tuple(spans))
 
     def _oldest(self, ready: Ready, max_bytes: int) -> dict[int, int]:
-        """The end in each lane of the oldest transactions that fit into `max_bytes` together."""
+        """Select the oldest `ready` transactions that fit into `max_bytes`. Returns the end of the selection in each
+        lane."""
         ends = {lane: end for lane, (_, end) in ready.items()}
         if self._bytes(ready, ends) <= max_bytes:
             return ends
@@ -219,7 +232,7 @@ class Lanes(Observer):
                 upper_ns = middle_ns
         ends = self._by(ready, lower_ns)
         room = max_bytes - self._bytes(ready, ends)
-        # Not all that entered at the next instant fit: one by one, lane by lane, until the first that does not.
+        # Not all transactions of the next instant fit: add them lane by lane until one does not.
         for lane, number in self._entered_at(ready, upper_ns):
             room -= self.lanes[lane].bytes_of(number, number + 1)
             if room < 0:
@@ -247,7 +260,8 @@ class Lanes(Observer):
     # For checks and metrics
 
     def valid(self, payload: AnyPayload, parent: Block, now_ns: int) -> bool:
-        """See `Pool.valid`: every lane continues where the parent's ended, with what had entered at its replica."""
+        """Return True if each lane of `payload` continues the parent's, with transactions that had entered by
+        `now_ns`."""
         before = {lane: first + count for lane, first, count in parent.payload.lanes}
         named = [lane for lane, _, _ in payload.lanes]
         if named != sorted(set(named)) or not before.keys() <= set(named) <= self.lanes.keys():
@@ -264,26 +278,26 @@ class Lanes(Observer):
         )
 
     def arrived(self, now_ns: int) -> int:
-        """See `Pool.arrived`."""
+        """Return the number of transactions that clients have submitted by `now_ns`."""
         return bisect_right(self._submitted_ns, now_ns)
 
     def lost(self, now_ns: int) -> int:
-        """See `Pool.lost`."""
+        """Return the number of transactions lost on their way to a replica by `now_ns`."""
         return bisect_right(self._lost_ns, now_ns)
 
     def taken_in(self, client: int) -> int:
-        """See `Pool.taken_in`."""
+        """Return the number of transactions that entered mempools from `client`, who must be the target of a censor."""
         return sum(len(lane) for number, lane in self.lanes.items() if number // len(self._lanes_at) == client)
 
     def arrivals_ns(self, payload: AnyPayload) -> array[int]:
-        """See `Pool.arrivals_ns`; lane by lane."""
+        """Return the submission time of each transaction in `payload`, lane by lane."""
         times_ns = array("q")
         for lane, first, count in payload.lanes:
             times_ns += self.lanes[lane].submitted_ns[first : first + count]
         return times_ns
 
     def entries_ns(self, payload: AnyPayload) -> array[int]:
-        """See `Pool.entries_ns`."""
+        """Return the time at which each transaction in `payload` entered a mempool, lane by lane."""
         times_ns = array("q")
         for lane, first, count in payload.lanes:
             times_ns += self.lanes[lane].entered_ns[first : first + count]
@@ -294,7 +308,7 @@ class Lanes(Observer):
 
 
 def end_of(payload: AnyPayload, lane: int) -> int:
-    """The number of a lane's transactions in a chain that ends with this payload."""
+    """Return the number of transactions of `lane` in the chain that ends with `payload`."""
     place = bisect_left(payload.lanes, (lane,))
     if place == len(payload.lanes) or payload.lanes[place][0] != lane:
         return 0

@@ -34,7 +34,8 @@ def decoder(messages: Sequence[type[Message]]) -> msgspec.msgpack.Decoder[Messag
 
 
 def signed_bytes(statement: Message, domain: bytes) -> bytes:
-    """Encode what a signature covers: the statement, and the domain, so that it holds in one run only."""
+    """Return the bytes that a signature covers: `domain`, which ties the signature to one run, and the encoded
+    statement."""
     return domain + _encode(statement)
 
 
@@ -61,7 +62,7 @@ def parts_of(value: object) -> list[object]:
 
 
 def can_aggregate(messages: Sequence[type[Message]]) -> bool:
-    """Return whether `aggregates_in` can find anything in messages of these types."""
+    """Return True if messages of these types can contain a certificate whose signatures could be aggregated."""
     pending, seen = list(msgspec.inspect.multi_type_info(messages)), set()
     for kind in pending:
         if id(kind) in seen:
@@ -76,12 +77,12 @@ def can_aggregate(messages: Sequence[type[Message]]) -> bool:
 
 
 class Envelope:
-    """A signed message in transit, made once however many receive it. `to` is None for a broadcast.
+    """A signed message in transit, shared by all its receivers. `to` is None for a broadcast.
 
-    `size_bytes` is the length of the encoding and of the transactions beside it. If a number of replicas is given as
-    `aggregated`, it has the length of an encoding in which each certificate combines their signatures into one.
-    `signatures` are the sender's own and all that the message carries. `second_copy` is that of `Send`. `valid` is the
-    result of verifying them, None before that: all receivers in one process share it.
+    `size_bytes` is the length of the encoding and of the transactions beside it. If `aggregated` is the committee's
+    size instead of 0, each certificate counts as one aggregate signature and a bitmap. `signatures` are the sender's
+    own and all that the message carries. `second_copy` is that of `Send`. `valid` is the result of verifying them, None
+    before that: all receivers in one process share it.
     """
 
     __slots__ = ("_aggregates", "message", "second_copy", "sender", "signatures", "size_bytes", "to", "valid")
@@ -113,7 +114,7 @@ class Envelope:
         return self._aggregates
 
     def addressed(self, to: ReplicaId) -> Envelope:
-        """The same message in an envelope to one replica."""
+        """Return a copy of this envelope that is addressed to the replica `to`."""
         copy = object.__new__(Envelope)
         copy.sender, copy.to, copy.second_copy = self.sender, to, self.second_copy
         copy.message, copy.size_bytes, copy.signatures = self.message, self.size_bytes, self.signatures
@@ -122,9 +123,9 @@ class Envelope:
 
 
 def _longer_if_aggregated(aggregates: Sequence[Aggregate], signatures: Set[bytes], n: int) -> int:
-    """Bytes that a message gains if each certificate has one signature and a bit for each replica; mostly below 0.
+    """Return the change in a message's size, usually negative, if each certificate is one BLS signature and `n` bits.
 
-    Signatures outside certificates grow, because they have to be of the kind that can be combined.
+    Signatures outside certificates grow, because they must be BLS signatures too.
     """
     more_bytes, alone = 0, set(signatures)
     for signers, combined in aggregates:

@@ -1,1 +1,1 @@
-"""The starter: what `quorbit init` copies. Ordinary modules, linted and type-checked like everything else."""
+"""The starter project that `quorbit init` copies. Its modules are linted and type-checked like all others."""

@@ -1,11 +1,11 @@
-"""MyProtocol: views of 4Δ with a leader each, and two rounds of votes, from all to all, for the leader's block.
+"""MyProtocol: each view lasts 4Δ and has a leader, whose block needs two rounds of all-to-all votes.
 
-When a view is over, everybody sends the next leader the certificate it is locked on. Δ later that leader extends the
-block of the newest certificate it knows. Who sees this, and is locked on nothing newer, votes to certify the block. A
-quorum of votes is a certificate: who has it within the view locks on it and votes to finalize. A quorum of those is
-final. Safe if n > 3f: two quorums share an honest replica, and that certifies once a view; so a view certifies one
-block, and once a quorum is locked on it, nothing that does not extend it. Live after GST: an honest leader knows all
-honest locks before it proposes, and what is left of its view is enough for the proposal and two rounds.
+When a view ends, each replica sends the next leader the certificate it is locked on. Δ later, that leader extends the
+block of the newest certificate it knows. A replica votes to certify the block unless it holds a newer lock. A quorum of
+votes is a certificate: a replica that gets it within the view locks on it and votes to finalize. A quorum of those
+votes commits. Safe if n > 3f: two quorums share an honest replica, which certifies once per view. So a view certifies
+one block, and once a quorum is locked on it, only its descendants can follow. Live after GST: an honest leader knows
+all honest locks before it proposes, and the rest of its view suffices for the proposal and two rounds.
 """
 
 from quorbit.protocol import (
