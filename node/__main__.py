@@ -14,7 +14,7 @@ from typing import NoReturn, TypeVar
 
 from quorbit.network.mqtt.broker_address import CA_FILE, PASSWORD, USER, BrokerAddress
 from quorbit.network.mqtt.connection import BrokerError
-from quorbit.node.contract import ProtocolError, printable
+from quorbit.node.contract import ProtocolError, format_protocol_error
 from quorbit.node.process.lifecycle import Node, NodeAssignment, NodeError
 from quorbit.node.signing import SigningKey
 from quorbit.node.watchdog import patience_s
@@ -43,7 +43,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         print(f"quorbit node: {_first(errors)}", file=sys.stderr)
     except* ProtocolError as errors:
         code = MISTAKE
-        print(printable(_first(errors), os.environ), file=sys.stderr)
+        print(format_protocol_error(_first(errors), os.environ), file=sys.stderr)
     return code
 
 

@@ -19,20 +19,20 @@ from typing import NoReturn
 from quorbit.consensus.effects import Effect
 from quorbit.consensus.replica import Replica
 from quorbit.consensus.types import ReplicaId
-from quorbit.node.effect_validation import Grammar, shown
+from quorbit.node.effect_validation import EffectValidator, short_repr
 
 TRACEBACK = "QUORBIT_TRACEBACK"
 """Name of the environment variable that enables printing the full traceback of a protocol's exception."""
-RAISED = (Exception, SystemExit, GeneratorExit)
+PROTOCOL_EXCEPTIONS = (Exception, SystemExit, GeneratorExit)
 """The exceptions that are blamed on a protocol if its code raises them. `KeyboardInterrupt` is not among them."""
 
 
 end_process = os._exit
-"""The original `os._exit`, which ends the process at once even inside `exits_heard`."""
+"""The original `os._exit`, which ends the process at once even inside `intercept_exits`."""
 
 
 @contextmanager
-def exits_heard() -> Iterator[None]:
+def intercept_exits() -> Iterator[None]:
     """Within this context, make `os._exit` raise `SystemExit`, as `sys.exit` does.
 
     Otherwise a protocol could end the run silently, even with exit code 0. Forked child processes keep the real
@@ -56,7 +56,7 @@ class ProtocolError(Exception):
     """A protocol's code failed or broke the host's rules. `__cause__` is the exception that it raised, if any."""
 
 
-def printable(error: ProtocolError, environment: Mapping[str, str]) -> str:
+def format_protocol_error(error: ProtocolError, environment: Mapping[str, str]) -> str:
     """Format `error` for the terminal, preceded by the full traceback if `QUORBIT_TRACEBACK` is set in
     `environment`."""
     cause = error.__cause__
@@ -80,13 +80,13 @@ class Contract:
         self.checked: set[type] = set()
         """The types of messages and persisted values of which one instance has been validated."""
         self._name = name
-        self._grammar = Grammar(protocol.messages, n)
+        self._grammar = EffectValidator(protocol.messages, n)
         self._file = getattr(sys.modules.get(protocol.__module__), "__file__", None)
 
     def fault_in(self, effect: Effect) -> str | None:
         """Return a phrase such as "emitted X, which …" that describes why `effect` is invalid; None if it is valid."""
         fault = self._grammar.fault_in(effect)
-        return None if fault is None else f"emitted {shown(effect)}, {fault}"
+        return None if fault is None else f"emitted {short_repr(effect)}, {fault}"
 
     def check(self, effect: Effect) -> None:
         """Validate `effect`. Raises `BreachError` if it is invalid."""

@@ -29,7 +29,7 @@ from quorbit.consensus.messages import Block
 from quorbit.network.arrays import AFTER_ANY_RUN_NS, IntArray
 from quorbit.node.wire import Envelope
 
-SIGNATURES_REMEMBERED = 1 << 12
+SIGNATURE_CACHE_SIZE = 1 << 12
 """Size of the cache of verified signatures: it holds at least this many of the newest, and at most twice as many."""
 _PS_PER_NS = 1000
 
@@ -212,12 +212,12 @@ class Processor:
     @property
     def room(self) -> int:
         """The number of further verified signatures at which the cache evicts its older half."""
-        return SIGNATURES_REMEMBERED + 1 - self._new
+        return SIGNATURE_CACHE_SIZE + 1 - self._new
 
     def _remember(self, verified: int) -> None:
         """Count `verified` new signatures in the cache, and evict its older half if the newer half is full."""
         self._new += verified
-        if self._new > SIGNATURES_REMEMBERED:
+        if self._new > SIGNATURE_CACHE_SIZE:
             self._seen, self._seen_before, self._new = set(), self._seen, 0
 
     def seal(self, envelope: Envelope, now_ns: int) -> int:
@@ -245,7 +245,7 @@ class Processor:
         self.busy_until_ns = now_ns + hash_ns
         return self.busy_until_ns
 
-    def owe(self, block: Block) -> None:
+    def queue_execution(self, block: Block) -> None:
         """Queue a committed block for execution: its cost is charged at the next call of `execute`."""
         self.owed_ns += self._cpu.execute_ns * block.payload.count
 

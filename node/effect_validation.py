@@ -32,7 +32,7 @@ from quorbit.node.wire import decoder, encode
 _SHOWN = 120
 
 
-class Grammar:
+class EffectValidator:
     """A validator for the effects of a protocol with the given message types, in a committee of `n`."""
 
     def __init__(self, messages: Sequence[type[Message]], n: int) -> None:
@@ -74,9 +74,9 @@ class Grammar:
         try:
             arrived = self._decode(encode(message))
         except Exception as error:  # msgspec's, or whatever a __post_init__ raises
-            return f"which cannot travel: {_in_words(error, type(message))}"
+            return f"which cannot travel: {_describe_error(error, type(message))}"
         if arrived != message:
-            return f"which arrives as {shown(arrived)}"
+            return f"which arrives as {short_repr(arrived)}"
         return _fault_in_answers(message)
 
     def _fault_in_promise(self, effect: Persist) -> str | None:
@@ -88,7 +88,7 @@ class Grammar:
         return _fault_in_copy(value)
 
 
-def shown(value: object) -> str:
+def short_repr(value: object) -> str:
     """Return the `repr` of `value` on one line, truncated if it is long. A `repr` that raises is tolerated."""
     try:
         text = " ".join(repr(value).split())
@@ -115,7 +115,7 @@ def _fault_in_answers(message: Message) -> str | None:
         except Exception as error:
             return f"whose {name} raises {type(error).__name__}: {error}"
         if not isinstance(answer, kind):
-            return f"whose {name} gives {shown(answer)}"
+            return f"whose {name} gives {short_repr(answer)}"
     return None
 
 
@@ -123,7 +123,7 @@ def _fault_in_fields(effect: SetTimer | CancelTimer | Entered | Rejected) -> str
     try:
         msgspec.convert(msgspec.structs.asdict(effect), type(effect))
     except msgspec.ValidationError as error:
-        return f"which is wrong: {_in_words(error, type(effect))}"
+        return f"which is wrong: {_describe_error(error, type(effect))}"
     return None
 
 
@@ -147,11 +147,11 @@ def _fault_in_copy(value: msgspec.Struct) -> str | None:
     try:
         copy = msgspec.msgpack.decode(msgspec.msgpack.encode(value), type=type(value))
     except Exception as error:  # msgspec's, or whatever a __post_init__ raises
-        return f"which cannot be written down and read again: {_in_words(error, type(value))}"
-    return None if copy == value else f"which is read again as {shown(copy)}"
+        return f"which cannot be written down and read again: {_describe_error(error, type(value))}"
+    return None if copy == value else f"which is read again as {short_repr(copy)}"
 
 
-def _in_words(error: Exception, kind: type[msgspec.Struct]) -> str:
+def _describe_error(error: Exception, kind: type[msgspec.Struct]) -> str:
     """Reword a msgspec validation error so that it names the field of the struct type `kind`.
 
     msgspec itself gives only a position: "Expected `int`, got `float` - at `$[3]`".

@@ -46,9 +46,9 @@ from quorbit.consensus.replica import NOTHING, StateMachine
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.bus import Bus
 from quorbit.network.clock import Clock, TimeStandsStillError
-from quorbit.node.contract import RAISED, BreachError, Contract, ProtocolError, error_text
+from quorbit.node.contract import PROTOCOL_EXCEPTIONS, BreachError, Contract, ProtocolError, error_text
 from quorbit.node.cpu import Cpu, Processor
-from quorbit.node.effect_validation import shown
+from quorbit.node.effect_validation import short_repr
 from quorbit.node.keys import Notary
 from quorbit.node.store import Store
 from quorbit.node.trace import Trace
@@ -201,7 +201,7 @@ class Host:
         self.handling = envelope
         try:
             effects = replica.receive(envelope.sender, envelope.message, now_ns)
-        except RAISED as error:
+        except PROTOCOL_EXCEPTIONS as error:
             raise self._wrap_exception(envelope, error) from error
         self.handling = None
         if effects is not NOTHING:
@@ -260,7 +260,7 @@ class Host:
     def _apply_effects(self, effects: Sequence[Effect]) -> None:
         """Carry out effects in order, and charge the CPU for the work that they cause."""
         if type(effects) not in (list, tuple):
-            raise self.blame(self._event, f"returned {shown(effects)}, which is no list or tuple of effects")
+            raise self.blame(self._event, f"returned {short_repr(effects)}, which is no list or tuple of effects")
         do = self._effect_handlers
         try:
             for effect in effects:
@@ -286,7 +286,7 @@ class Host:
         self.handling = event
         try:
             answer = handler(*details, **more)
-        except RAISED as error:
+        except PROTOCOL_EXCEPTIONS as error:
             raise self._wrap_exception(event, error) from error
         self.handling = None
         return answer
@@ -439,7 +439,7 @@ class Host:
 
     def _record_committed(self, fact: Committed) -> None:
         self._trace.committed(self._now_ns, self.me, fact.block)
-        self.processor.owe(fact.block)
+        self.processor.queue_execution(fact.block)
 
     def _record_settled(self, fact: Settled) -> None:
         self._trace.settled(self._now_ns, self.me, fact.members, fact.group, fact.block)

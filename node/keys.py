@@ -12,7 +12,7 @@ from quorbit.network.cache import Cache
 from quorbit.node.signing import SigningKey, is_signed
 from quorbit.node.wire import Envelope, signed_bytes
 
-_REMEMBERED = 1 << 17
+_CACHE_SIZE = 1 << 17
 
 
 class SignatureScheme(Protocol):
@@ -71,7 +71,7 @@ class Notary:
     def __init__(self, scheme: SignatureScheme, domain: bytes) -> None:
         self._scheme = scheme
         self._domain = domain
-        self._valid: Cache[tuple[ReplicaId, bytes], bytes] = Cache(limit=_REMEMBERED)
+        self._valid: Cache[tuple[ReplicaId, bytes], bytes] = Cache(limit=_CACHE_SIZE)
         self.verifications = 0
         """Number of distinct signatures verified."""
 

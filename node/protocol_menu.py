@@ -15,7 +15,7 @@ import msgspec
 
 from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import ProtocolFacts, Replica
-from quorbit.node.contract import RAISED, exits_heard
+from quorbit.node.contract import PROTOCOL_EXCEPTIONS, intercept_exits
 from quorbit.node.protocol_source import (
     Source,
     find_other_version,
@@ -123,12 +123,12 @@ def _load(name: str, path: str, folder: Path | None) -> type[Replica]:
         menu = ", ".join(protocol_names())
         raise LookupError(f"there is no protocol {name!r}: use {menu}, or package.module:Class")
     try:
-        with exits_heard():
+        with intercept_exits():
             found = getattr(import_protocol(module_name, folder), class_name)
-    except RAISED as error:  # a module from outside may raise anything while it is imported
+    except PROTOCOL_EXCEPTIONS as error:  # a module from outside may raise anything while it is imported
         nowhere = isinstance(error, ModuleNotFoundError) and f"{module_name}.".startswith(f"{error.name}.")
-        hint = _searched(module_name, class_name) if nowhere else ""
-        raise LookupError(f"protocol {name!r} cannot be loaded: {_in_words(error)}{hint}") from error
+        hint = _describe_search(module_name, class_name) if nowhere else ""
+        raise LookupError(f"protocol {name!r} cannot be loaded: {_describe_error(error)}{hint}") from error
     if not (isinstance(found, type) and issubclass(found, Replica)):
         raise LookupError(f"protocol {name!r} is not a subclass of quorbit.protocol.Replica")
     missing = [*sorted(found.__abstractmethods__), *(each for each in _DECLARED if not hasattr(found, each))]
@@ -140,7 +140,7 @@ def _load(name: str, path: str, folder: Path | None) -> type[Replica]:
     return found
 
 
-def _searched(module: str, class_name: str) -> str:
+def _describe_search(module: str, class_name: str) -> str:
     """Build the end of a "module not found" error: the folders searched, and a hint if the module is in a subfolder."""
     python = tuple(get_paths().values())
     folders = dict.fromkeys(os.path.abspath(each) for each in (*sys.path, ".") if os.path.isdir(each or "."))
@@ -232,7 +232,7 @@ def _fault_in_messages(messages: object) -> str | None:
     try:
         msgspec.msgpack.Decoder(Union[kinds])  # noqa: UP007 - of types that are only known now
     except TypeError as error:
-        return f"not to be told apart on the wire: {_in_words(error)}"
+        return f"not to be told apart on the wire: {_describe_error(error)}"
     return None
 
 
@@ -244,7 +244,7 @@ _DECLARED: dict[str, Callable[[object], str | None]] = {
 """The attributes that a protocol's class must declare, each with a function that says what is wrong with its value."""
 
 
-def _in_words(error: BaseException) -> str:
+def _describe_error(error: BaseException) -> str:
     """Format an exception on one line. The type is included except for `ImportError` and `AttributeError`."""
     text = " ".join(str(error).split())
     if isinstance(error, ImportError | AttributeError):

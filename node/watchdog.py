@@ -19,9 +19,9 @@ from quorbit.node import contract
 from quorbit.node.contract import ProtocolError
 from quorbit.node.host import Event, Host
 
-PATIENCE = "QUORBIT_PATIENCE_S"
+TIMEOUT_VARIABLE = "QUORBIT_PATIENCE_S"
 """Name of the environment variable that sets how long a handler may take, in seconds."""
-PATIENCE_S = 10.0
+HANDLER_TIMEOUT_S = 10.0
 _TICKS = 10
 """Number of polls per handler timeout. However long the process is suspended, that counts as only one poll."""
 _SHORTEST_TICK_S = 0.01
@@ -44,19 +44,19 @@ class OverdueError(BaseException):
 def patience_s(environment: Mapping[str, str]) -> float:
     """Return the wall-clock limit for one handler, from `QUORBIT_PATIENCE_S`. Raises `ValueError` unless it is
     positive."""
-    text = environment.get(PATIENCE, str(PATIENCE_S))
+    text = environment.get(TIMEOUT_VARIABLE, str(HANDLER_TIMEOUT_S))
     try:
         patience = float(text)
     except ValueError:
         patience = 0.0
     if not patience > 0:
-        raise ValueError(f"{PATIENCE}={text}: must be a number of seconds, more than 0")
+        raise ValueError(f"{TIMEOUT_VARIABLE}={text}: must be a number of seconds, more than 0")
     return patience
 
 
 @contextmanager
 def watched(
-    hosts: Sequence[Host], patience_s: float = PATIENCE_S, last_resort: Callable[[str], None] | None = None
+    hosts: Sequence[Host], patience_s: float = HANDLER_TIMEOUT_S, last_resort: Callable[[str], None] | None = None
 ) -> Iterator[None]:
     """Limit each handler of `hosts` to `patience_s` of wall time within this context. The hosts must run in this
     thread.
@@ -66,7 +66,7 @@ def watched(
     """
     watchdog = _Watchdog(hosts, patience_s, last_resort)
     try:
-        with wakeable(), contract.exits_heard():
+        with wakeable(), contract.intercept_exits():
             watchdog.start()
             try:
                 yield
@@ -117,7 +117,7 @@ class _Watchdog(threading.Thread):
                 self._last_resort(str(self.error))
 
     def _overdue(self, host: Host, event: Event) -> ProtocolError:
-        fault = f"has not returned within {self._patience_s:g} s ({PATIENCE} sets how long it may take)"
+        fault = f"has not returned within {self._patience_s:g} s ({TIMEOUT_VARIABLE} sets how long it may take)"
         stack = traceback.extract_stack(sys._current_frames()[self._watched])
         return host.blame(event, fault, stack, "now at")
 

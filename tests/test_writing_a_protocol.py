@@ -18,7 +18,7 @@ import pytest
 from quorbit import make_scenario, protocol, simulate
 from quorbit.commands.init import FILES
 from quorbit.consensus.protocols.hotstuff import HotStuff
-from quorbit.node.effect_validation import Grammar
+from quorbit.node.effect_validation import EffectValidator
 from quorbit.protocol import GENESIS, Broadcast, Effect, Message, QuorumCertificate, SetTimer, genesis_certificate
 from tests.consensus.stage import seat, vote
 
@@ -102,7 +102,7 @@ def test_a_message_of_ones_own_is_as_short_as_shown() -> None:
     exec(compile(shown, "shown", "exec", dont_inherit=True), names)
     echo = names["Echo"](genesis_certificate("certify"))
     assert list(echo.certificates()) == [genesis_certificate("certify")]
-    assert Grammar((names["Echo"],), 4).fault_in(Broadcast(echo)) is None
+    assert EffectValidator((names["Echo"],), 4).fault_in(Broadcast(echo)) is None
 
 
 def test_a_group_is_made_as_shown() -> None:
@@ -122,7 +122,7 @@ def test_a_group_is_made_as_shown() -> None:
     names["message"] = names["Said"](b"relays", vote("vote", 1, GENESIS))
     exec(compile("".join(handing), "shown", "exec", dont_inherit=True), names)
     assert {type(effect) for effect in said} >= {SetTimer}
-    assert Grammar((names["Said"],), 12).fault_in(Broadcast(names["message"], (3, 7, 11))) is None
+    assert EffectValidator((names["Said"],), 12).fault_in(Broadcast(names["message"], (3, 7, 11))) is None
 
 
 @pytest.mark.validate

@@ -68,14 +68,14 @@ WINDOW = 4
 """Number of consecutive slots of one leader."""
 SLOT_DELTAS = 1.6
 """Length of a slot in multiples of Δ: Solana's are of 400 ms, with a Δ of 250 ms."""
-AHEAD = 1024
+MAX_SLOTS_AHEAD = 1024
 """Number of slots after the last certified one in which votes are counted. It bounds the memory that an attacker can
 fill."""
 FALLBACKS = 3
 """Maximum number of notarize-fallback votes of one replica in one slot (definition 12)."""
 _SLOT, _MAKE, _STANDSTILL = "slot ", "make", "standstill"
 
-Named = tuple[Height, BlockId]
+BlockRef = tuple[Height, BlockId]
 """A reference to a block: (height, id)."""
 
 
@@ -249,30 +249,30 @@ class Slot:
     """The time at which `proposed` arrived."""
     votes: dict[ReplicaId, Vote | Skip] = field(default_factory=dict)
     """The first vote of each replica, to notarize a block or to skip."""
-    notarizing: dict[Named, int] = field(default_factory=dict)
+    notarizing: dict[BlockRef, int] = field(default_factory=dict)
     """The stake of the first-round votes for each block."""
     skipping: int = 0
     """The stake of the first-round votes to skip."""
     spoken: int = 0
     """The stake of all first-round votes."""
-    fallbacks: dict[Named, dict[ReplicaId, NotarizeFallback]] = field(default_factory=dict)
+    fallbacks: dict[BlockRef, dict[ReplicaId, NotarizeFallback]] = field(default_factory=dict)
     skip_fallbacks: dict[ReplicaId, Skip] = field(default_factory=dict)
     finals: dict[ReplicaId, Vote] = field(default_factory=dict)
-    finalizing: dict[Named, int] = field(default_factory=dict)
+    finalizing: dict[BlockRef, int] = field(default_factory=dict)
     """Stake that finalizes each block."""
-    certified: dict[Named, FallbackCertificate | None] = field(default_factory=dict)
+    certified: dict[BlockRef, FallbackCertificate | None] = field(default_factory=dict)
     """The blocks that may be built on, each with its fallback certificate, or with None if it is notarized or final."""
     notarized: QuorumCertificate | None = None
     skipped: SkipCertificate | None = None
     final: QuorumCertificate | None = None
 
 
-def first_of(view: int) -> View:
+def window_start(view: int) -> View:
     """Return the first slot of the leader window that contains the slot `view`. Slots count from 1."""
     return View(view - (view - 1) % WINDOW)
 
 
-def _named(what: Block | Vote | NotarizeFallback | QuorumCertificate | FallbackCertificate) -> Named:
+def _block_ref(what: Block | Vote | NotarizeFallback | QuorumCertificate | FallbackCertificate) -> BlockRef:
     return what.height, what.id if isinstance(what, Block) else what.block
 
 
@@ -315,13 +315,13 @@ class Alpenglow(ChainReplica):
         """The first slot of the newest window that may have begun."""
         self._slots: dict[View, Slot] = {}
         """The state of each slot with any votes or certificates, from the last final one on."""
-        self._parents: dict[View, list[Named]] = {}
+        self._parents: dict[View, list[BlockRef]] = {}
         """The blocks on which each window may begin, by its first slot."""
         self._watched: set[View] = set()
         """First slots of the windows whose timers have been set."""
         self._newest = View(0)
         """The last slot with a certificate."""
-        self._unclear: set[View] = set()
+        self._pending_fallbacks: set[View] = set()
         """Slots with a fallback vote that is pending until its block arrives and the block's parent is certified."""
         self._proof: QuorumCertificate | None = None
         """The newest proof that a block is final. The block itself may still be missing."""
@@ -341,7 +341,7 @@ class Alpenglow(ChainReplica):
             self._made = promise.made
             self._slots = {said.view: Slot(said) for said in promise.said}
         self._proof = recovered.get("proof")
-        self._root()
+        self._restart_from_final()
         self._await_standstill()
         if recovered:
             # This replica's window may be long over, and its blocks would carry all transactions since then.
@@ -370,7 +370,7 @@ class Alpenglow(ChainReplica):
         elif timer == _MAKE:
             self._make()
         elif timer == _STANDSTILL:
-            self._say_again()
+            self._resend()
             self._await_standstill()
         else:
             super().on_timer(timer)
@@ -383,22 +383,22 @@ class Alpenglow(ChainReplica):
 
     def _open(self, view: View) -> Slot | None:
         """Return the state of the slot `view`, creating it if needed; None if the slot is settled or too far ahead."""
-        return self._slot(view) if self.tree.final.view < view <= self._newest + AHEAD else None
+        return self._slot(view) if self.tree.final.view < view <= self._newest + MAX_SLOTS_AHEAD else None
 
     # Definition 15: where a window may begin
 
-    def _connect(self, view: View) -> None:
+    def _start_ready_windows(self, view: View) -> None:
         """Start each window that gains a valid parent through a new certificate in the slot `view`."""
-        first = View(first_of(view) + WINDOW)
-        while fresh := [each for each in self._before(first) if each not in self._parents.get(first, ())]:
+        first = View(window_start(view) + WINDOW)
+        while fresh := [each for each in self._valid_parents(first) if each not in self._parents.get(first, ())]:
             self._parents.setdefault(first, []).extend(fresh)
             self._begin(first)
             first = View(first + WINDOW)
 
-    def _before(self, first: View) -> list[Named]:
+    def _valid_parents(self, first: View) -> list[BlockRef]:
         """Return the valid parents of the window starting at `first`: certified blocks followed only by
         skipped slots."""
-        found: list[Named] = []
+        found: list[BlockRef] = []
         for view in range(first - 1, first - 1 - WINDOW, -1):
             slot = self._slots.get(View(view))
             if slot is not None:
@@ -412,11 +412,11 @@ class Alpenglow(ChainReplica):
         if first > self.view:
             self.view = first
             self.emit(Entered(first, not self._slots[View(first - 1)].certified))
-        self._watch(first)
+        self._set_window_timers(first)
         self._try_to_notarize(first)
         self._lead(first)
 
-    def _watch(self, first: View) -> None:
+    def _set_window_timers(self, first: View) -> None:
         """Set the timeouts of all slots in the window that starts at `first`, unless they are already set."""
         if first not in self._watched:
             self._watched.add(first)
@@ -459,7 +459,7 @@ class Alpenglow(ChainReplica):
 
         Returns None if that block has not arrived yet.
         """
-        if view != first_of(view):
+        if view != window_start(view):
             return self._slots[View(view - 1)].proposed
         held = (self.tree.get(name, height) for height, name in self._parents[view])
         return next((block for block in held if block is not None), None)
@@ -481,22 +481,22 @@ class Alpenglow(ChainReplica):
         """Vote to notarize the block of slot `view` if its parent is valid, then try the following slots of
         the window."""
         slot = self._open(view)
-        if slot is None or slot.proposed is None or slot.said.voted or not self._stands(slot.proposed):
+        if slot is None or slot.proposed is None or slot.said.voted or not self._has_valid_parent(slot.proposed):
             return
-        vote = Vote(NOTARIZE, view, *_named(slot.proposed))
-        self._say(slot, vote, vote=vote)
+        vote = Vote(NOTARIZE, view, *_block_ref(slot.proposed))
+        self._cast_vote(slot, vote, vote=vote)
         self._try_to_finalize(slot)
-        self._reconsider(slot)
+        self._try_fallback_votes(slot)
         if view % WINDOW:
             self._try_to_notarize(View(view + 1))
 
-    def _stands(self, block: Block) -> bool:
+    def _has_valid_parent(self, block: Block) -> bool:
         """Return True if the parent of `block` is valid.
 
         In a window's first slot it must be one of the window's certified parents. In later slots it must be the block
         that this replica voted for in the previous slot.
         """
-        if block.view == first_of(block.view):
+        if block.view == window_start(block.view):
             return (block.height - 1, block.parent) in self._parents.get(block.view, ())
         before = self._slots.get(View(block.view - 1))
         return before is not None and before.said.vote is not None and before.said.vote.block == block.parent
@@ -508,21 +508,21 @@ class Alpenglow(ChainReplica):
 
     def _skip_window(self, view: View) -> None:
         """Skip the slots of a window in which this replica has not voted yet."""
-        first = first_of(view)
+        first = window_start(view)
         for each in range(first, first + WINDOW):
             slot = self._open(View(each))
             if slot is not None and not slot.said.voted:
-                self._say(slot, Skip(View(each)), skip=True)
-                self._reconsider(slot)
+                self._cast_vote(slot, Skip(View(each)), skip=True)
+                self._try_fallback_votes(slot)
 
     def _try_to_finalize(self, slot: Slot) -> None:
         said, proof = slot.said, slot.notarized
         if proof is None or said.vote is None or said.bad or said.final:
             return
         if said.vote.block == proof.block:
-            self._say(slot, Vote(FINALIZE, said.view, *_named(proof)), final=True)
+            self._cast_vote(slot, Vote(FINALIZE, said.view, *_block_ref(proof)), final=True)
 
-    def _say(self, slot: Slot, message: Message, **said: object) -> None:
+    def _cast_vote(self, slot: Slot, message: Message, **said: object) -> None:
         slot.said = msgspec.structs.replace(slot.said, **said)
         self.emit(self._promise(), Broadcast(message))
 
@@ -532,24 +532,24 @@ class Alpenglow(ChainReplica):
 
     # Definition 16: falling back
 
-    def _reconsider(self, slot: Slot) -> None:
+    def _try_fallback_votes(self, slot: Slot) -> None:
         """Cast the skip-fallback and notarize-fallback votes that the other replicas' votes in `slot` now call for."""
         said = slot.said
-        mine = 0 if said.vote is None else slot.notarizing.get(_named(said.vote), 0)
+        mine = 0 if said.vote is None else slot.notarizing.get(_block_ref(said.vote), 0)
         if not said.voted or said.final or slot.spoken - mine < self._least:
             return
         against = slot.spoken - max(slot.notarizing.values(), default=0)
         if said.vote is not None and not said.skip_fallback and against >= self._weak:
             self._skip_window(said.view)
-            self._say(slot, Skip(said.view, fallback=True), skip_fallback=True)
+            self._cast_vote(slot, Skip(said.view, fallback=True), skip_fallback=True)
         for named, stake in list(slot.notarizing.items()):
             together = stake >= self._least and stake + slot.skipping >= self.committee.quorum
             if (stake >= self._weak or together) and self._may_fall_back(slot, named):
                 self._skip_window(said.view)
                 vote = NotarizeFallback(said.view, *named)
-                self._say(slot, vote, fallbacks=(*slot.said.fallbacks, vote))
+                self._cast_vote(slot, vote, fallbacks=(*slot.said.fallbacks, vote))
 
-    def _may_fall_back(self, slot: Slot, named: Named) -> bool:
+    def _may_fall_back(self, slot: Slot, named: BlockRef) -> bool:
         """Return True if this replica has the block `named`, has not voted for it, and knows that its parent is
         certified.
 
@@ -563,20 +563,20 @@ class Alpenglow(ChainReplica):
             self.want(name, height, next(each for each, vote in slot.votes.items() if _is_for(vote, named)))
         elif self._is_certified(self.tree.parent(block)):
             return True
-        self._unclear.add(said.view)
+        self._pending_fallbacks.add(said.view)
         return False
 
     def _is_certified(self, block: Block) -> bool:
         slot = self._slots.get(block.view)
-        return self.tree.is_final(block) or (slot is not None and _named(block) in slot.certified)
+        return self.tree.is_final(block) or (slot is not None and _block_ref(block) in slot.certified)
 
-    def _clear_up(self) -> None:
+    def _retry_fallbacks(self) -> None:
         """Retry the fallback votes that were waiting for a block or for its parent's certificate."""
-        unclear, self._unclear = sorted(self._unclear), set()
+        unclear, self._pending_fallbacks = sorted(self._pending_fallbacks), set()
         for view in unclear:
             slot = self._open(view)
             if slot is not None:
-                self._reconsider(slot)
+                self._try_fallback_votes(slot)
 
     # Definition 12: counting votes
 
@@ -594,19 +594,19 @@ class Alpenglow(ChainReplica):
     def _count_to_notarize(self, sender: ReplicaId, vote: Vote, slot: Slot) -> None:
         slot.votes[sender] = vote
         slot.spoken += self._stakes[sender]
-        before = slot.notarizing.get(_named(vote), 0)
-        now = slot.notarizing[_named(vote)] = before + self._stakes[sender]
+        before = slot.notarizing.get(_block_ref(vote), 0)
+        now = slot.notarizing[_block_ref(vote)] = before + self._stakes[sender]
         if before < self.committee.quorum <= now and slot.notarized is None:
             self._notarized(sender, slot, _certificate(vote, slot.votes))
         if before < self._fast <= now and slot.final is None:
             self._finalized(sender, slot, _certificate(vote, slot.votes))
-        self._count_fallbacks(sender, slot, _named(vote))
-        self._reconsider(slot)
+        self._count_fallbacks(sender, slot, _block_ref(vote))
+        self._try_fallback_votes(slot)
 
     def _count_to_finalize(self, sender: ReplicaId, vote: Vote, slot: Slot) -> None:
         slot.finals[sender] = vote
-        before = slot.finalizing.get(_named(vote), 0)
-        now = slot.finalizing[_named(vote)] = before + self._stakes[sender]
+        before = slot.finalizing.get(_block_ref(vote), 0)
+        now = slot.finalizing[_block_ref(vote)] = before + self._stakes[sender]
         if before < self.committee.quorum <= now and slot.final is None:
             self._finalized(sender, slot, _certificate(vote, slot.finals))
 
@@ -627,15 +627,15 @@ class Alpenglow(ChainReplica):
                 self._skipped(
                     slot, SkipCertificate(skip.view, *_signed(both), tuple(each.fallback for each in both.values()))
                 )
-        self._reconsider(slot)
+        self._try_fallback_votes(slot)
 
     def _on_fallback(self, sender: ReplicaId, vote: NotarizeFallback) -> None:
         slot = self._open(vote.view)
         if slot is not None and sum(sender in voters for voters in slot.fallbacks.values()) < FALLBACKS:
-            slot.fallbacks.setdefault(_named(vote), {}).setdefault(sender, vote)
-            self._count_fallbacks(sender, slot, _named(vote))
+            slot.fallbacks.setdefault(_block_ref(vote), {}).setdefault(sender, vote)
+            self._count_fallbacks(sender, slot, _block_ref(vote))
 
-    def _count_fallbacks(self, sender: ReplicaId, slot: Slot, named: Named) -> None:
+    def _count_fallbacks(self, sender: ReplicaId, slot: Slot, named: BlockRef) -> None:
         if named in slot.fallbacks and named not in slot.certified:
             first = {each: vote for each, vote in slot.votes.items() if _is_for(vote, named)}
             both = dict(sorted((slot.fallbacks[named] | first).items()))
@@ -656,7 +656,7 @@ class Alpenglow(ChainReplica):
                 self._notarized(sender, self._slot(proof.view), proof)
         for fallback in message.fallbacks:
             slot = self._slots.get(fallback.view)
-            if fallback.view > self.tree.final.view and (slot is None or _named(fallback) not in slot.certified):
+            if fallback.view > self.tree.final.view and (slot is None or _block_ref(fallback) not in slot.certified):
                 if not self._proves(sender, fallback, quorum):
                     return
                 self._fell_back(sender, self._slot(fallback.view), fallback)
@@ -689,17 +689,17 @@ class Alpenglow(ChainReplica):
         slot.notarized = proof
         self.emit(Broadcast(Certificates(notarized=(proof,))))
         self._try_to_finalize(slot)
-        self._certify(sender, slot, _named(proof), None)
+        self._certify(sender, slot, _block_ref(proof), None)
 
     def _fell_back(self, sender: ReplicaId, slot: Slot, proof: FallbackCertificate) -> None:
         self.emit(Broadcast(Certificates(fallbacks=(proof,))))
-        self._certify(sender, slot, _named(proof), proof)
+        self._certify(sender, slot, _block_ref(proof), proof)
 
     def _skipped(self, slot: Slot, proof: SkipCertificate) -> None:
         slot.skipped = proof
         self._newest = max(self._newest, proof.view)
         self.emit(Broadcast(Certificates(skipped=(proof,))))
-        self._connect(proof.view)
+        self._start_ready_windows(proof.view)
 
     def _finalized(self, sender: ReplicaId, slot: Slot, proof: QuorumCertificate) -> None:
         slot.final = proof
@@ -707,13 +707,13 @@ class Alpenglow(ChainReplica):
             self._proof = proof
             self.emit(Persist("proof", proof))
         self.emit(Broadcast(Certificates(final=(proof,))))
-        self._certify(sender, slot, _named(proof), None)
-        self._watch(first_of(proof.view))
+        self._certify(sender, slot, _block_ref(proof), None)
+        self._set_window_timers(window_start(proof.view))
         block = self.tree.get(proof.block, proof.height)
         if block is not None:
             self._settle(block)
 
-    def _certify(self, sender: ReplicaId, slot: Slot, named: Named, proof: FallbackCertificate | None) -> None:
+    def _certify(self, sender: ReplicaId, slot: Slot, named: BlockRef, proof: FallbackCertificate | None) -> None:
         """Mark the block `named` as a valid parent, fetch it if it is missing, and start any window that this
         enables."""
         known = named in slot.certified
@@ -727,8 +727,8 @@ class Alpenglow(ChainReplica):
             self.want(name, height, sender)
         else:
             self._adopt(block)
-        self._connect(slot.said.view)
-        self._clear_up()
+        self._start_ready_windows(slot.said.view)
+        self._retry_fallbacks()
 
     def _adopt(self, block: Block) -> None:
         if block.view > self._adopted:
@@ -741,11 +741,11 @@ class Alpenglow(ChainReplica):
         """Resume the steps that waited for `block`: adopting or committing it, fallback votes, and an overdue
         proposal."""
         slot = self._slots.get(block.view)
-        if slot is not None and _named(block) in slot.certified:
+        if slot is not None and _block_ref(block) in slot.certified:
             self._adopt(block)
             if slot.final is not None and slot.final.block == block.id:
                 self._settle(block)
-        self._clear_up()
+        self._retry_fallbacks()
         if self._overdue:
             self._make()
 
@@ -753,21 +753,21 @@ class Alpenglow(ChainReplica):
         """Commit `block`, and drop the state of all earlier slots."""
         if block.height > self.tree.final.height:
             self.commit(block)
-            self._root()
+            self._restart_from_final()
             self._await_standstill()
 
-    def _root(self) -> None:
+    def _restart_from_final(self) -> None:
         """Drop the slots before the last final block, and treat that block as certified even without its
         certificate."""
         final = self.tree.final
         self._slots = {view: slot for view, slot in self._slots.items() if view >= final.view}
         self._parents = {first: blocks for first, blocks in self._parents.items() if first > final.view}
         self._watched = {first for first in self._watched if first + WINDOW > final.view}
-        self._slot(final.view).certified.setdefault(_named(final))
+        self._slot(final.view).certified.setdefault(_block_ref(final))
         self._newest = max(self._newest, final.view)
-        self._connect(final.view)
+        self._start_ready_windows(final.view)
         if final.view % WINDOW:
-            self._watch(first_of(final.view))
+            self._set_window_timers(window_start(final.view))
 
     # Section 3.3: standstill
 
@@ -775,7 +775,7 @@ class Alpenglow(ChainReplica):
         if self._standstill_ns:
             self.emit(SetTimer(_STANDSTILL, self._standstill_ns))
 
-    def _say_again(self) -> None:
+    def _resend(self) -> None:
         """Resend the newest proof of finality, and all certificates and own votes of later slots."""
         later = [slot for slot in self._slots.values() if slot.said.view > self.tree.final.view]
         known = Certificates(
@@ -787,8 +787,8 @@ class Alpenglow(ChainReplica):
         self.emit(Broadcast(known), *(Broadcast(vote) for slot in later for vote in slot.said.votes()))
 
 
-def _is_for(vote: Vote | Skip, named: Named) -> bool:
-    return type(vote) is Vote and _named(vote) == named
+def _is_for(vote: Vote | Skip, named: BlockRef) -> bool:
+    return type(vote) is Vote and _block_ref(vote) == named
 
 
 def _signed(votes: Mapping[ReplicaId, Message]) -> tuple[tuple[ReplicaId, ...], tuple[bytes, ...]]:
@@ -798,5 +798,5 @@ def _signed(votes: Mapping[ReplicaId, Message]) -> tuple[tuple[ReplicaId, ...], 
 
 def _certificate(of: Vote, votes: Mapping[ReplicaId, Vote | Skip]) -> QuorumCertificate:
     """Build a certificate from those `votes` that are for the same block as the vote `of`."""
-    same = dict(sorted((sender, vote) for sender, vote in votes.items() if _is_for(vote, _named(of))))
+    same = dict(sorted((sender, vote) for sender, vote in votes.items() if _is_for(vote, _block_ref(of))))
     return QuorumCertificate(of.view, *_signed(same), of.phase, of.height, of.block)

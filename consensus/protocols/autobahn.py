@@ -178,13 +178,13 @@ def surviving(reports: Collection[GiveUp], committee: Committee) -> LaneCut | No
         if each.voted is not None:
             votes.setdefault(each.voted.name, []).append((each.voted_in, each.replica))
     for name, voters in sorted(votes.items()):
-        since = _reached(voters, committee, committee.f + 1)
+        since = _latest_view_with_votes(voters, committee, committee.f + 1)
         if since is not None and since > newest:
             survivor, newest = cuts[name], since
     return survivor
 
 
-def _reached(said: Iterable[tuple[View, ReplicaId]], committee: Committee, votes: int) -> View | None:
+def _latest_view_with_votes(said: Iterable[tuple[View, ReplicaId]], committee: Committee, votes: int) -> View | None:
     """Return the latest view v such that the (view, replica) pairs with view ≥ v have at least `votes` votes,
     or None."""
     counted: list[ReplicaId] = []
@@ -245,7 +245,7 @@ class Autobahn(LaneReplica):
         self._cuts_asked = 0
         """The latest slot that `_cuts_request` has asked for."""
         self._quorums = Tally(seat.committee.quorum, seat.committee.stakes)
-        self._whole = Tally(seat.committee.total, seat.committee.stakes)
+        self._unanimous = Tally(seat.committee.total, seat.committee.stakes)
         self._ordered = 0
         """The slot up to which all batches are committed."""
         self._count = self._to_repeat = 0
@@ -289,7 +289,7 @@ class Autobahn(LaneReplica):
                     self._known = promise.voted
         self._order()
         for slot in self._slots:
-            self._await(slot)
+            self._start_view_timer(slot)
         self._begin()
         if self._last is None:
             self._grow()
@@ -356,15 +356,15 @@ class Autobahn(LaneReplica):
         for slot in sorted(map(self._next_in_chain, firsts)):
             if slot not in self._slots and slot <= self._known.slot + 1:
                 self._open(slot)
-                self._go_on()
+                self._on_lane_growth()
 
     def _open(self, slot: int) -> None:
         view = self._first_view(slot)
         self._slots[slot] = _Slot(Promise(view, View(view - 1)), self.leader(view) == self.me)
         self.emit(Entered(view))
-        self._await(slot)
+        self._start_view_timer(slot)
 
-    def _await(self, slot: int) -> None:
+    def _start_view_timer(self, slot: int) -> None:
         """Start the timer of the current view of `slot`. The timeout doubles with each view of the slot."""
         number = self._slots[slot].promise.view % self._stride
         self.emit(SetTimer(f"{_SLOT}{slot}", self._timeout_ns << min(number, MAX_DOUBLINGS)))
@@ -383,7 +383,7 @@ class Autobahn(LaneReplica):
 
     # The leader
 
-    def _go_on(self) -> None:
+    def _on_lane_growth(self) -> None:
         """Retry the votes that waited for batches. If this replica owes a proposal, schedule it after this instant's
         events."""
         for slot, state in self._slots.items():
@@ -434,7 +434,7 @@ class Autobahn(LaneReplica):
             if vote.phase == CONFIRM:
                 decisive = certificate
             else:
-                decisive = self._whole.add(sender, vote) if self.parameters.fast_path else None
+                decisive = self._unanimous.add(sender, vote) if self.parameters.fast_path else None
                 if certificate is not None:
                     state.certificate = certificate
                     wait_ns = round(self.parameters.fast_path_wait_ms * 1e6) if self.parameters.fast_path else 0
@@ -505,12 +505,12 @@ class Autobahn(LaneReplica):
         cut, view, state = message.cut, message.view, self._slots[message.cut.slot]
         unknown = [(lane, tip) for lane, tip in enumerate(cut.tips) if not self.lanes.vouches_for(lane, tip)]
         for lane, tip in unknown:
-            self._want(ReplicaId(lane), tip, sender, self.now_ns + self.delta_ns, can_be_had=False)
+            self._want(ReplicaId(lane), tip, sender, self.now_ns + self.delta_ns, available=False)
         state.waiting = (sender, message) if unknown else None
         if not unknown:
             self._promise(cut.slot, voted_in=view, voted=cut)
             self.emit(Send(sender, Vote(PREPARE, view, cut.slot, cut.name)))
-            self._await(cut.slot)
+            self._start_view_timer(cut.slot)
 
     def _on_confirm(self, sender: ReplicaId, message: Confirm) -> None:
         cut, certificate = message.cut, message.certificate
@@ -539,7 +539,7 @@ class Autobahn(LaneReplica):
         self._slots[slot].waiting = None
         self._promise(slot, view=view)
         self.emit(Entered(view, timed_out=True))
-        self._await(slot)
+        self._start_view_timer(slot)
 
     def _give_up(self, slot: int, view: View | None = None) -> None:
         """Time out in `view` of `slot` (by default the current view): stop voting in it and earlier views, and report
@@ -547,7 +547,7 @@ class Autobahn(LaneReplica):
         promise = self._slots[slot].promise
         self._promise(slot, given_up=max(promise.given_up, promise.view if view is None else view))
         self._report(slot)
-        self._await(slot)
+        self._start_view_timer(slot)
 
     def _report(self, slot: int) -> None:
         """Broadcast this replica's timeout for `slot`, and repeat it every 2Δ until it votes again, in case
@@ -579,7 +579,7 @@ class Autobahn(LaneReplica):
         if message.replica != sender or self._fault_in_report(message):
             self.reject(sender, Reason.MALFORMED)
         elif slot < self._next_in_chain(slot):
-            self._tell(sender, slot)
+            self._send_decision(sender, slot)
         elif slot in self._slots:
             state = self._slots[slot]
             if sender not in state.gave_up or state.gave_up[sender].view < message.view:
@@ -593,10 +593,10 @@ class Autobahn(LaneReplica):
     def _change_view(self, slot: int, state: _Slot) -> None:
         """Time out too once f+1 replicas have done so in `slot`, and enter the next view once a quorum has."""
         said = [(each.view, replica) for replica, each in state.gave_up.items()]
-        joined = _reached(said, self.committee, self.committee.f + 1)
+        joined = _latest_view_with_votes(said, self.committee, self.committee.f + 1)
         if joined is not None and joined > state.promise.given_up:
             self._give_up(slot, joined)
-        over = _reached(said, self.committee, self.committee.quorum)
+        over = _latest_view_with_votes(said, self.committee, self.committee.quorum)
         if over is None or over < state.promise.view:
             return
         view = View(over + 1)
@@ -605,7 +605,7 @@ class Autobahn(LaneReplica):
             reports = tuple(each for _, each in sorted(state.gave_up.items()) if each.view >= over)
             self._lead(slot, view, self._tips(), reports)
 
-    def _tell(self, sender: ReplicaId, slot: int) -> None:
+    def _send_decision(self, sender: ReplicaId, slot: int) -> None:
         """Send `sender` the proof of the decision of `slot`, or of a later decision that refers to it."""
         for later in range(slot, self._next_in_chain(slot), self.parameters.parallel_slots):
             proven = self.decided.get(later)
@@ -673,7 +673,7 @@ class Autobahn(LaneReplica):
 
     def _forget(self, slot: int) -> None:
         """Drop the votes of the newly ordered `slot`, and the certificate of a much older slot."""
-        for tally in (self._quorums, self._whole):
+        for tally in (self._quorums, self._unanimous):
             tally.forget_heights(Height(slot))
         old = self.decided.get(slot - 4 * self.parameters.parallel_slots)
         if old is not None:
@@ -681,7 +681,7 @@ class Autobahn(LaneReplica):
 
     # Fetching missing batches and decisions
 
-    def _come_back(self, sender: ReplicaId) -> None:
+    def _on_reconnect(self, sender: ReplicaId) -> None:
         """After a disconnection from `sender`, ask it for missed decisions and resend the last batch and any
         timeouts."""
         if self.now_ns < self._back_ns + 2 * self.delta_ns:
@@ -689,7 +689,7 @@ class Autobahn(LaneReplica):
         self._back_ns = self.now_ns
         if sender != self.me:
             self.emit(Send(sender, FetchCuts(Height(self._first_undecided() - 1), None)))
-        if self._last is not None and not self._can_be_had():
+        if self._last is not None and not self._is_last_available():
             self._repeat()
         for slot in self._slots:
             self._report(slot)
@@ -704,7 +704,7 @@ class Autobahn(LaneReplica):
         self._asking_ns = -1
         proposed = [state.waiting[1].cut.tips for state in self._slots.values() if state.waiting is not None]
         for (lane, tip), missing in list(self.lanes.missing.items()):
-            if not missing.can_be_had and not any(tips[lane] == tip for tips in proposed):
+            if not missing.available and not any(tips[lane] == tip for tips in proposed):
                 del self.lanes.missing[lane, tip]
         times_ns = self._request_batches()
         request = self._cuts_request = self._cuts_request if self._named else None

@@ -51,7 +51,7 @@ class _Missing:
     """The state of the fetch of a batch that others refer to and that has not arrived."""
 
     request: Request
-    can_be_had: bool
+    available: bool
     """True if the batch is known to be available, because f+1 replicas have acknowledged it."""
     above: int = 0
     """The height above which the last request asked for its lane."""
@@ -121,7 +121,7 @@ class HeldLanes:
         if block is not None:
             return tip == EMPTY or (block.proposer, block.height) == (lane, tip.height)
         missing = self.missing.get((ReplicaId(lane), tip))
-        return missing is not None and missing.can_be_had
+        return missing is not None and missing.available
 
     def has_rival(self, block: Block) -> bool:
         """Return True if a different batch is stored at the lane and height of `block`, and `block` is not being
@@ -194,7 +194,7 @@ class LaneReplica(Replica):
         self._quota = AnswerQuota(seat.delta_ns)
 
     @abstractmethod
-    def _go_on(self) -> None:
+    def _on_lane_growth(self) -> None:
         """React to a lane having grown, for example by voting or proposing."""
 
     @abstractmethod
@@ -202,7 +202,7 @@ class LaneReplica(Replica):
         """Commit the decided batches that have all arrived by now."""
 
     @abstractmethod
-    def _come_back(self, sender: ReplicaId) -> None:
+    def _on_reconnect(self, sender: ReplicaId) -> None:
         """React to a gap in the messages from `sender`, which suggests that the two replicas were disconnected."""
 
     @abstractmethod
@@ -255,7 +255,7 @@ class LaneReplica(Replica):
         parent, before = GENESIS, None
         if self._last is not None:
             parent = self._last.block
-            if not self._can_be_had():
+            if not self._is_last_available():
                 self._repeat()
                 return
             if wait_ns := max(0, self._made_ns + round(self.parameters.batch_interval_ms * 1e6) - self.now_ns):
@@ -299,14 +299,14 @@ class LaneReplica(Replica):
             self.reject(sender, Reason.MALFORMED)
             return
         mine = self._last is not None and _claim_of(self._last.block) == (message.lane, message.tip)
-        if mine and sender not in self._acknowledged and not self._can_be_had():
+        if mine and sender not in self._acknowledged and not self._is_last_available():
             self._acknowledged[sender] = message.signature
-            if self._can_be_had():
+            if self._is_last_available():
                 self.lanes.certified[self.me] = message.tip
                 self._grow()
-                self._go_on()
+                self._on_lane_growth()
 
-    def _can_be_had(self) -> bool:
+    def _is_last_available(self) -> bool:
         """Return True if f+1 votes have acknowledged this replica's last batch.
 
         Its own acknowledgement never suffices, whatever its stake: the lane would otherwise grow endlessly in zero
@@ -321,9 +321,9 @@ class LaneReplica(Replica):
         if car.block.proposer != sender:
             self.reject(sender, Reason.WRONG_LEADER)
         else:
-            self._take_in(sender, car, self.now_ns + self.delta_ns)
+            self._add_car(sender, car, self.now_ns + self.delta_ns)
 
-    def _take_in(self, sender: ReplicaId, car: Car, ask_ns: int) -> None:
+    def _add_car(self, sender: ReplicaId, car: Car, ask_ns: int) -> None:
         """Validate `car` and add its batch to the lane.
 
         A missing predecessor is requested at `ask_ns`, or at once if the gap is too large to be still in transit.
@@ -338,8 +338,8 @@ class LaneReplica(Replica):
             gap = block.height - self.lanes.top[block.proposer] > 2 and self.lanes.get(block.parent) is None
             self._add(block, sender, self.now_ns if gap else ask_ns)
             if gap:
-                self._come_back(sender)
-            self._go_on()
+                self._on_reconnect(sender)
+            self._on_lane_growth()
         elif block.id in self.lanes.held:
             # The acknowledgement was lost, or the batch was fetched without its car.
             self._acknowledge(block)
@@ -376,17 +376,17 @@ class LaneReplica(Replica):
             tip = self.lanes.acknowledged[block.proposer] = Tip(block.height, block.id)
             self.emit(Send(block.proposer, Acknowledge(block.proposer, tip)))
 
-    def _want(self, lane: ReplicaId, tip: Tip, source: ReplicaId, ask_ns: int, *, can_be_had: bool = True) -> None:
+    def _want(self, lane: ReplicaId, tip: Tip, source: ReplicaId, ask_ns: int, *, available: bool = True) -> None:
         """Schedule a request for a missing batch at `ask_ns`, first to `source`. It is dropped if the batch arrives
         earlier."""
         if self.lanes.get(tip.block) is not None:
             return
         missing = self.lanes.missing.get((lane, tip))
-        if missing is None or (can_be_had and not missing.can_be_had and not missing.request.in_flight):
-            self.lanes.missing[lane, tip] = _Missing(Request(self._seat, source, ask_ns), can_be_had)
+        if missing is None or (available and not missing.available and not missing.request.in_flight):
+            self.lanes.missing[lane, tip] = _Missing(Request(self._seat, source, ask_ns), available)
             self._ask_at(ask_ns)
-        elif can_be_had:
-            missing.can_be_had = True
+        elif available:
+            missing.available = True
 
     def _request_batches(self) -> list[int]:
         """Send the requests for batches that are due. Returns the due times of the next requests, in ns."""
@@ -398,10 +398,10 @@ class LaneReplica(Replica):
 
         for claim, missing in self.lanes.missing.items():
             # A batch that may not exist must not hold up the rest of its lane.
-            queue = claim[0] if missing.can_be_had else claim
+            queue = claim[0] if missing.available else claim
             chosen[queue] = max(chosen.get(queue, claim), claim, key=rank)
         # A Byzantine lane can open new gaps at its top for ever, so its lowest gap waits for one turn at most.
-        gaps = [claim for claim, missing in self.lanes.missing.items() if missing.can_be_had]
+        gaps = [claim for claim, missing in self.lanes.missing.items() if missing.available]
         lowest = {claim[0]: claim for claim in sorted(gaps, key=lambda each: -each[1].height)}
         for claim in lowest.values():
             if self.lanes.missing[claim].request.due_ns + TURN_DELTAS * self.delta_ns <= self.now_ns:
@@ -416,7 +416,7 @@ class LaneReplica(Replica):
         (lane, tip), missing = claim, self.lanes.missing[claim]
         top = self.lanes.top[lane]
         # At or below the top it is on a fork of unknown depth, so each request reaches twice as far down.
-        missing.above = min(top, max(0, 2 * tip.height - top - 1)) if missing.can_be_had else max(0, tip.height - 1)
+        missing.above = min(top, max(0, 2 * tip.height - top - 1)) if missing.available else max(0, tip.height - 1)
         missing.share = ceil(len({each for each, _ in self.lanes.missing}) / FULL_ANSWERS)
         peer = missing.request.send(self.now_ns)
         self.emit(Send(peer, FetchBatches(tip, Height(missing.above), missing.request.max_bytes // missing.share)))
@@ -430,14 +430,14 @@ class LaneReplica(Replica):
         claims = [claim for claim in map(_claim_of, message.blocks) if claim in self.lanes.missing]
         asked = {claim: each for claim in claims if (each := self.lanes.missing[claim]).request.in_flight}
         if message.car is not None:
-            self._take_in(sender, message.car, self.now_ns)
+            self._add_car(sender, message.car, self.now_ns)
         for block in message.blocks:
             if self.lanes.get(block.id) is not None:
                 continue
             missing = self.lanes.missing.get(_claim_of(block))
             if missing is None:
                 self.reject(sender, Reason.UNREQUESTED)
-            if missing is None or not missing.can_be_had:
+            if missing is None or not missing.available:
                 # A batch known only from a proposal is accepted only with its car, which the sender may not have.
                 break
             self._add(block, sender, self.now_ns)
@@ -445,19 +445,17 @@ class LaneReplica(Replica):
             if claim not in self.lanes.missing:
                 self._fetch_rest(sender, message, claim, answered)
         if any(claim not in self.lanes.missing for claim in claims):
-            self._go_on()
+            self._on_lane_growth()
 
     def _fetch_rest(self, sender: ReplicaId, answer: Batches, claim: Claim, answered: _Missing) -> None:
         """Continue an answered fetch with the next lower gap of its lane, reusing the request's adapted size and
         timeout."""
         (lane, tip), missing = claim, self.lanes.missing
-        gaps = [
-            each for each in missing if each[0] == lane and each[1].height < tip.height and missing[each].can_be_had
-        ]
+        gaps = [each for each in missing if each[0] == lane and each[1].height < tip.height and missing[each].available]
         lower = max(gaps, key=lambda each: each[1].height, default=None)
         if lower is not None and not missing[lower].request.in_flight:
             missing[lower] = answered
-            answered.can_be_had = True
+            answered.available = True
             size_bytes = answered.share * sum(map(block_bytes, answer.blocks))
             complete = answer.blocks[-1].height <= answered.above + 1
             if answered.request.answered(sender, self.now_ns, size_bytes, complete=complete):

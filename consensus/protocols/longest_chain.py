@@ -95,7 +95,7 @@ class LongestChain(ChainReplica):
         self._instant_ns = 0
         self._instants = 0
         # Ties use a separate generator, so that mining times do not depend on the tip.
-        self._coin = random.Random(seat.random.getrandbits(64))
+        self._tie_rng = random.Random(seat.random.getrandbits(64))
         self._rivals = 1
         self.tip = GENESIS
         self._unconfirmed: deque[Block] = deque(maxlen=self.parameters.confirmations)
@@ -175,7 +175,7 @@ class LongestChain(ChainReplica):
         """Return True if a new block as high as the tip replaces it. With "uniform", the k-th does with probability
         1/k."""
         self._rivals += 1
-        return self.parameters.tie_break == "uniform" and self._coin.random() * self._rivals < 1
+        return self.parameters.tie_break == "uniform" and self._tie_rng.random() * self._rivals < 1
 
     def _confirm(self) -> None:
         """Commit the block that is now `confirmations` deep, and its ancestors (section 11)."""

@@ -80,7 +80,7 @@ class Minimmit(NotarizingReplica):
 
     # Voting: lines 9-11 and 19-21
 
-    def _free(self, view: View) -> bool:
+    def _has_not_voted(self, view: View) -> bool:
         """Return True if this replica has neither voted nor nullified in `view` (notarised = ⊥ and nullified
         = false)."""
         return view > max(self.voted, self.nullified)
@@ -91,24 +91,24 @@ class Minimmit(NotarizingReplica):
         return self.vote
 
     def _consider(self, block: Block) -> None:
-        if self._free(block.view):
+        if self._has_not_voted(block.view):
             vote = self._cast(block.view, block.height, block.id)
             self.emit(self._promise(), Broadcast(vote))
             self._contradict()
 
     def _vote_in_passing(self, newest: QuorumCertificate) -> Vote | None:
-        return self._cast(newest.view, newest.height, newest.block) if self._free(newest.view) else None
+        return self._cast(newest.view, newest.height, newest.block) if self._has_not_voted(newest.view) else None
 
     # Nullifying: lines 13-14 and 24-28
 
     def _time_out(self) -> None:
-        if self._free(self.view):
+        if self._has_not_voted(self.view):
             self._nullify()
         else:
-            self._say_again()
+            self._resend()
         self._set_timer()
 
-    def _say_again(self) -> None:
+    def _resend(self) -> None:
         if self.voted == self.view:
             self.emit(Broadcast(self.vote))
         if self.nullified == self.view:

@@ -331,9 +331,11 @@ class MonadBft(ChainedReplica):
         if fault := self._fault_beside(justify, gave_up):
             return fault
         in_turn = justify.view == block.view - 1
-        return None if in_turn or self._passed_over(tip) or self._without_tip(tip) else Reason.UNJUSTIFIED_VIEW
+        return (
+            None if in_turn or self._has_refusal_certificate(tip) or self._without_tip(tip) else Reason.UNJUSTIFIED_VIEW
+        )
 
-    def _passed_over(self, tip: FreshProposal) -> bool:
+    def _has_refusal_certificate(self, tip: FreshProposal) -> bool:
         """Return True if `tip` carries a quorum's valid refusals of the block that it replaces."""
         refusal, committee = tip.refusal, self.committee
         if refusal is None or refusal.phase != REFUSE or not refusal.proves(committee.quorum, committee.stakes):

@@ -284,7 +284,13 @@ class Committer:
         later: deque[tuple[int, int, Status]] = deque()
         for number in range(self.top, self._next[0] - 1, -1):
             for slot, leader in reversed([*enumerate(self.leaders(number))]):
-                later.appendleft((number, slot, self._directly(number, leader) or self._by(later, number, leader)))
+                later.appendleft(
+                    (
+                        number,
+                        slot,
+                        self._decide_directly(number, leader) or self._decide_indirectly(later, number, leader),
+                    )
+                )
         for number, slot, status in later:
             if (number, slot) < self._next:
                 continue
@@ -328,7 +334,7 @@ class Committer:
     def _voting(self, number: int) -> int:
         return number + max(1, self.family.wave - 2)
 
-    def _directly(self, number: int, leader: ReplicaId) -> Status:
+    def _decide_directly(self, number: int, leader: ReplicaId) -> Status:
         if self.size(self._voting(number)) >= self.family.skip <= self.votes(number, leader)[1]:
             return SKIPPED
         deciding = self.at(number + self.family.wave - 1)
@@ -342,7 +348,7 @@ class Committer:
                 return vertex
         return None
 
-    def _by(self, later: Iterable[tuple[int, int, Status]], number: int, leader: ReplicaId) -> Status:
+    def _decide_indirectly(self, later: Iterable[tuple[int, int, Status]], number: int, leader: ReplicaId) -> Status:
         """Apply the indirect rule to a slot: the first unskipped slot in `later` that is at least a wave later decides
         it.
 
@@ -351,10 +357,10 @@ class Committer:
         for anchor_round, _, anchor in later:
             if anchor_round < number + self.family.wave or anchor == SKIPPED:
                 continue
-            return self._from(anchor, number, leader) if isinstance(anchor, Vertex) else None
+            return self._decide_from_anchor(anchor, number, leader) if isinstance(anchor, Vertex) else None
         return None
 
-    def _from(self, anchor: Vertex, number: int, leader: ReplicaId) -> Status:
+    def _decide_from_anchor(self, anchor: Vertex, number: int, leader: ReplicaId) -> Status:
         reached = self._reached(anchor, number + self.family.wave - 1)
         linked = [
             vertex
@@ -432,7 +438,7 @@ class Mysticeti(Replica):
         self._made_ns = 0
         self._round = 0
         """The round of this replica's next vertex: the one after the latest round with a quorum."""
-        self._patient = True
+        self._before_timeout = True
         self._loose: dict[VertexId, Vertex] = {}
         """Vertices that no other vertex references, not counting references from those in `_new`."""
         self._new: list[Vertex] = []
@@ -476,7 +482,7 @@ class Mysticeti(Replica):
             if message.block.proposer != sender:
                 self.reject(sender, Reason.WRONG_LEADER)
             else:
-                self._take_in(sender, message, self.now_ns + self.delta_ns)
+                self._add_vertex(sender, message, self.now_ns + self.delta_ns)
         elif type(message) is Vertices:
             self._on_vertices(sender, message)
         elif type(message) is FetchVertices:
@@ -489,7 +495,7 @@ class Mysticeti(Replica):
     def on_timer(self, timer: str) -> None:
         if timer == _ROUND:
             self.emit(SetTimer(_ROUND, self._timeout_ns))
-            self._patient = False
+            self._before_timeout = False
             if self._last is not None and self._last.name.round == self._round:
                 # No replica advances without a quorum of this round, so resend in case the vertex was lost.
                 self.emit(Broadcast(self._last))
@@ -502,7 +508,7 @@ class Mysticeti(Replica):
 
     # Receiving vertices
 
-    def _take_in(self, sender: ReplicaId, vertex: Vertex, ask_ns: int) -> None:
+    def _add_vertex(self, sender: ReplicaId, vertex: Vertex, ask_ns: int) -> None:
         """Validate `vertex` and add it to the graph once all its references are there. Missing ones are requested at
         `ask_ns`."""
         if vertex.name.vertex in self.graph.held or vertex.name.vertex in self._waiting:
@@ -586,7 +592,7 @@ class Mysticeti(Replica):
         while newest > 0 and self.graph.size(newest) < self.graph.family.advance:
             newest -= 1
         if newest + 1 > self._round:
-            self._round, self._patient = newest + 1, True
+            self._round, self._before_timeout = newest + 1, True
             self.emit(SetTimer(_ROUND, self._timeout_ns))
         self._make()
 
@@ -598,7 +604,7 @@ class Mysticeti(Replica):
             return
         missed = () if self.parameters.free_jumps else range(last + 1, self._round)
         due = [each for each in missed if not self.graph.is_settled(each)]
-        if not self._patient or self._is_worth_it():
+        if not self._before_timeout or self._is_ready_to_propose():
             due.append(self._round)
         if not due:
             return
@@ -608,9 +614,9 @@ class Mysticeti(Replica):
         for number in due:
             self._make_for(View(number))
         if due[-1] == self._round:
-            self.emit(Entered(View(self._round), not self._patient))
+            self.emit(Entered(View(self._round), not self._before_timeout))
 
-    def _is_worth_it(self) -> bool:
+    def _is_ready_to_propose(self) -> bool:
         """Return True if there is no need to wait longer before proposing the current round's vertex.
 
         That is when the previous round's leader vertices have arrived, and the slots of the round before have a quorum
@@ -632,11 +638,11 @@ class Mysticeti(Replica):
         parent = self._last.block if self._last is not None else GENESIS
         before = [vertices[0] for author, vertices in sorted(self.graph.at(number - 1).items()) if author != self.me]
         block = Block(parent.id, Height(parent.height + 1), number, self.me, self.payload_for(parent))
-        vertex = Vertex(block, tuple(each.name for each in (*own, *before, *self._late(number - 1))))
+        vertex = Vertex(block, tuple(each.name for each in (*own, *before, *self._unreferenced_vertices(number - 1))))
         self._last, self._made_ns = vertex, self.now_ns
         self.emit(Persist(vertex.name.vertex, vertex), Persist("made", vertex), Broadcast(vertex))
 
-    def _late(self, number: int) -> Collection[Vertex]:
+    def _unreferenced_vertices(self, number: int) -> Collection[Vertex]:
         """Return unreferenced vertices from before round `number`, the newest of each other author, for the next vertex
         to include."""
         came, self._new = self._new, []
@@ -685,7 +691,7 @@ class Mysticeti(Replica):
         self._waiting[vertex.name.vertex] = vertex
         self._waits[vertex.name.author] += 1
         if len(self._waiting) > WAITING_LIMIT:
-            self._make_room()
+            self._evict_waiting()
 
     def _want(self, missing: VertexId, above: Vertex, ask_ns: int) -> _Wanted:
         """Schedule a fetch of the vertex `missing` from the author of `above`, which references it. Returns the fetch's
@@ -710,7 +716,7 @@ class Mysticeti(Replica):
             del self._waiting[vertex.name.vertex]
         return waiting
 
-    def _make_room(self) -> None:
+    def _evict_waiting(self) -> None:
         """Evict the newer half of the waiting vertices of the author with most. Any that are needed are
         fetched again."""
         heaviest = max(self._waits, key=self._waits.__getitem__)
@@ -789,7 +795,7 @@ class Mysticeti(Replica):
         """Add the vertices of a fetch's answer and, if any was new, request the next part at once."""
         count = len(self.graph.held) + len(self._waiting)
         for vertex in answer.vertices:
-            self._take_in(sender, vertex, self.now_ns)
+            self._add_vertex(sender, vertex, self.now_ns)
         if not self._wanted:
             self._rounds_request = None
         elif len(self.graph.held) + len(self._waiting) != count:

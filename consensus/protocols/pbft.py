@@ -245,11 +245,11 @@ class Pbft(ChainReplica):
             self._on_stable_checkpoint(sender, message)
         else:
             super().on_message(sender, message)
-            self._settle()
+            self._commit_pending()
 
     def on_timer(self, timer: str) -> None:
         if timer == REQUEST:
-            settled, lacking = self._settle(give_up_waiting=True), self._lacking()
+            settled, lacking = self._commit_pending(give_up_waiting=True), self._proofs_without_block()
             for proof in lacking:
                 # The fetch of its block may have been abandoned during a long partition.
                 self.want(proof.block, proof.height, self.me)
@@ -259,7 +259,7 @@ class Pbft(ChainReplica):
             else:
                 self._no_progress()
         elif timer == REPEAT:
-            self._say_again()
+            self._resend()
         elif timer == _PROPOSE:
             self._propose()
         else:
@@ -269,7 +269,7 @@ class Pbft(ChainReplica):
 
     def _propose(self) -> None:
         """Propose the next block, if this replica leads and the window and the block interval allow it."""
-        if self.leader(self.view) != self.me or self.changing or self._survivors or self._lacking():
+        if self.leader(self.view) != self.me or self.changing or self._survivors or self._proofs_without_block():
             return
         final = self.tree.final
         parent = max((final, *self.accepted.values()), key=lambda block: block.height)
@@ -360,7 +360,7 @@ class Pbft(ChainReplica):
                 self.emit(Broadcast(Vote(CHECKPOINT, View(0), final.height, final.id)))
         self.committed = proof
         self._doublings = 0
-        self._forget(block.height)
+        self._prune(block.height)
         self.persist_final()
         self._persist_promise()
         self._await_progress()
@@ -516,7 +516,7 @@ class Pbft(ChainReplica):
         if self._doublings:
             self.emit(SetTimer(REPEAT, self._timeout_ns))
 
-    def _say_again(self) -> None:
+    def _resend(self) -> None:
         """Resend this replica's messages of the current view, in case they were lost. Runs only while the timer is
         doubled."""
         if not self._doublings:
@@ -564,7 +564,7 @@ class Pbft(ChainReplica):
             self._commit(block, proof)
             self._advance(Height(proof.height + 1))
 
-    def _settle(self, give_up_waiting: bool = False) -> bool:
+    def _commit_pending(self, give_up_waiting: bool = False) -> bool:
         """Commit the highest stored block that has a commit certificate but was not accepted here. Returns True if any.
 
         With `give_up_waiting`, a block that was accepted but never prepared also qualifies.
@@ -577,7 +577,7 @@ class Pbft(ChainReplica):
                 return True
         return False
 
-    def _lacking(self) -> list[QuorumCertificate]:
+    def _proofs_without_block(self) -> list[QuorumCertificate]:
         """Return the commit certificates whose blocks have not arrived yet."""
         return [proof for height, proof in self._proofs.items() if self.tree.get(proof.block, height) is None]
 
@@ -603,7 +603,7 @@ class Pbft(ChainReplica):
             self._survivors = list(promise.survivors)
             self.prepared = {prepared.header.height: prepared for prepared in promise.prepared}
 
-    def _forget(self, height: Height) -> None:
+    def _prune(self, height: Height) -> None:
         self._votes.forget_heights(height)
         self.accepted = {h: block for h, block in self.accepted.items() if h > height}
         self.prepared = {h: prepared for h, prepared in self.prepared.items() if h > height}

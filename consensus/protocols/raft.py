@@ -185,7 +185,7 @@ class Raft(ChainReplica):
         self.leads = False
         self._request: RequestVote | None = None
         """This replica's pending request for votes; None unless it is a candidate."""
-        self._for_me: set[ReplicaId] = set()
+        self._granted_by: set[ReplicaId] = set()
         """The replicas that have granted the pending request."""
         self._answered: set[ReplicaId] = set()
         """The replicas that have answered this leader since its last check for a quorum."""
@@ -215,7 +215,7 @@ class Raft(ChainReplica):
             self.view, self.voted_for = promise.view, promise.voted_for
             self.tip = self.tree.get(promise.tip, promise.height) or self.tree.final
         self.emit(Entered(self.view))
-        self._await_leader()
+        self._reset_election_timer()
         if promise is None:
             self._persist_promise()
             if self.voted_for == self.me:
@@ -246,7 +246,7 @@ class Raft(ChainReplica):
             self._on_silence()
         elif timer == HEARTBEAT:
             if self.leads:
-                self._tell(self._heartbeat())
+                self._broadcast_as_leader(self._heartbeat())
         elif timer == _PROPOSE:
             self._propose()
         else:
@@ -254,7 +254,7 @@ class Raft(ChainReplica):
 
     # Section 5.2: elections
 
-    def _await_leader(self) -> None:
+    def _reset_election_timer(self) -> None:
         """Restart the election timer with a random duration of one to two timeouts, which avoids split votes."""
         self.emit(SetTimer(ELECTION, round(self._timeout_ns * (1 + self.random.random()))))
 
@@ -265,7 +265,7 @@ class Raft(ChainReplica):
             self._watch_followers()
         else:
             self.leads = False
-            self._await_leader()
+            self._reset_election_timer()
 
     def _ask_for_votes(self, view: View, *, early: bool) -> None:
         """Broadcast a request for votes in the term `view`, and enter that term. If `early`, ask only for pre-votes."""
@@ -273,14 +273,14 @@ class Raft(ChainReplica):
             self._enter(view)
         self._request = RequestVote(view, self.tip.view, self.tip.height, early)
         self._heard_ns = None
-        self._for_me.clear()
+        self._granted_by.clear()
         self.emit(Broadcast(self._request))
-        self._await_leader()
+        self._reset_election_timer()
 
     def _enter(self, view: View) -> None:
         """Enter the later term `view` as a follower that has not voted, and persist that."""
         if self.leads:
-            self._await_leader()
+            self._reset_election_timer()
         self.view, self.voted_for, self.leads, self._request = view, None, False, None
         self._heard_ns = None
         self._persist_promise()
@@ -302,7 +302,7 @@ class Raft(ChainReplica):
             if as_new and self.voted_for in (None, sender):
                 self.voted_for = sender
                 self._persist_promise()
-                self._await_leader()
+                self._reset_election_timer()
                 self.emit(Send(sender, Granted(request.view, early=False)))
 
     def _in_lease(self) -> bool:
@@ -315,8 +315,8 @@ class Raft(ChainReplica):
         asked = self._request
         if asked is None or (vote.view, vote.early) != (asked.view, asked.early):
             return
-        self._for_me.add(sender)
-        if self.committee.votes(self._for_me) < self.committee.quorum:
+        self._granted_by.add(sender)
+        if self.committee.votes(self._granted_by) < self.committee.quorum:
             return
         if asked.early:
             self._ask_for_votes(asked.view, early=False)
@@ -343,8 +343,8 @@ class Raft(ChainReplica):
         """Propose the next block if this replica leads and the window and block interval allow it. Returns True if it
         did."""
         begins = self.tip.view < self.view
-        under_way = self.tip.height - self.tree.final.height
-        if not self.leads or not (begins or (self.tip == self._proposed and under_way < self.parameters.window)):
+        in_flight = self.tip.height - self.tree.final.height
+        if not self.leads or not (begins or (self.tip == self._proposed and in_flight < self.parameters.window)):
             return False
         payload = self.payload_for(self.tip)
         wait_ns = self._pace.wait_ns(self.now_ns, self.now_ns, self._proposed_ns, payload.count > 0)
@@ -353,13 +353,13 @@ class Raft(ChainReplica):
             return False
         self._proposed = Block(self.tip.id, Height(self.tip.height + 1), self.view, self.me, payload)
         self._proposed_ns = self.now_ns
-        self._tell(AppendEntries(self._proposed, self.tree.final.height))
+        self._broadcast_as_leader(AppendEntries(self._proposed, self.tree.final.height))
         return True
 
     def _heartbeat(self) -> LeaderHeartbeat:
         return LeaderHeartbeat(self.view, self.tip.id, self.tip.height, self.tree.final.height)
 
-    def _tell(self, message: AppendEntries | LeaderHeartbeat) -> None:
+    def _broadcast_as_leader(self, message: AppendEntries | LeaderHeartbeat) -> None:
         """Broadcast a leader's message and restart the heartbeat timer."""
         self.emit(Broadcast(message), SetTimer(HEARTBEAT, self._timeout_ns // HEARTBEATS))
 
@@ -376,7 +376,7 @@ class Raft(ChainReplica):
             self.commit(self.tree.ancestor(self.tip, vote.height))
             self._votes.forget_heights(vote.height)
             if not self._propose():
-                self._tell(self._heartbeat())
+                self._broadcast_as_leader(self._heartbeat())
 
     # Section 5.3: log replication, all replicas
 
@@ -384,14 +384,14 @@ class Raft(ChainReplica):
         block = message.block
         if self._follows(leader, block.view) and self.holds_or_waits(block.parent, block.height - 1, leader, message):
             self.hold(block)
-            self._match(leader, block, message.final)
+            self._adopt_log(leader, block, message.final)
             self._propose()
 
     def _on_heartbeat(self, leader: ReplicaId, message: LeaderHeartbeat) -> None:
         if self._follows(leader, message.view):
             tip = self.holds_or_waits(message.tip, message.height, leader, message)
             if tip is not None:
-                self._match(leader, tip, message.final)
+                self._adopt_log(leader, tip, message.final)
             else:
                 self.emit(Send(leader, Behind(self.view)))
 
@@ -405,10 +405,10 @@ class Raft(ChainReplica):
             self._enter(view)
         if leader != self.me:
             self._request, self._heard_ns = None, self.now_ns
-            self._await_leader()
+            self._reset_election_timer()
         return True
 
-    def _match(self, leader: ReplicaId, block: Block, final: Height) -> None:
+    def _adopt_log(self, leader: ReplicaId, block: Block, final: Height) -> None:
         """Adopt the leader's log up to `block`, acknowledge it, and commit up to the height `final`.
 
         Later blocks in this replica's log are kept unless they conflict with `block`.

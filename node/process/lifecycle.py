@@ -58,7 +58,7 @@ class NodeAssignment:
     replica: int
     key: SigningKey
     store: Path
-    handler_patience_s: float = watchdog.PATIENCE_S
+    handler_patience_s: float = watchdog.HANDLER_TIMEOUT_S
     """The wall-clock limit for the replica's handling of one event."""
 
 

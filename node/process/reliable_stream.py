@@ -153,7 +153,7 @@ class ReliableStream:
         receivers = self._n - 1 if frame.to == ALL else 1
         if len(message.due_ns) != receivers:
             raise Refused(Refusal.MALFORMED)
-        return message.due_ns[_place(self._me, frame.sender, frame.to)]
+        return message.due_ns[_receiver_index(self._me, frame.sender, frame.to)]
 
     def _on_message(self, sender: int, peer: _Peer, to_all: bool, message: MessageFrame) -> MessageFrame | None:
         expected = peer.expected(to_all)
@@ -197,7 +197,7 @@ class ReliableStream:
         sent_count = self._sent_count[stream]
         if sequence > sent_count:
             return
-        place = _place(to, self._me, stream)
+        place = _receiver_index(to, self._me, stream)
         missed = [sent for sent in self._buffer if sent.to == stream and sent.sequence >= sequence]
         first = next((index for index, sent in enumerate(missed) if sent.due_ns[place] >= boot_ns), len(missed))
         missed = missed[first:]
@@ -210,7 +210,7 @@ class ReliableStream:
         self.resent += len(missed)
 
 
-def _place(receiver: int, sender: int, to: int) -> int:
+def _receiver_index(receiver: int, sender: int, to: int) -> int:
     """Return the receiver's index in a message's due times. A broadcast lists all nodes in order, except the sender."""
     if to != ALL:
         return 0

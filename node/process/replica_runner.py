@@ -143,7 +143,7 @@ class ReplicaRunner:
         if config.run.signatures == "ed25519":
             scheme = Ed25519({me: key}, config.members)
         self._notary = Notary(scheme, domain(run))
-        stack = channels(config.run.conditions, config.timetable(), self._chance)
+        stack = channels(config.run.conditions, config.timetable(), self._rng)
         self._network_faults = stack.faults
         self._bus = NodeBus(n, stack.channel, self.stream, self.commit, stack.connections)
         if stack.connections is not None:
@@ -265,6 +265,6 @@ class ReplicaRunner:
         except Refused as refused:
             self._counters.refuse(refused.reason.name.lower())
 
-    def _chance(self, consumer: str) -> np.random.Generator:
+    def _rng(self, consumer: str) -> np.random.Generator:
         """Return the random generator `consumer` for this node's channel. Each node has its own streams."""
         return self._config.rng(f"{consumer}/{self._me}")

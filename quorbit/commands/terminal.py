@@ -59,7 +59,7 @@ def sentences_for_mistakes(command: Callable[Arguments, int]) -> Callable[Argume
     @wraps(command)
     def careful(*args: Arguments.args, **kwargs: Arguments.kwargs) -> int:
         from quorbit.network.clock import TimeStandsStillError
-        from quorbit.node.contract import ProtocolError, printable
+        from quorbit.node.contract import ProtocolError, format_protocol_error
         from quorbit.scenario import ScenarioError
         from quorbit.stored_format import UnreadableRunError
 
@@ -68,7 +68,7 @@ def sentences_for_mistakes(command: Callable[Arguments, int]) -> Callable[Argume
             with redirect_stdout(sys.stderr):
                 return command(*args, **kwargs)
         except ProtocolError as error:
-            print(printable(error, os.environ), file=sys.stderr)
+            print(format_protocol_error(error, os.environ), file=sys.stderr)
         except TimeStandsStillError as error:
             print(error, file=sys.stderr)
         except MemoryError:

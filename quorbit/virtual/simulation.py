@@ -20,7 +20,7 @@ from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.network.spreading.gossip import Gossip
 from quorbit.network.traffic_statistics import NetworkUsage
-from quorbit.node.watchdog import PATIENCE_S, watched
+from quorbit.node.watchdog import HANDLER_TIMEOUT_S, watched
 from quorbit.result.fold import EngineReport, fold
 from quorbit.result.model import Result
 from quorbit.virtual.assemble import Machine, assemble, why_votes_need_events
@@ -66,7 +66,7 @@ def simulate(
     protocol: type[Replica] | None = None,
     observers: Sequence[Observer] = (),
     enough: Callable[[], bool] | None = None,
-    patience_s: float = PATIENCE_S,
+    patience_s: float = HANDLER_TIMEOUT_S,
     last_resort: Callable[[str], None] | None = None,
 ) -> Result:
     """Run a scenario in virtual time and return what happened.

@@ -22,7 +22,7 @@ from quorbit.consensus.protocols.alpenglow import (
     SkipCertificate,
     SlotBlock,
     SlotPromise,
-    first_of,
+    window_start,
 )
 from quorbit.protocol import (
     GENESIS,
@@ -135,7 +135,7 @@ def test_a_window_begins_with_timers_for_each_slot() -> None:
     effects = list(fresh().start({}, 0))
     timers = [SetTimer(f"slot {slot}", 3 * DELTA_NS + slot * SLOT_NS) for slot in range(1, 5)]
     assert effects == [Entered(View(1)), *timers, SetTimer("standstill", 40 * DELTA_NS)]
-    assert [first_of(view) for view in (1, 4, 5, 8, 9)] == [1, 1, 5, 5, 9]
+    assert [window_start(view) for view in (1, 4, 5, 8, 9)] == [1, 1, 5, 5, 9]
 
 
 def test_a_leader_makes_a_block_at_the_end_of_each_of_its_slots() -> None:

@@ -296,7 +296,7 @@ class HastyRaft(Raft):
 
     def _propose(self) -> bool:
         if self.leads and self.tip.view < self.view and self.tip != self.tree.final:
-            self._tell(self._heartbeat())
+            self._broadcast_as_leader(self._heartbeat())
             return True
         return super()._propose()
 

@@ -37,7 +37,7 @@ class RaftCommitsOldTerm(Raft):
         self.leads, self._request = True, None
         self._votes.forget_views(self.view)
         self._watch_followers()
-        self._tell(self._heartbeat())
+        self._broadcast_as_leader(self._heartbeat())
 
 
 class AutobahnConfirmsBeforePersisting(Autobahn):

@@ -94,8 +94,8 @@ class HotStuff2LocksAfterPersisting(HotStuff2):
 
 
 class _CommitterPastUndecided(Committer):
-    def _by(self, later, number, leader):
-        return super()._by([each for each in later if isinstance(each[2], Vertex)], number, leader)
+    def _decide_indirectly(self, later, number, leader):
+        return super()._decide_indirectly([each for each in later if isinstance(each[2], Vertex)], number, leader)
 
 
 class MysticetiPassesUndecidedAnchor(Mysticeti):
@@ -153,9 +153,9 @@ class AlpenglowIgnoresFetchedFallbackBlock(Alpenglow):
     """
 
     def on_held(self, block):
-        unclear, self._unclear = self._unclear, set()
+        unclear, self._pending_fallbacks = self._pending_fallbacks, set()
         super().on_held(block)
-        self._unclear |= unclear
+        self._pending_fallbacks |= unclear
 
 
 class MonadBftForgetsTimeoutCertificate(MonadBft):

@@ -183,7 +183,7 @@ def test_the_books_tell_what_was_asked_what_was_done_and_who_waited() -> None:
     assert processor.check(first, due_ns=50, now_ns=50) == 150 + size
     assert processor.check(second, due_ns=60, now_ns=150 + size) == 250 + 2 * size
     assert processor.seal(first, 250 + 2 * size) == 260 + 3 * size
-    processor.owe(Block(GENESIS.id, Height(1), View(1), ReplicaId(0), Payload(0, 3, 0)))
+    processor.queue_execution(Block(GENESIS.id, Height(1), View(1), ReplicaId(0), Payload(0, 3, 0)))
     assert processor.execute(260 + 3 * size) == 281 + 3 * size == processor.busy_until_ns
     asked = Work(
         sign_ns=10,

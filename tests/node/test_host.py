@@ -232,7 +232,7 @@ def test_a_certificate_costs_only_the_votes_that_did_not_come_alone() -> None:
 
 
 def test_signatures_of_long_ago_cost_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorbit.node.cpu.SIGNATURES_REMEMBERED", 1)
+    monkeypatch.setattr("quorbit.node.cpu.SIGNATURE_CACHE_SIZE", 1)
     script = at_start(*(Send(ReplicaId(1), message) for message in (VOTE, VOTE, OTHER, VOTE, VOTE)))
     stage = Theatre(script, cpu=Cpu(verify_ns=10)).run()
     assert [now_ns for now_ns, _, _ in stage.told(1, "receive")] == [110, 110, 120, 120, 120]

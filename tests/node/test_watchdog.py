@@ -22,7 +22,7 @@ from quorbit.node.host import Host
 from quorbit.node.keys import Modelled, Notary
 from quorbit.node.store import MemoryStore
 from quorbit.node.trace import Trace
-from quorbit.node.watchdog import PATIENCE, PATIENCE_S, patience_s, watched
+from quorbit.node.watchdog import HANDLER_TIMEOUT_S, TIMEOUT_VARIABLE, patience_s, watched
 from quorbit.protocol import Effect, ReplicaId, SetTimer
 
 
@@ -72,7 +72,7 @@ async def live(deed: Callable[[], Any], watched: Callable[..., Any] = watched) -
         (lambda: sys.exit(0), "raised SystemExit: 0"),
         (lambda: os._exit(0), "raised SystemExit: os._exit(0)"),
         (give_up, "raised GeneratorExit"),
-        (lambda: time.sleep(60), f"has not returned within 0.2 s ({PATIENCE} sets how long it may take)"),
+        (lambda: time.sleep(60), f"has not returned within 0.2 s ({TIMEOUT_VARIABLE} sets how long it may take)"),
     ],
 )
 async def test_a_node_whose_protocol_breaks_ends_with_one_sentence(deed: Callable[[], Any], why: str) -> None:
@@ -82,11 +82,11 @@ async def test_a_node_whose_protocol_breaks_ends_with_one_sentence(deed: Callabl
 
 
 def test_the_patience_is_the_environments() -> None:
-    assert patience_s({}) == PATIENCE_S
-    assert patience_s({PATIENCE: "2.5"}) == 2.5
+    assert patience_s({}) == HANDLER_TIMEOUT_S
+    assert patience_s({TIMEOUT_VARIABLE: "2.5"}) == 2.5
     for text in ("", "0", "-1", "nan", "ten"):
-        with pytest.raises(ValueError, match=f"{PATIENCE}={text}: must be a number of seconds, more than 0"):
-            patience_s({PATIENCE: text})
+        with pytest.raises(ValueError, match=f"{TIMEOUT_VARIABLE}={text}: must be a number of seconds, more than 0"):
+            patience_s({TIMEOUT_VARIABLE: text})
 
 
 def test_a_process_that_a_protocol_has_forked_may_end_itself() -> None:

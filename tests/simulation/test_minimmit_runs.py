@@ -252,7 +252,7 @@ def test_restarts_are_safe_and_everyone_catches_up_and_nothing_was_contradicted(
 class Forgiving(Watched):
     """Votes in a view that it has nullified."""
 
-    def _free(self, view: View) -> bool:
+    def _has_not_voted(self, view: View) -> bool:
         return view > self.voted
 
 

@@ -157,7 +157,7 @@ def assert_same_by_chance(seed: int, staked: bool, monkeypatch: pytest.MonkeyPat
     if staked:
         tables["committee"] = stakes(random.Random(seed), tables["committee"][0]["count"])
     # So few signatures are remembered that small committees forget some too.
-    monkeypatch.setattr("quorbit.node.cpu.SIGNATURES_REMEMBERED", dice.choice((20, 100, 4096)))
+    monkeypatch.setattr("quorbit.node.cpu.SIGNATURE_CACHE_SIZE", dice.choice((20, 100, 4096)))
     try:
         runs = both(tables, monkeypatch, protocol)
     except ScenarioError as error:

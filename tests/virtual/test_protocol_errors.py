@@ -19,7 +19,7 @@ from quorbit import ProtocolError, make_scenario, simulate
 from quorbit.cli import main
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.node.contract import TRACEBACK
-from quorbit.node.watchdog import PATIENCE
+from quorbit.node.watchdog import TIMEOUT_VARIABLE
 from quorbit.protocol import (
     GENESIS,
     Adopted,
@@ -470,7 +470,7 @@ def test_the_whole_traceback_for_who_asks(quorbit: Command, monkeypatch: pytest.
 
 
 def test_patience_is_a_number_of_seconds(quorbit: Command, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv(PATIENCE, "long")
+    monkeypatch.setenv(TIMEOUT_VARIABLE, "long")
     code, out, err = quorbit()
     assert (code, out) == (2, "")
     assert "QUORBIT_PATIENCE_S=long: must be a number of seconds, more than 0" in err
@@ -481,7 +481,7 @@ def test_a_handler_that_nothing_interrupts_ends_the_command(folder: Path) -> Non
     deaf = "consensus.protocol=outside_errors:Deaf"
     done = subprocess.run(
         [sys.executable, "-m", "quorbit.cli", "run", "scenario.toml", "--set", deaf],
-        cwd=folder, env={**os.environ, "PYTHONPATH": str(ROOT), PATIENCE: "0.2"},
+        cwd=folder, env={**os.environ, "PYTHONPATH": str(ROOT), TIMEOUT_VARIABLE: "0.2"},
         capture_output=True, text=True, check=False, timeout=600,
     )  # fmt: skip
     assert (done.returncode, done.stdout) == (2, "")

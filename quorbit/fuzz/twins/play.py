@@ -30,7 +30,7 @@ from quorbit.fuzz.twins.checks import Outcome, TwinsWatch
 from quorbit.fuzz.twins.fast_copy import Memo, copied
 from quorbit.fuzz.twins.reachability import Hearing, Machines
 from quorbit.fuzz.twins.schedules import Choices
-from quorbit.node.contract import RAISED
+from quorbit.node.contract import PROTOCOL_EXCEPTIONS
 from quorbit.node.watchdog import OverdueError
 
 PATIENCE = 16
@@ -179,7 +179,7 @@ class Play:
                 stuck = self.now_ns > soon_ns and self.furthest > self.length + PATIENCE
                 if stuck or not self._step():
                     break
-        except (*RAISED, OverdueError) as error:  # whatever a protocol raises is what is looked for
+        except (*PROTOCOL_EXCEPTIONS, OverdueError) as error:  # whatever a protocol raises is what is looked for
             self.watch.violate(f"error: {type(error).__name__}: {error}")
         return self.watch.ended(self.now_ns, recover or not self.over)
 

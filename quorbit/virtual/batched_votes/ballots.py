@@ -33,7 +33,7 @@ from quorbit.network.clock import Actions, Cargo, KeptAction, VirtualClock
 from quorbit.network.delivery.channel import Channel
 from quorbit.network.delivery.forwarding import Count, Direct
 from quorbit.network.delivery.meter import Meter
-from quorbit.node.cpu import SIGNATURES_REMEMBERED, Cpu, Processor
+from quorbit.node.cpu import SIGNATURE_CACHE_SIZE, Cpu, Processor
 from quorbit.node.wire import Envelope
 from quorbit.virtual.batched_votes.cpu import BatchedCpu
 from quorbit.virtual.batched_votes.poll import LOST, STEP_NS, Moment, Poll, Slot
@@ -206,7 +206,7 @@ class Ballots:
 
     def _close(self) -> None:
         """End the polls whose votes have all come, once their signatures are forgotten or there are too many."""
-        now_ns, most = self.clock.now_ns, 4 + 4 * SIGNATURES_REMEMBERED // len(self.members)
+        now_ns, most = self.clock.now_ns, 4 + 4 * SIGNATURE_CACHE_SIZE // len(self.members)
         for poll in [poll for poll in self.open if poll.last_ns < now_ns]:
             behind = [each for each in self._processors if each.needs(poll)]
             if behind and len(self.open) <= most:
