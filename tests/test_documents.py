@@ -12,12 +12,13 @@ from importlib import import_module
 from inspect import getdoc, signature
 from io import StringIO
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 from rich.console import Console
 
 from benchmarks.limits import LIMITS
-from quorbit import Observer
+from quorbit import Observer, load_scenario, simulate
 from quorbit.commands.protocol_facts import parameters_markdown
 from quorbit.report.summary import render_summary
 from quorbit.result.model import Result
@@ -44,6 +45,16 @@ def demo() -> str:
     return f"```\n{printed(shipped_run('starlink_shell1_hotstuff'))}\n```"
 
 
+def answer() -> str:
+    """Run the README's scenario and return the summary up to its first empty line."""
+    (shown,) = re.findall(r"^```toml\n(.*?)^```$", (ROOT / "README.md").read_text("utf-8"), re.DOTALL | re.MULTILINE)
+    with TemporaryDirectory() as folder:
+        file = Path(folder, "small.toml")
+        file.write_text(shown, encoding="utf-8")
+        headline, _, _ = printed(simulate(load_scenario(file))).partition("\n\n")
+    return f"```\n{headline}\n```"
+
+
 def decision() -> str:
     """How PBFT decides on its first block: the lines of the first script up to that commit."""
     script = (ROOT / "tests/consensus/interactions/pbft.txt").read_text(encoding="utf-8")
@@ -67,7 +78,7 @@ def observer() -> str:
     ("file", "name", "text"),
     [
         ("docs/python.md", "observer", observer),
-        *validated([("README.md", "demo", demo)]),
+        *validated([("README.md", "demo", demo), ("README.md", "answer", answer)]),
         ("README.md", "decision", decision),
         ("docs/protocols.md", "parameters", parameters_markdown),
     ],
