@@ -104,7 +104,7 @@ class Group:
         self._within = within
         facts = protocol.facts_with(seat.parameters)
         if isinstance(facts.shape, Dag | Lottery):
-            raise ValueError(f"{facts.name} cannot run in a group: its blocks make no chain that stays")
+            raise ValueError(f"{facts.name} cannot run in a group: it has no single irreversible chain")
         own = replace(
             seat,
             me=ReplicaId(self.members.index(seat.me)),

@@ -57,7 +57,7 @@ def _parser() -> argparse.ArgumentParser:
         prog="quorbit node",
         description="Run one replica as a process of its own, for a run that `quorbit run --bus mqtt` waits to begin.",
         epilog=f"A password comes from {PASSWORD} or --password-file, a user also from {USER}, the certificate "
-        f"authority of an mqtts broker from {CA_FILE}. Started again after it was killed, a node goes on from its "
+        f"authority of an mqtts broker from {CA_FILE}. When restarted after a crash, a node resumes from its "
         "store.",
         allow_abbrev=False,
     )

@@ -59,32 +59,32 @@ class EffectValidator:
             case CancelTimer() | Rejected():
                 return _fault_in_fields(effect)
             case _:
-                return "which is no effect"
+                return "which is not an effect"
 
     def _fault_in_target(self, to: object) -> str | None:
         if type(to) is int and 0 <= to < self._n:
             return None
-        return f"but replicas are the whole numbers 0 to {self._n - 1}"
+        return f"but replicas are the integers 0 to {self._n - 1}"
 
     def _fault_in_message(self, message: object) -> str | None:
         if not isinstance(message, Message):
-            return f"whose message is no quorbit.protocol.Message but {_kind(message)}"
+            return f"whose message must be a quorbit.protocol.Message, not {_kind(message)}"
         if type(message) not in self._messages:
             return f"but {_kind(message)} is not among the `messages` that the protocol declares"
         try:
             arrived = self._decode(encode(message))
         except Exception as error:  # msgspec's, or whatever a __post_init__ raises
-            return f"which cannot travel: {_describe_error(error, type(message))}"
+            return f"which cannot be encoded and decoded: {_describe_error(error, type(message))}"
         if arrived != message:
             return f"which arrives as {short_repr(arrived)}"
         return _fault_in_answers(message)
 
     def _fault_in_promise(self, effect: Persist) -> str | None:
         if not isinstance(effect.key, str | bytes):
-            return f"whose key is no text or bytes but {_kind(effect.key)}"
+            return f"whose key must be str or bytes, not {_kind(effect.key)}"
         value = effect.value
         if not isinstance(value, msgspec.Struct):
-            return f"whose value is no msgspec.Struct but {_kind(value)}"
+            return f"whose value must be a msgspec.Struct, not {_kind(value)}"
         return _fault_in_copy(value)
 
 
@@ -128,7 +128,7 @@ def _fault_in_fields(effect: SetTimer | CancelTimer | Entered | Rejected) -> str
 
 
 def _fault_in_delay(delay_ns: int) -> str | None:
-    return "whose delay is less than nothing" if delay_ns < 0 else None
+    return "whose delay is negative" if delay_ns < 0 else None
 
 
 def _fault_in_view(view: int) -> str | None:
@@ -137,7 +137,7 @@ def _fault_in_view(view: int) -> str | None:
 
 def _fault_in_block(block: object) -> str | None:
     if not isinstance(block, Block):
-        return f"whose block is no quorbit.protocol.Block but {_kind(block)}"
+        return f"whose block must be a quorbit.protocol.Block, not {_kind(block)}"
     return _fault_in_copy(block)
 
 
@@ -147,8 +147,8 @@ def _fault_in_copy(value: msgspec.Struct) -> str | None:
     try:
         copy = msgspec.msgpack.decode(msgspec.msgpack.encode(value), type=type(value))
     except Exception as error:  # msgspec's, or whatever a __post_init__ raises
-        return f"which cannot be written down and read again: {_describe_error(error, type(value))}"
-    return None if copy == value else f"which is read again as {short_repr(copy)}"
+        return f"which cannot be stored and read back: {_describe_error(error, type(value))}"
+    return None if copy == value else f"which is read back as {short_repr(copy)}"
 
 
 def _describe_error(error: Exception, kind: type[msgspec.Struct]) -> str:

@@ -94,10 +94,9 @@ class Host:
         windows_down: Sequence[tuple[int, int | None]] = (),
         processor: Processor | None = None,
     ) -> None:
-        """Prepare the host. `spawn` creates the replica, at the start and after each crash.
+        """Prepare the host. `spawn` creates the replica at each start; `processor` replaces the default CPU model.
 
         `windows_down` lists the (crash, restart) times in ns, in ascending order; they must neither overlap nor touch.
-        `processor`, if given, replaces the default model of the CPU.
         """
         # The attributes that every delivery reads are set first, so that they are close together in memory.
         self._replica: StateMachine | None = None
@@ -250,7 +249,7 @@ class Host:
             if not self._self_messages:
                 return
         if self.contract.n > 1:
-            raise self.blame(self._event, f"goes on answering itself, {_MAX_SELF_MESSAGES:,} times by now")
+            raise self.blame(self._event, f"sends itself messages in a loop, {_MAX_SELF_MESSAGES:,} so far")
         if self._now_ns == began_ns:
             raise TimeStandsStillError(began_ns)
         # A committee of one may answer itself for ever, which advances only this host's clock. The network's clock must
@@ -260,7 +259,7 @@ class Host:
     def _apply_effects(self, effects: Sequence[Effect]) -> None:
         """Carry out effects in order, and charge the CPU for the work that they cause."""
         if type(effects) not in (list, tuple):
-            raise self.blame(self._event, f"returned {short_repr(effects)}, which is no list or tuple of effects")
+            raise self.blame(self._event, f"returned {short_repr(effects)}, which is not a list or tuple of effects")
         do = self._effect_handlers
         try:
             for effect in effects:
@@ -418,7 +417,7 @@ class Host:
             self._firing_since_ns, self._fired = due_ns, 0
         self._fired += 1
         if self._fired > _MAX_FIRINGS:
-            raise self.blame(timer, f"sets timers without end that take no time, {_MAX_FIRINGS:,} by now")
+            raise self.blame(timer, f"sets timers in a loop while no time passes, {_MAX_FIRINGS:,} so far")
         effects = self._call(timer, self._replica.fire, timer.name, self._now_ns)
         if effects is not NOTHING:
             self._carry_out(timer, effects)

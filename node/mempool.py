@@ -179,11 +179,11 @@ class FullBlocks(Mempool):
         self._per_replica = per_replica
 
     def payloads(self, me: ReplicaId) -> Payloads:
-        """See `Pool.payloads`."""
+        """Return the function that builds the full payloads of replica `me`."""
         return partial(self._fill, me)
 
     def valid(self, payload: AnyPayload, parent: Block, now_ns: int) -> bool:
-        """See `Pool.valid`. A protocol may also propose an empty block."""
+        """Return True if `payload` directly follows that of `parent`, and is either exactly full or empty."""
         first, count = parent.payload.end, payload.count
         return (
             payload.first == first

@@ -215,24 +215,24 @@ def _described(entry: EntryPoint) -> str:
 
 def _fault_in_facts(facts: object) -> str | None:
     if not isinstance(facts, ProtocolFacts):
-        return "no quorbit.protocol.ProtocolFacts"
+        return "not a quorbit.protocol.ProtocolFacts"
     # msgspec does not validate the arguments of a struct's constructor, so check here.
     return None if facts.resilience in (2, 3, 5) else f"of resilience {facts.resilience!r}, which must be 2, 3 or 5"
 
 
 def _fault_in_parameters(parameters: object) -> str | None:
     right = isinstance(parameters, type) and issubclass(parameters, msgspec.Struct)
-    return None if right else "no subclass of msgspec.Struct"
+    return None if right else "not a subclass of msgspec.Struct"
 
 
 def _fault_in_messages(messages: object) -> str | None:
     kinds = messages if isinstance(messages, tuple) else ()
     if not kinds or not all(isinstance(kind, type) and issubclass(kind, Message) for kind in kinds):
-        return "no tuple of subclasses of quorbit.protocol.Message"
+        return "not a tuple of subclasses of quorbit.protocol.Message"
     try:
         msgspec.msgpack.Decoder(Union[kinds])  # noqa: UP007 - of types that are only known now
     except TypeError as error:
-        return f"not to be told apart on the wire: {_describe_error(error)}"
+        return f"indistinguishable on the wire: {_describe_error(error)}"
     return None
 
 

@@ -21,7 +21,7 @@ EVERYTHING: Final = 2**62
 
 class Censor(Byzantine):
     name = "censor"
-    does = "leaves out of its blocks what clients at the places of the victims submit"
+    does = "omits from its blocks the transactions of clients at the victims' locations"
     takes = ("victims",)
     aims_at = "clients"
 

@@ -27,8 +27,8 @@ FLOOD = 8
 class Equivocate(Byzantine):
     name = "equivocate"
     does = (
-        "proposes a second, empty block to the victims (every second other replica) wherever its own is not empty; "
-        "those with the same fault get both"
+        "proposes a second, empty block to the victims (every second other replica) whenever its own is not empty; "
+        "replicas with the same fault get both"
     )
     takes = ("victims",)
 
@@ -51,7 +51,7 @@ class Equivocate(Byzantine):
 
 class DoubleVote(Byzantine):
     name = "double_vote"
-    does = "votes in each phase for every block it hears of, at once for one that nobody has if it knows no rival"
+    does = "votes in each phase for every block that it sees, and for an invented one if it knows no rival"
     suits = "leaders"
 
     def __init__(self, part: Part) -> None:
@@ -184,7 +184,7 @@ class ForkBelowLocks(Fork):
     """An adversary that forks from its own last final block, which is below the locks of the honest replicas."""
 
     name = "deep_fork"
-    does = "proposes on the last block that is final for it, with that block's certificate where there is one"
+    does = "proposes on its last final block, with that block's certificate where there is one"
     drawn_alone = True
 
     def __init__(self, part: Part) -> None:
@@ -206,7 +206,7 @@ class BorrowedCertificate(ForkBelowLocks):
     certificate."""
 
     name = "borrowed_certificate"
-    does = "proposes on the last block that is final for it, with the height and the certificate of a newer one"
+    does = "proposes on its last final block, with the height and the certificate of a newer one"
     drawn_alone = False
     only_aimed = True
 
@@ -252,7 +252,7 @@ class Replay(Byzantine):
 
 class WrongSignature(Byzantine):
     name = "wrong_signature"
-    does = "puts a wrong signature on whatever it sends"
+    does = "puts an invalid signature on every message"
 
     def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
         if self.me in self.recipients(outgoing):

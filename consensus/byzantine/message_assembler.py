@@ -52,7 +52,7 @@ class Habit(Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
         invalid."""
         says, *others = text.split() or [""]
         if wrong := [each for each in others if each.count("=") != 1]:
-            raise ValueError(f"{wrong[0]!r} is no name=value")
+            raise ValueError(f"{wrong[0]!r} is not of the form name=value")
         return msgspec.convert({"says": says, **dict(each.split("=") for each in others)}, cls, strict=False)
 
     def __str__(self) -> str:
@@ -83,8 +83,8 @@ class Habit(Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
 class Assembler(Byzantine):
     name = "assembler"
     does = (
-        "makes new proofs and messages of all that it has heard, also about what does not exist, and has one or two "
-        "habits of telling them"
+        "builds new certificates and messages from all that it has received, also for blocks that do not exist, "
+        "and sends them according to one or two `habits`"
     )
     suits = "leaders"
     takes = ("habits",)

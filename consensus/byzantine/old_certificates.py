@@ -18,7 +18,7 @@ class OldCertificate(ForkBelowLocks):
     """An adversary that forks from an old certificate, but attaches the genuine proofs that its view may begin."""
 
     name = "old_certificate"
-    does = "proposes on the last block that is final for it, with that block's certificate and the view's other proofs"
+    does = "proposes on its last final block, with that block's certificate and the view's other proofs"
 
     def _proofs(self, message: Message, below: Block) -> dict[str, object]:
         proofs = super()._proofs(message, below)
@@ -35,7 +35,9 @@ class OldTimeout(Fork):
     could have."""
 
     name = "old_timeout"
-    does = "proposes by an old timeout certificate: the block reported there, or a new one on the certificate reported"
+    does = (
+        "proposes with an old timeout certificate: the block reported there, or a new one on the certificate reported"
+    )
     drawn_alone = True
 
     def __init__(self, part: Part) -> None:

@@ -22,7 +22,7 @@ class Silent(Byzantine):
 
 class SilentLeader(Byzantine):
     name = "silent_leader"
-    does = "proposes nothing, and votes as it should"
+    does = "proposes nothing, but votes correctly"
 
     def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
         if outgoing.message.proposes() is None:

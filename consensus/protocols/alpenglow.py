@@ -283,7 +283,7 @@ class Alpenglow(ChainReplica):
         name="alpenglow",
         paper="Kniep, Sliwinski and Wattenhofer, 2025, SIMD-0326",
         fault_bound="n > 5f",
-        responsive="no: slots take their time",
+        responsive="no: slots have a fixed length",
         commit_delays="2δ at 80%, else 3δ",
         period="1.6Δ",
         messages_per_block="4n²-3n-1",

@@ -51,7 +51,7 @@ class HotStuff2(ChainedReplica):
         name="hotstuff2",
         paper="Malkhi and Nayak, ePrint 2023/397, pipelined",
         fault_bound="n > 3f",
-        responsive="yes, but for the first leader after a timeout",
+        responsive="yes, except right after a timeout",
         commit_delays="5δ",
         period="2δ",
         messages_per_block="2(n-1)",

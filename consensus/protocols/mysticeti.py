@@ -408,7 +408,7 @@ class Mysticeti(Replica):
         name="mysticeti",
         paper="Babel et al., NDSS 2025, arXiv 2310.14821",
         fault_bound="n > 3f",
-        responsive="yes, but for a round after a dead leader",
+        responsive="yes, except after a crashed leader",
         commit_delays="3δ, 4δ for others",
         period="n blocks every δ",
         messages_per_block="n-1",

@@ -32,9 +32,9 @@ class Refusal(Enum):
 
     OVERSIZED = "larger than any frame may be"
     TRUNCATED = "ends too early"
-    MALFORMED = "is no frame"
+    MALFORMED = "is not a frame"
     WRONG_RUN = "belongs to another run"
-    UNKNOWN_SENDER = "its sender is no member of this run"
+    UNKNOWN_SENDER = "its sender is not a member of this run"
     MISADDRESSED = "is not for us, or came on a topic that is not its sender's"
     BAD_SIGNATURE = "its signature does not verify"
     REPLAYED = "was received before"

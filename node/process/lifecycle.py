@@ -218,7 +218,9 @@ class Node:
                         self._status_changed.clear()
                         await self._status_changed.wait()
         if self._me not in self._status.received:
-            raise NodeError(f"the launcher has not taken the report of replica {self._me}; it is still in its store")
+            raise NodeError(
+                f"the launcher has not confirmed the report of replica {self._me}; it is still in its store"
+            )
 
     # Incoming frames
 

@@ -129,7 +129,7 @@ def test_a_group_agrees_on_the_same_blocks_at_the_same_times_as_if_it_were_alone
 @pytest.mark.parametrize("name", ["longest_chain", "mysticeti"])
 def test_what_makes_no_chain_for_good_is_refused(name: str) -> None:
     protocol = load_protocol(name)
-    with pytest.raises(ValueError, match=f"{name} cannot run in a group: its blocks make no chain that stays"):
+    with pytest.raises(ValueError, match=f"{name} cannot run in a group: it has no single irreversible chain"):
         Group(protocol, MEMBERS, b"few", seat(3, protocol.Parameters(), EVERYBODY), said)
 
 

@@ -84,16 +84,16 @@ def test_a_whole_one_from_outside_loads(tmp_path: Path, monkeypatch: pytest.Monk
         ("raise SystemExit(3)", "cannot be loaded: SystemExit: 3"),
         (
             f"{WHOLE}\nclass Mine(Whole):\n    facts = 'none'",
-            "declares facts that are no quorbit.protocol.ProtocolFacts",
+            "declares facts that are not a quorbit.protocol.ProtocolFacts",
         ),
         (
             f"{WHOLE}\nclass Mine(Whole):\n    Parameters = dict",
-            "declares Parameters that are no subclass of msgspec.Struct",
+            "declares Parameters that are not a subclass of msgspec.Struct",
         ),
         *(
             (
                 f"{WHOLE}\nclass Mine(Whole):\n    messages = {messages}",
-                "declares messages that are no tuple of subclasses of quorbit.protocol.Message",
+                "declares messages that are not a tuple of subclasses of quorbit.protocol.Message",
             )
             for messages in ("()", "Pbft.messages[0]", "(int,)", "(Pbft,)", "list(Pbft.messages)")
         ),
@@ -101,7 +101,7 @@ def test_a_whole_one_from_outside_loads(tmp_path: Path, monkeypatch: pytest.Monk
             f"{WHOLE}\nfrom quorbit.consensus.messages import Message\n"
             "class Vote(Message, tag=True, array_like=True): ...\n"
             "class Mine(Whole):\n    messages = (*Pbft.messages, Vote)",
-            "declares messages that are not to be told apart on the wire: TypeError: ",
+            "declares messages that are indistinguishable on the wire: TypeError: ",
         ),
     ],
 )

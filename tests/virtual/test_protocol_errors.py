@@ -222,35 +222,35 @@ NOBODYS = Block(GENESIS.id, 1, 7, 3, Payload(0, 0, 0))
 @pytest.mark.parametrize(
     ("effect", "why"),
     [
-        (3, "which is no effect"),
-        (Entered, "which is no effect"),
-        (Send(4, VOTE), "but replicas are the whole numbers 0 to 3"),
-        (Send(-1, VOTE), "but replicas are the whole numbers 0 to 3"),
-        (Send("1", VOTE), "but replicas are the whole numbers 0 to 3"),
-        (Send(1.0, VOTE), "but replicas are the whole numbers 0 to 3"),
-        (Send(1, "hello"), "whose message is no quorbit.protocol.Message but str"),
+        (3, "which is not an effect"),
+        (Entered, "which is not an effect"),
+        (Send(4, VOTE), "but replicas are the integers 0 to 3"),
+        (Send(-1, VOTE), "but replicas are the integers 0 to 3"),
+        (Send("1", VOTE), "but replicas are the integers 0 to 3"),
+        (Send(1.0, VOTE), "but replicas are the integers 0 to 3"),
+        (Send(1, "hello"), "whose message must be a quorbit.protocol.Message, not str"),
         (
             Broadcast(GENESIS),
-            "whose message is no quorbit.protocol.Message but quorbit.consensus.messages.Block",
+            "whose message must be a quorbit.protocol.Message, not quorbit.consensus.messages.Block",
         ),
         (Broadcast(Odd(1)), f"but {__name__}.Odd is not among the `messages` that the protocol declares"),
         (Broadcast(Sulky(1)), "whose statement() raises NotImplementedError: later"),
         (Broadcast(Mute(1)), "whose kind gives None"),
-        (Broadcast(Sulky("one")), "which cannot travel: its number must be int, not str"),
-        (Broadcast(Sulky({1})), "which cannot travel: its number must be int, not array"),
-        (SetTimer("t", -1), "whose delay is less than nothing"),
+        (Broadcast(Sulky("one")), "which cannot be encoded and decoded: its number must be int, not str"),
+        (Broadcast(Sulky({1})), "which cannot be encoded and decoded: its number must be int, not array"),
+        (SetTimer("t", -1), "whose delay is negative"),
         (SetTimer("t", 1.5), "which is wrong: its delay_ns must be int, not float"),
         (SetTimer(3, 1), "which is wrong: its timer must be str, not int"),
         (CancelTimer([]), "which is wrong: its timer must be str, not array"),
-        (Persist("k", {"a": 1}), "whose value is no msgspec.Struct but dict"),
-        (Persist(3, GENESIS), "whose key is no text or bytes but int"),
-        (Persist("k", Sulky(1.5)), "which cannot be written down and read again: its number must be int, not float"),
-        (Persist("k", Sulky(object())), "which cannot be written down and read again: Encoding objects of type obj"),
+        (Persist("k", {"a": 1}), "whose value must be a msgspec.Struct, not dict"),
+        (Persist(3, GENESIS), "whose key must be str or bytes, not int"),
+        (Persist("k", Sulky(1.5)), "which cannot be stored and read back: its number must be int, not float"),
+        (Persist("k", Sulky(object())), "which cannot be stored and read back: Encoding objects of type obj"),
         (Entered(1.5), "which is wrong: its view must be int, not float"),
         (Entered(-1), "whose view is less than 0, or more than 63 bits"),
-        (Held("b"), "whose block is no quorbit.protocol.Block but str"),
-        (Adopted(None), "whose block is no quorbit.protocol.Block but NoneType"),
-        (Committed(VOTE), "whose block is no quorbit.protocol.Block but quorbit.consensus.messages.Vote"),
+        (Held("b"), "whose block must be a quorbit.protocol.Block, not str"),
+        (Adopted(None), "whose block must be a quorbit.protocol.Block, not NoneType"),
+        (Committed(VOTE), "whose block must be a quorbit.protocol.Block, not quorbit.consensus.messages.Vote"),
         (Rejected(1, "because"), "which is wrong: Invalid enum value 'because'"),
     ],
 )  # fmt: skip
@@ -287,7 +287,7 @@ def test_what_is_no_sequence_of_effects(returned: Any) -> None:
         def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Any:
             return returned
 
-    with pytest.raises(ProtocolError, match=r"at 0 s: returned .*, which is no list or tuple of effects"):
+    with pytest.raises(ProtocolError, match=r"at 0 s: returned .*, which is not a list or tuple of effects"):
         run(Returning)
 
 
@@ -374,7 +374,7 @@ class Talkative(Pbft):
 def test_messages_to_oneself_without_end() -> None:
     assert (
         sentence(Talkative)
-        == "replica 2, on_message(Vote from itself) at 0.1 s: goes on answering itself, 10,000 times by now"
+        == "replica 2, on_message(Vote from itself) at 0.1 s: sends itself messages in a loop, 10,000 so far"
     )
 
 
@@ -389,7 +389,7 @@ def test_timers_without_end(delay_ns: int) -> None:
             if timer == "mad":
                 self.emit(SetTimer("mad", delay_ns))
 
-    with pytest.raises(ProtocolError, match=r"on_timer\('mad'\) at .* s: sets timers without end that take no time"):
+    with pytest.raises(ProtocolError, match=r"on_timer\('mad'\) at .* s: sets timers in a loop while no time passes"):
         run(Mad)
 
 
