@@ -57,6 +57,13 @@ class _Missing:
     parent: BlockId | None = None
     """The id of the block's parent; None until the block itself has arrived."""
 
+    def heights(self) -> list[Height]:
+        """Return the distinct heights claimed for the block, by peers and by its fetched children.
+
+        A child's claim counts separately, because the peer that delivered the child may have lied earlier.
+        """
+        return list(dict.fromkeys((*self.named_by.values(), *(Height(child.height - 1) for child in self.children))))
+
     def add(self, sender: ReplicaId, message: Message) -> None:
         """Buffer `message` until the block arrives. If the buffer is full, evict one from the sender with
         most entries."""
@@ -232,7 +239,7 @@ class ChainReplica(Replica):
             if missing.request.due_ns > self.now_ns:
                 continue
             sender, block = self._fetching.proposed.pop(block_id, (self.me, None))
-            if block is not None and block.height in missing.named_by.values():
+            if block is not None and block.height in missing.heights():
                 self.handle_later(sender, Ancestors((block,)))
             elif missing.request.exhausted:
                 self._forget_missing(block_id)
@@ -258,7 +265,7 @@ class ChainReplica(Replica):
         height."""
         request, final = missing.request, self.tree.final.height
         peer = request.send(self.now_ns)
-        for height in dict.fromkeys(missing.named_by.values()):
+        for height in missing.heights():
             # A branch that forks below our final block is fetched in pieces, each lower than the last.
             above = final if height > final else max(0, height - BLOCKS_PER_ANSWER)
             if missing.above is not None and above < missing.above < height:
@@ -291,7 +298,7 @@ class ChainReplica(Replica):
                 if self.tree.get(block.id, block.height) is None:
                     self.reject(sender, Reason.UNREQUESTED)
                 break
-            if block.height < 1 or block.height not in missing.named_by.values():
+            if block.height < 1 or block.height not in missing.heights():
                 self.reject(sender, Reason.MALFORMED)
                 break
             if self.tree.get(block.parent, Height(block.height - 1)) is not None:

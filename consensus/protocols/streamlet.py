@@ -20,6 +20,9 @@ Deviations:
   the three in a row; if that leader stays silent, the next three honest ones are.
 - A leader that is still fetching a notarized chain two blocks longer than its own skips its epoch: a quorum would
   refuse its block, which would only waste bandwidth.
+- Without the paper's echoes, a Byzantine leader can keep its block from one replica, which then needs more than an
+  epoch to fetch it for the next proposal. So a replica may vote for such a proposal during the following epoch, unless
+  it has voted there already, and it skips its own turn as leader meanwhile. Safety depends only on the order of votes.
 - A certificate also covers its block's ancestors: an honest replica saw them notarized before it voted.
 - The scenario's `block_interval_ms` makes epochs longer than 2Δ; with `propose_empty` off, a leader skips its epoch if
   there are no transactions to propose or to finalize.
@@ -116,6 +119,8 @@ class Streamlet(ChainReplica):
         self._proposed = self._echoed = View(0)
         self._heard_length = 0
         """The length of the longest notarized chain that a proposal has proved, even if its blocks are missing."""
+        self._delayed: set[View] = set()
+        """This epoch and the one before, if their proposals arrived in time but had to wait for their parents."""
         self._votes = seat.tally(seat.committee.quorum, seat.committee.stakes)
 
     def length(self, certificate: QuorumCertificate) -> int:
@@ -153,6 +158,7 @@ class Streamlet(ChainReplica):
         """Enter the epoch that the clock shows, regardless of the last one's outcome, and propose if this replica
         leads."""
         self.view = View(self.now_ns // self._epoch_ns + 1)
+        self._delayed &= {self.view - 1}
         self.emit(
             Entered(self.view, self.longest.view < self.view - 1),
             SetTimer(_EPOCH, self.view * self._epoch_ns - self.now_ns),
@@ -162,7 +168,8 @@ class Streamlet(ChainReplica):
 
     def _propose(self) -> None:
         parent = self.tree.get(self.longest.block, self.longest.height)
-        if parent is None or self._heard_length > self.length(self.longest) + 1:
+        behind = self._heard_length - self.length(self.longest)
+        if parent is None or behind > 1 or (behind > 0 and self._delayed):
             return
         payload = self.payload_for(parent)
         unfinished = any(block.payload.count for block in self.tree.ancestors(parent, self.tree.final.height))
@@ -181,10 +188,12 @@ class Streamlet(ChainReplica):
             return
         self._heard_length = max(self._heard_length, self.length(justify))
         if not self.holds_or_waits(justify.block, justify.height, sender, proposal):
+            if block.view == self.view:
+                self._delayed.add(block.view)
             return
         self.hold(block)
         self._learn(justify)
-        if block.view != self.view or self.voted >= block.view:
+        if (block.view != self.view and block.view not in self._delayed) or self.voted >= block.view:
             return
         if self.length(justify) >= self.length(self.longest):
             self.voted = block.view

@@ -266,18 +266,22 @@ class Validity(Check):
         self._mempool = mempool
         self._proposed: dict[BlockId, tuple[Block, str]] = {}
         self._signed: set[BlockId] = set()
+        self._impersonated: set[BlockId] = set()
         self._unsent: dict[ReplicaId, set[BlockId]] = {}
         """The blocks that each replica has proposed, but perhaps only to itself."""
         self._known: dict[BlockId, Block] = {GENESIS.id: GENESIS}
 
     def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
         allowed = self._entitled(block, message) if self._led and block.proposer == replica else ()
-        if block.id in self._proposed:
+        # A Byzantine replica can guess an empty block before its true proposer sends it.
+        if block.id in self._proposed and not (block.id in self._impersonated and block.proposer == replica):
             return
-        self.seen += 1
+        self.seen += block.id not in self._proposed
+        self._impersonated.discard(block.id)
         fault = ""
         parent = self._known.get(block.parent)
         if block.proposer != replica:
+            self._impersonated.add(block.id)
             fault = f"names replica {block.proposer} as its proposer but came from replica {replica}"
         elif self._led and replica not in allowed:
             why = "does not lead" if len(allowed) == 1 else "may not propose in"

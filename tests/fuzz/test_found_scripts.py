@@ -1,0 +1,14 @@
+"""Step scripts with which the fuzzer once made a built-in protocol or a check fail."""
+
+from pathlib import Path
+
+import pytest
+
+from quorbit.cli import main
+
+FOUND = Path(__file__).with_name("found")
+
+
+@pytest.mark.parametrize("name", ["parent_height_from_a_liar", "block_kept_from_one_replica", "guessed_empty_block"])
+def test_the_script_passes(name, capsys):
+    assert main(["run", str(FOUND / f"{name}.steps.toml")]) == 0, capsys.readouterr().out
