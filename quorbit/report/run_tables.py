@@ -289,9 +289,22 @@ def describe_throughput(result: Result) -> str:
     return f"{format_rate(committed)} tx/s ({format_rate(offered)} offered)"
 
 
+def add_transport(table: Table, network: NetworkMetrics) -> None:
+    """Add a row with the delay that TCP or QUIC added to messages, and the retransmitted bytes."""
+    cost = network.transport
+    if cost is None or cost.added_ms is None:
+        return
+    if cost.large_added_ms is None:
+        added = f"adds {time_text(cost.added_ms)} per message ({rate(cost.share)} of its delay)"
+    else:
+        added = f"adds {time_text(cost.large_added_ms)} per large message ({rate(cost.large_share)} of its delay)"
+    table.add_row("Transport", f"{added}, {megabytes(cost.retransmitted_bytes)} retransmitted")
+
+
 def _add_network(table: Table, result: Result) -> None:
     network = result.network
     table.add_row("Traffic", describe_traffic(result))
+    add_transport(table, network)
     if network.link_transmissions:
         table.add_row(
             "Link traffic", f"{number(network.link_transmissions)} transmissions, {megabytes(network.link_bytes)}"

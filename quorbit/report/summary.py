@@ -15,6 +15,7 @@ from quorbit.report.run_tables import (
     BAD,
     add_faults,
     add_nodes,
+    add_transport,
     describe_pending,
     describe_throughput,
     describe_traffic,
@@ -44,6 +45,7 @@ def summary_table(result: Result) -> Table:
     if result.consensus.committed_blocks:
         for name, text in _measurements(result):
             table.add_row(name, text)
+        add_transport(table, result.network)
     add_faults(table, result)
     add_nodes(table, result.engine)
     return table

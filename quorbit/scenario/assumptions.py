@@ -33,6 +33,7 @@ def list_assumptions(scenario: Scenario) -> list[Assumption]:
     execution = f"{compute.execute_us:g} µs per transaction" if compute.execute_us else "no time"
     return [
         *found,
+        Assumption("Transport", _describe_transport(scenario), "network.transport"),
         Assumption("Broadcasts", f"{_DISSEMINATIONS[network.dissemination]}.", "network.dissemination"),
         Assumption("Processors", f"Each replica takes {times}. Execution takes {execution}.", "compute"),
     ]
@@ -79,7 +80,18 @@ def _describe_queues(scenario: Scenario) -> str:
         return "Messages queue at every link on their route."
     if network.isl_busy:
         return f"Messages wait only for other traffic, which occupies links {100 * network.isl_busy:g} % of the time."
+    if network.transport.kind != "none":
+        return "The connections of one sender share its link rate. Messages do not queue at later links."
     return "Messages do not queue at links, so several messages can each use a link's full rate."
+
+
+def _describe_transport(scenario: Scenario) -> str:
+    transport = scenario.network.transport
+    if transport.kind == "none":
+        return "None: the network is ideal, without handshakes, slow start or retransmissions."
+    kind, control = (label_of(f"network.transport.{key}").value(getattr(transport, key)) for key in ("kind", "control"))
+    restarts = transport.kind == "tcp" and transport.control != "bbr" and transport.restart_after_idle
+    return f"{kind} with {control}. Idle connections {'return to slow start' if restarts else 'keep their windows'}."
 
 
 def _format_range(key: str, values: Iterable[float]) -> str:

@@ -8,7 +8,7 @@ from io import StringIO
 import pytest
 from rich.console import Console
 
-from quorbit import load_scenario
+from quorbit import load_scenario, simulate
 from quorbit.commands.terminal import warn
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.report.answer import has_stalled
@@ -100,3 +100,12 @@ def test_terms_are_linked_once_and_other_text_stays_text():
     assert re.findall(r'href="#([\w-]+)"', html) == ["term-replica", "term-quorum"]
     assert "<b>" not in html
     assert [term.name for term in glossary.used_terms()] == ["Quorum", "Replica"]
+
+
+def test_the_transport_is_named_and_its_cost_is_shown():
+    assert "ideal" in assumptions("smoke")["Transport"]
+    tcp = assumptions("smoke", "network.transport.kind=tcp")["Transport"]
+    assert tcp == "TCP with CUBIC. Idle connections return to slow start."
+    assert "keep their windows" in assumptions("smoke", "network.transport.kind=quic")["Transport"]
+    result = simulate(load_scenario("smoke", ["duration_s=1", "network.transport.kind=tcp"]))
+    assert dict(cells(summary_table(result)))["Transport"].endswith("of its delay), 0.0 MB retransmitted")
