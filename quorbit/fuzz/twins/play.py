@@ -31,7 +31,7 @@ from quorbit.fuzz.twins.fast_copy import Memo, copied
 from quorbit.fuzz.twins.reachability import Hearing, Machines
 from quorbit.fuzz.twins.schedules import Choices
 from quorbit.node.contract import PROTOCOL_EXCEPTIONS
-from quorbit.node.watchdog import OverdueError
+from quorbit.node.watchdog import TIMEOUT_VARIABLE, OverdueError
 
 PATIENCE = 16
 """Number of view timeouts after the schedule's end within which every replica should have committed something new. A
@@ -179,7 +179,10 @@ class Play:
                 stuck = self.now_ns > soon_ns and self.furthest > self.length + PATIENCE
                 if stuck or not self._step():
                     break
-        except (*PROTOCOL_EXCEPTIONS, OverdueError) as error:  # whatever a protocol raises is what is looked for
+        except OverdueError:
+            cause = "a handler does not return, or replicas exchange messages without end"
+            self.watch.violate(f"error: OverdueError: a schedule took longer than {TIMEOUT_VARIABLE} allows: {cause}")
+        except PROTOCOL_EXCEPTIONS as error:  # any exception of a protocol is a finding
             self.watch.violate(f"error: {type(error).__name__}: {error}")
         return self.watch.ended(self.now_ns, recover or not self.over)
 
