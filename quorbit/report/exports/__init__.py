@@ -1,1 +1,1 @@
-"""A run in the formats of other tools: `quorbit export`, `quorbit sky --export`."""
+"""Exports to other tools' file formats, for `quorbit export` and `quorbit sky --export`."""

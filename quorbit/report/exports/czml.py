@@ -1,4 +1,4 @@
-"""CZML, the format of Cesium: where everything was, which links were in use, and which block each replica held newest.
+"""Exports a run as CZML for Cesium: positions, the links in use, and each replica's newest block.
 
 Keys and their meaning are in the CZML guide: https://github.com/AnalyticalGraphicsInc/czml-writer/wiki/CZML-Guide
 """
@@ -25,23 +25,24 @@ if TYPE_CHECKING:
     from quorbit.result.model import Result
 
 DEGREE: Final = 5
-"""Degree of the polynomials with which Cesium fills in positions."""
+"""Degree of the polynomials with which Cesium interpolates positions."""
 LONGEST_STEP_S: Final = 180.0
-"""Longest time between two positions of a satellite: in a low orbit the polynomial is then off by 10 m at most."""
+"""Longest time between a satellite's position samples. In low orbit, interpolation is then accurate to 10 m."""
 MOST_LINKS: Final = 1_000
-"""Number of links that are drawn at most, the busiest: each thousand costs Cesium some 20 ms a frame."""
+"""Maximum number of links drawn, busiest first. Each thousand costs Cesium about 20 ms per frame."""
 
 _SATELLITE, _STATION, _EMPTY, _LINK = (110, 130, 150, 255), (240, 240, 240, 255), (90, 90, 90, 255), (235, 235, 235)
 _BLOCKS: Final = ((230, 159, 0), (86, 180, 233), (0, 158, 115), (240, 228, 66), (0, 114, 178), (213, 94, 0))
-"""Colours of blocks in turn, which the colour-blind can tell apart (Okabe and Ito, Color Universal Design, 2008)."""
+"""Colour-blind-safe colours that blocks cycle through (Okabe and Ito, Color Universal Design, 2008)."""
 _INSTANT_S: Final = 1e-6
-"""Between two samples of a colour Cesium fades from one to the other: so soon, that it is a step."""
+"""Time between the two samples of a colour change. Cesium interpolates colours, so a short time gives a step."""
 
 Packet = dict[str, Any]
 
 
 def czml_packets(result: Result) -> list[Packet]:
-    """The packets of a CZML document. Raises ValueError for a run whose members have no place on Earth."""
+    """Return the packets of a run's CZML document. Raises ValueError for a laboratory network, which has no
+    positions."""
     if result.scenario.network.laboratory:
         raise ValueError("the members of a laboratory have no place on Earth, so Cesium has nothing to show")
     world = result.sky
@@ -56,12 +57,12 @@ def czml_packets(result: Result) -> list[Packet]:
 
 
 def _speed(result: Result) -> float:
-    """The speed at which a block comes about every second, as 0.1 or 2: colours that flash faster hurt."""
+    """Return a playback speed, to one digit, that shows about one block per second. Faster flashing is unpleasant."""
     return float(f"{result.engine.virtual_s / max(1, result.blocks.num_rows):.0e}") or 1.0
 
 
 def _satellites(constellation: Constellation | None, end_s: float) -> Iterator[Packet]:
-    """A point for each satellite, with its Earth-fixed positions in metres over time."""
+    """Yield a point packet for each satellite, with its Earth-fixed positions in metres over time."""
     if constellation is None:
         return
     times_s = np.linspace(0.0, end_s, max(DEGREE, ceil(end_s / LONGEST_STEP_S)) + 1)
@@ -84,13 +85,13 @@ def _satellites(constellation: Constellation | None, end_s: float) -> Iterator[P
 
 
 def _samples(times_s: FloatArray, position_m: FloatArray) -> list[float]:
-    """Time, x, y, z, time, …: whole metres are enough for any picture."""
+    """Flatten positions to CZML's list of time, x, y, z, time, …, rounded to metres."""
     rows = zip(times_s.tolist(), np.rint(position_m).astype(np.int64).tolist(), strict=True)
     return [value for at_s, place in rows for value in (at_s, *place)]
 
 
 def _stations(world: World) -> Iterator[Packet]:
-    """A point for each ground station, by each of its names: gs/NAME for radio, net/NAME for fibre."""
+    """Yield a point packet for each ground station endpoint: gs/NAME for radio, net/NAME for fibre."""
     wired = {endpoint for endpoint in world.plan.endpoints if endpoint.startswith("net/")}
     for station in stations_of(world.scenario):
         for endpoint in (f"gs/{station.name}", f"net/{station.name}"):
@@ -106,9 +107,9 @@ def _stations(world: World) -> Iterator[Packet]:
 
 
 def _mark_committee(places: Mapping[str, Packet], result: Result, start: datetime) -> None:
-    """Make the places of replicas large, in the colour of the newest block that the replica holds.
+    """Enlarge the points that host replicas, and colour each by its replica's newest block.
 
-    Where several replicas are at one place, the first one colours it.
+    If several replicas share an endpoint, the first one determines the colour.
     """
     seats: dict[str, list[int]] = {}
     for replica, endpoint in enumerate(result.replicas["endpoint"].to_pylist()):
@@ -130,7 +131,7 @@ def _mark_committee(places: Mapping[str, Packet], result: Result, start: datetim
 
 
 def _newest_blocks(result: Result) -> list[list[tuple[int, int]]]:
-    """For each replica the times in ns at which it came to hold a higher block than before, with the block's row."""
+    """Return, for each replica, the (time in ns, block row) of each reception that raised its highest known height."""
     height = result.blocks["height"].to_numpy()
     held = result.arrivals.filter(result.arrivals["held_ns"].is_valid())
     row, replica, held_ns = (held[name].to_numpy() for name in ("row", "replica", "held_ns"))
@@ -145,7 +146,7 @@ def _newest_blocks(result: Result) -> list[list[tuple[int, int]]]:
 
 
 def _steps(news: list[tuple[int, int]]) -> list[float]:
-    """Time, red, green, blue, alpha, …: a colour that stays until the next block comes."""
+    """Return CZML colour samples (time, red, green, blue, alpha, …) that change abruptly with each new block."""
     colour = _EMPTY
     colours = {0.0: colour}
     for at_ns, block in news:
@@ -156,7 +157,7 @@ def _steps(news: list[tuple[int, int]]) -> list[float]:
 
 
 def _links(result: Result, places: Mapping[str, Packet], start: datetime) -> Iterator[Packet]:
-    """A line for each link, shown while it carried something; the more it carried in all, the thicker."""
+    """Yield a line packet for each link. It is visible while the link carries traffic, and thicker for more bytes."""
     if not len(result.loads):  # as in a run that ended before its first message
         return
     ends, row_of = _pairs(result)
@@ -180,7 +181,7 @@ def _links(result: Result, places: Mapping[str, Packet], start: datetime) -> Ite
 
 
 def _way(one: Packet, other: Packet) -> Packet:
-    """A straight line that follows its two ends; along the ground where neither moves, which Cesium draws only once."""
+    """Return the geometry of a line that follows its two ends. Between two ground stations it is a static geodesic."""
     ends = [end["position"].get("cartographicDegrees") for end in (one, other)]
     if all(ends):
         return {"positions": {"cartographicDegrees": [*ends[0], *ends[1]]}, "arcType": "GEODESIC"}
@@ -191,7 +192,7 @@ def _way(one: Packet, other: Packet) -> Packet:
 
 
 def _pairs(result: Result) -> tuple[list[tuple[str, str]], IntArray]:
-    """The links without their direction, and the number of each directed link's pair, int64[links]."""
+    """Return the undirected links, and the index of each directed link among them, int64[links]."""
     numbers: dict[tuple[str, str], int] = {}
     both = zip(result.links["from"].to_pylist(), result.links["to"].to_pylist(), strict=True)
     row_of = [numbers.setdefault((min(pair), max(pair)), len(numbers)) for pair in both]
@@ -199,7 +200,7 @@ def _pairs(result: Result) -> tuple[list[tuple[str, str]], IntArray]:
 
 
 def _windows_in_use(result: Result, row_of: IntArray) -> dict[int, list[tuple[float, float]]]:
-    """For each pair the times in seconds, begin and end, between which it carried something."""
+    """Return the (start, end) intervals in seconds in which each undirected link carried traffic."""
     begin_ns = result.loads["begin_ns"].to_numpy()
     window_ns = load_window_ns(result.loads)
     used = np.unique(np.stack((row_of[result.loads["link"].to_numpy()], begin_ns // window_ns)), axis=1)
@@ -217,5 +218,5 @@ def _interval(start: datetime, begin_s: float, end_s: float) -> str:
 
 
 def _instant(start: datetime, at_s: float) -> str:
-    """An instant as ISO 8601 has it."""
+    """Format the time `at_s` seconds after `start` in ISO 8601."""
     return (start + timedelta(seconds=at_s)).isoformat().replace("+00:00", "Z")

@@ -1,4 +1,4 @@
-"""Exports: a run in the formats of tools that people already use. `docs/exports.md` says what is in each."""
+"""The export formats of a run, chosen by file suffix. `docs/exports.md` describes their contents."""
 
 from __future__ import annotations
 
@@ -19,22 +19,21 @@ if TYPE_CHECKING:
     from quorbit.result.model import Result
 
 GZIPPED: Final = ".gz"
-"""What a file's name ends in if it is to be compressed, after the end that names its format."""
+"""Suffix that requests compression. It follows the suffix of the format."""
 
 CSV_TABLES: Final = tuple(name for name in TABLES if name != "records")
-"""The tables of a result that are text and numbers: `records` has bytes."""
+"""The result tables that can be written as CSV. `records` is left out because it contains raw bytes."""
 
 
 class Export(NamedTuple):
-    """A format: what it is for, and the function that makes a file's content of a result and of the file's name without
-    its end."""
+    """An export format: its purpose, and a function from a result and the file's stem to the file's content."""
 
     purpose: str
     content: Callable[[Result, str], bytes]
 
 
 def export_run(result: Result, file: Path) -> None:
-    """Write a run in the format that the file's name ends in. Raises ValueError with a sentence, and OSError."""
+    """Write a run in the format given by the file's suffix. Raises ValueError with a message for users, or OSError."""
     name = file.name.removesuffix(GZIPPED)
     end = next((end for end in EXPORTS if name.endswith(end)), None)
     if end is None:
@@ -45,10 +44,9 @@ def export_run(result: Result, file: Path) -> None:
 
 
 def loaded_graph(result: Result) -> nx.Graph:
-    """The network at the start of a run, with the `messages` and `bytes` that each link carried in the whole run, both
-    directions together.
+    """Return the network graph at the start of a run, with each link's total `messages` and `bytes` in both directions.
 
-    Links that came later have no length and no delay, and members of a laboratory no place.
+    Links that were set up later have no length or delay. Endpoints of a laboratory network have no position.
     """
     import networkx as nx
 
@@ -110,4 +108,4 @@ EXPORTS: Final[Mapping[str, Export]] = {
     ".graphml": Export("Gephi, networkx", _graph),
     ".trace.json": Export("Perfetto", _timeline),
 }
-"""All formats, by what a file's name ends in."""
+"""All export formats, by file suffix."""

@@ -1,8 +1,8 @@
-"""The Trace Event Format, which ui.perfetto.dev opens: each replica's blocks and messages over time.
+"""Exports each replica's blocks and messages in the Trace Event Format, which ui.perfetto.dev opens.
 
-What the format calls a process is a replica here, and its threads are tracks. Slices on one thread must not overlap;
-blocks do, so that they take as many threads as they need.
-Source: Trace Event Format, https://docs.google.com/document/d/1CvAClvFfyA5R-PhYUmn5OOQtYMH4h6I0nSsKchNAySU
+Each replica is a "process" of the format, and each track a "thread". Slices on one thread must not overlap, so
+overlapping blocks are spread over several threads. Source: Trace Event Format,
+https://docs.google.com/document/d/1CvAClvFfyA5R-PhYUmn5OOQtYMH4h6I0nSsKchNAySU
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ if TYPE_CHECKING:
 TraceEvent = dict[str, Any]
 
 _THREADS: Final = 1_000
-"""Numbers that each process has for its threads: viewers take threads of one number for the same."""
+"""Number of thread ids reserved per process. Viewers merge threads with equal ids, even across processes."""
 _MESSAGES, _EVENTS, _BLOCKS = 1, 2, 100
 
 
 class Slice(NamedTuple):
-    """Something that lasts on a track; a mark, if it begins and ends at once."""
+    """A named time interval on a track. An interval of zero length is shown as a marker."""
 
     begin_ns: int
     end_ns: int
@@ -37,7 +37,7 @@ class Slice(NamedTuple):
 
 
 def trace_of(result: Result) -> dict[str, Any]:
-    """A trace as it is written: the names of all tracks, then events by ascending time."""
+    """Build the JSON document of a run's trace: the names of all tracks, then the events in order of time."""
     names = [f"block {height} {block[:8]}" for height, block in _rows(result.blocks, "height", "block")]
     blocks, marks = _block_slices(result, names), _marks(result)
     network = result.replicas.num_rows
@@ -57,7 +57,7 @@ def trace_of(result: Result) -> dict[str, Any]:
 
 
 def _block_slices(result: Result, names: list[str]) -> Mapping[int, list[Slice]]:
-    """By replica the time from holding a block to committing it; a mark for a block that it never committed."""
+    """Return each replica's slices from receiving a block to committing it. An uncommitted block gets a marker."""
     about = [
         {"view": view, "proposer": proposer, "transactions": transactions}
         for view, proposer, transactions in _rows(result.blocks, "view", "proposer", "transactions")
@@ -72,7 +72,7 @@ def _block_slices(result: Result, names: list[str]) -> Mapping[int, list[Slice]]
 
 
 def _marks(result: Result) -> Mapping[int, list[Slice]]:
-    """View changes, crashes and restarts by replica; new links belong to the process after the last replica."""
+    """Return the markers of view changes, crashes and restarts by replica. Link changes go to the "network" process."""
     found = defaultdict[int, list[Slice]](list)
     for at_ns, event, replica, view, links in _rows(result.events, "at_ns", "event", "replica", "view", "count"):
         about = {"view": view} if view is not None else {"links": links} if links is not None else {}
@@ -91,7 +91,7 @@ def _faults(result: Result) -> Iterator[Slice]:
 
 
 def _tracks(process: int, thread: int, name: str, slices: Iterable[Slice]) -> Iterator[TraceEvent]:
-    """The slices of a process, each on the first of the threads from a number on where there is room."""
+    """Yield the events for a process's slices, putting each slice on the first free thread from `thread` upwards."""
     free_ns: list[int] = []
     for each in sorted(slices, key=lambda each: (each.begin_ns, each.end_ns)):
         lane = next((lane for lane, until_ns in enumerate(free_ns) if until_ns <= each.begin_ns), len(free_ns))
@@ -106,17 +106,17 @@ def _tracks(process: int, thread: int, name: str, slices: Iterable[Slice]) -> It
 
 
 def _messages(messages: Table, names: list[str]) -> Iterator[TraceEvent]:
-    """For each message a mark where it was sent, one wherever it arrived, and arrows between them."""
+    """Yield a marker for each message's send and for each of its arrivals, with arrows between them."""
     columns = "sender", "sent_ns", "kind", "view", "block", "bytes", "target", "due_ns"
     arrows = count(1)
     for process in sorted({*messages["sender"].to_pylist(), *messages["target"].to_pylist()}):
         yield _name("thread", process, _MESSAGES, "messages")
-    # The copies of one message are rows that stand together.
+    # The rows of one message's recipients are adjacent.
     for (sender, sent_ns, kind, view, block, size), copies in groupby(_rows(messages, *columns), lambda row: row[:6]):
         about = {"view": view, "block": None if block is None else names[block], "bytes": size}
         arrived = [(next(arrows), target, due_ns) for *_, target, due_ns in copies if due_ns is not None]
         yield _mark(sender, sent_ns, f"sends {kind}", about)
-        # An arrow holds to the mark that was made last.
+        # An arrow attaches to the most recent marker.
         for arrow, _, _ in arrived:
             yield _event("s", sender, _MESSAGES, sent_ns, kind) | {"cat": "message", "id": arrow}
         for arrow, target, due_ns in arrived:
@@ -129,12 +129,12 @@ def _mark(process: int, at_ns: int, name: str, about: Mapping[str, object]) -> T
 
 
 def _event(phase: str, process: int, thread: int, at_ns: int, name: str) -> TraceEvent:
-    """What all events have; times are in microseconds."""
+    """Return the fields common to all trace events. The format's times are in microseconds."""
     return {"ph": phase, "pid": process, "tid": process * _THREADS + thread, "ts": at_ns / 1000, "name": name}
 
 
 def _name(what: str, process: int, thread: int, name: str) -> TraceEvent:
-    """The name of a process or a thread."""
+    """Return the metadata event that names a process or a thread."""
     event = _event("M", process, thread, 0, f"{what}_name") | {"args": {"name": name}}
     del event["ts"]
     return event

@@ -1,4 +1,4 @@
-"""The delays between members for other testbeds: netem on a cluster, Shadow, CometBFT's latency emulation."""
+"""Exports the delays between endpoints for other testbeds: netem, Shadow and CometBFT's latency emulation."""
 
 from __future__ import annotations
 
@@ -40,14 +40,14 @@ done <<END
 
 
 def netem(plan: DelayMap, at_s: float, until_s: float) -> str:
-    """A shell script that sets the delays between nodes with `tc`, second by second from `at_s` to `until_s`."""
+    """Return a shell script that sets the delays between nodes with `tc`, every second from `at_s` to `until_s`."""
     names = ", ".join(f"{number} {name}" for number, name in enumerate(plan.endpoints))
     head = _NETEM.format(count=len(plan.endpoints), names=names, until_s=until_s - at_s)
     return "\n".join([head + "\n".join(_changes(plan, at_s, until_s)), "END", ""])
 
 
 def _changes(plan: DelayMap, at_s: float, until_s: float) -> Iterator[str]:
-    """A line for each pair and second at which its delay changes by a microsecond or more."""
+    """Yield a line of the netem script for each pair and second in which the delay changes by a microsecond or more."""
     before = np.full((len(plan.endpoints),) * 2, -2)
     for second in range(int(until_s - at_s) + 1):
         snapshot = plan.at(round((at_s + second) * 1e9))
@@ -60,9 +60,9 @@ def _changes(plan: DelayMap, at_s: float, until_s: float) -> Iterator[str]:
 
 
 def shadow(plan: DelayMap, at_s: float, until_s: float) -> str:
-    """A network graph for Shadow, which keeps the delays of one time.
+    """Return a network graph for the Shadow simulator, with the fixed delays at `at_s`.
 
-    It wants an edge between any two nodes, so that without a route all packets are lost.
+    Shadow needs an edge between every two nodes, so a pair without a route gets an edge that loses all packets.
     """
     snapshot = plan.at(round(at_s * 1e9))
     lines = ["graph [", "  directed 1"]
@@ -73,7 +73,7 @@ def shadow(plan: DelayMap, at_s: float, until_s: float) -> str:
             f'    host_bandwidth_up "{up} Mbit"\n    host_bandwidth_down "{down} Mbit"\n  ]',
         ]
     for (source, target), reachable in np.ndenumerate(snapshot.reachable):
-        # Shadow wants no delay of 0, not even from a node to itself.
+        # Shadow rejects a delay of 0, even from a node to itself.
         delay_us = max(1, round(int(snapshot.delay_ns[source, target]) / 1e3)) if reachable else 1
         loss = "" if reachable else "\n    packet_loss 1.0"
         lines.append(f'  edge [\n    source {source}\n    target {target}\n    latency "{delay_us} us"{loss}\n  ]')
@@ -81,17 +81,16 @@ def shadow(plan: DelayMap, at_s: float, until_s: float) -> str:
 
 
 def _slowest_mbit(ns_per_byte: np.ndarray[tuple[int, ...], np.dtype[np.float64]]) -> int:
-    """The rate of the slowest link on the way to or from a member; 100 Gbit where rates are infinite."""
+    """Return the rate in Mbit/s of the slowest of these routes, or 100 Gbit/s if all rates are unlimited."""
     slowest = float(ns_per_byte.max(initial=0.0))
     return max(1, round(8e3 / slowest)) if slowest else 100_000
 
 
 def cometbft(plan: DelayMap, at_s: float, until_s: float) -> str:
-    """A table of one-way delays between zones, as CometBFT's end-to-end tests read it; each member is a zone.
+    """Return the one-way delays at `at_s` as a CSV table for CometBFT's end-to-end tests, with a zone per endpoint.
 
-    Their runner reads whole milliseconds, and 0 is no delay at all, as within a zone: the least is 1.
-
-    Raises ValueError where a route is missing: the table cannot say so.
+    Their runner reads integer milliseconds and takes 0 as no delay, so delays between zones are at least 1 ms. Raises
+    ValueError if a pair has no route, which the table cannot express.
     """
     snapshot = plan.at(round(at_s * 1e9))
     if not snapshot.reachable.all():
@@ -111,4 +110,5 @@ TESTBEDS: Final[Mapping[str, Callable[[DelayMap, float, float], str]]] = {
     "shadow": shadow,
     "cometbft": cometbft,
 }
-"""By name: a function that writes a plan's delays from one second to another, or those of the first."""
+"""The export function for each testbed. It takes the delays, a start time and an end time, and returns the
+file's text."""

@@ -1,6 +1,6 @@
-"""A run as a workbook for spreadsheets: a sheet of all numbers, and one for each table.
+"""Exports a run as an Excel workbook, with a sheet of all metrics and a sheet for each table.
 
-Unlike in CSV, numbers are numbers whatever a spreadsheet takes for a decimal mark.
+Unlike in CSV, numbers are read correctly whichever decimal mark the spreadsheet uses.
 """
 
 from __future__ import annotations
@@ -32,15 +32,15 @@ LARGEST_SHOWN: Final = 10**15 - 1
 _WIDEST: Final = 50
 """Greatest width of a column in characters."""
 _AS_IT_IS: Final = dict.fromkeys(("strings_to_formulas", "strings_to_numbers", "strings_to_urls"), False)
-"""Text stays text."""
+"""XlsxWriter options that stop it from converting text to formulas, numbers or URLs."""
 _ANY_DAY: Final = datetime(2000, 1, 1)
-"""The same run gives the same file."""
+"""Fixed creation date, which makes the file reproducible."""
 
 Row: TypeAlias = Sequence[object]
 
 
 def workbook_of(result: Result, tables: Iterable[str]) -> bytes:
-    """The workbook, with these tables of the run."""
+    """Return the bytes of an .xlsx workbook with the run's metrics and the named tables."""
     stream = BytesIO()
     with Workbook(stream, {"constant_memory": True, **_AS_IT_IS}) as book:
         book.set_properties({"created": _ANY_DAY})
@@ -51,14 +51,15 @@ def workbook_of(result: Result, tables: Iterable[str]) -> bytes:
 
 
 def _rows(name: str, table: pyarrow.Table) -> list[Row]:
-    """The names of a table's columns, and its rows."""
+    """Return a table's header and rows, or a note if the table is too long for a sheet."""
     if table.num_rows >= MOST_ROWS:
         return [(f"The {table.num_rows:,} rows are more than a sheet holds. Export {name}.csv instead.",)]
     return [table.column_names, *zip(*(column.to_pylist() for column in table.columns), strict=True)]
 
 
 def _numbers(result: Result) -> Iterator[Row]:
-    """The answer, and every value of `result.json` but the scenario, with its unit and its meaning."""
+    """Yield rows for the run's answer and for each value of `result.json` except the scenario, with unit and
+    meaning."""
     yield "", answer(result).text
     meanings = {definition.key: definition for definition in definitions(Result)}
     for key, value in result.reported():
@@ -67,12 +68,12 @@ def _numbers(result: Result) -> Iterator[Row]:
 
 
 def _leaves(key: str, value: object, unit: str, meaning: str) -> Iterator[Row]:
-    """Every number and text in a part of a result."""
+    """Flatten a part of a result into rows of key, value, unit and meaning."""
     if isinstance(value, ReportPart):
         known = {definition.key: definition for definition in definitions(type(value))}
         for name, inner in value.reported():
             own = known[name]
-            # Statistics are of what they are part of, and counts have no unit.
+            # A statistic inherits the meaning and unit of its metric. Counts have no unit.
             said = meaning if isinstance(value, Summary | Rate) else own.meaning
             yield from _leaves(f"{key}.{name}", inner, own.unit or unit * (own.type in (float, Summary)), said)
     elif isinstance(value, Mapping):
@@ -86,7 +87,7 @@ def _leaves(key: str, value: object, unit: str, meaning: str) -> Iterator[Row]:
 
 
 def _fill(sheet: Worksheet, rows: Sequence[Row], largest: int) -> None:
-    """Write the rows, of which the first stays in sight. Infinity and integers above `largest` become text."""
+    """Write rows to a sheet and freeze the header row. Non-finite floats and integers above `largest` become text."""
     sheet.freeze_panes(1, 0)
     for place in range(len(rows[0])):
         widest = max(len(str(row[place])) for row in rows[:100] if place < len(row))

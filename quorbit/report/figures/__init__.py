@@ -1,7 +1,7 @@
-"""The figures of a run, drawn once by matplotlib for the report, for papers and for notebooks; `gallery` lists them."""
+"""Matplotlib figures of a run, shared by the report, exported files and notebooks. `gallery` lists them."""
 
 import logging
 
-# Where a home cannot be written, matplotlib works in a temporary folder and warns of it, which helps nobody here. This
-# stands here because it must come before any module that imports matplotlib.
+# Silence matplotlib's warning that it uses a temporary folder because the home directory is read-only. The filter must
+# be installed before any module imports matplotlib.
 logging.getLogger("matplotlib").addFilter(lambda record: record.funcName != "_get_config_or_cache_dir")

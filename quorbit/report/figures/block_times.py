@@ -1,4 +1,4 @@
-"""When replicas held and committed the blocks of a run, counted from each block's proposal, as arrays to draw."""
+"""Arrays of the times at which replicas received and committed each block, measured from its proposal."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, eq=False)
 class BlockTimes:
-    """The blocks of a run.
+    """Proposal, reception and commit times of a run's blocks.
 
-    `proposed_ns`   int64[blocks]
-    `base`          bool[blocks, replicas], the honest replicas that were up at the proposal: those who count
-    `held_ms`       float64[blocks, replicas] since the proposal; infinite for never
-    `committed_ms`  likewise
+    proposed_ns   int64[blocks]
+    base          bool[blocks, replicas], the replicas that are counted: honest and up at the proposal
+    held_ms       float64[blocks, replicas], time from proposal to reception; infinite for never
+    committed_ms  float64[blocks, replicas], time from proposal to commit; infinite for never
     """
 
     proposed_ns: IntArray
@@ -31,7 +31,7 @@ class BlockTimes:
 
 
 def block_times(result: Result) -> BlockTimes:
-    """Read the times out of a result's tables."""
+    """Read the blocks' proposal, reception and commit times from a result's tables."""
     proposed_ns = result.blocks["proposed_ns"].to_numpy()
     shape = len(proposed_ns), len(result.replicas)
 
@@ -53,13 +53,16 @@ def _base(result: Result, proposed_ns: IntArray) -> BoolArray:
 
 
 def at_shares(times_ms: FloatArray, base: BoolArray, shares: FloatArray) -> FloatArray:
-    """When each share of a block's base was reached, float64[blocks, shares]: the ⌈share·m⌉-th smallest of m times."""
+    """Return the time at which each share of the replicas in `base` was reached, float64[blocks, shares].
+
+    For a block with m such replicas, this is the ⌈share·m⌉-th smallest of their times.
+    """
     ascending = np.sort(np.where(base, times_ms, np.inf), axis=1)
     rank = np.ceil(shares * base.sum(axis=1, keepdims=True) - 1e-9).astype(np.int64)
     return np.take_along_axis(ascending, np.maximum(rank, 1) - 1, axis=1)
 
 
 def is_mined(result: Result) -> bool:
-    """True if blocks are found by chance: they fork, and none is final by certainty."""
-    # The first stored runs have no reversals.
+    """Return True for a longest-chain run, in which blocks are mined at random and finality is probabilistic."""
+    # Results in the oldest format have no `reversals`.
     return result.consensus.reversals is not None or "a longest chain" in result.bound.check

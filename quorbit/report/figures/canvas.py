@@ -1,4 +1,4 @@
-"""What all figures share: colours, sizes, one style, and labels that stand beside their lines without colliding."""
+"""Shared drawing helpers for figures: colours, sizes, style, legends and the placement of labels."""
 
 from __future__ import annotations
 
@@ -38,13 +38,13 @@ COLOURS: Final[dict[str, tuple[str, str]]] = {
         Path(__file__).with_name("figures.css").read_text(encoding="utf-8"),
     )
 }
-"""The light and the dark value of each colour. Figures are drawn in the light ones."""
+"""The light-theme and dark-theme value of each colour. Figures are drawn in the light theme."""
 PAPER, INK, DIM, RULE, FINAL, HELD, VOTE, OTHER, LOST, *SERIES = (light for light, _ in COLOURS.values())
 
 HALF_IN: Final = 4.9
-"""Width of a figure that stands beside another one in the report."""
+"""Width in inches of a figure that shares a row of the report with another figure."""
 FULL_IN: Final = 10.0
-"""Width of a figure that has the report's whole width."""
+"""Width in inches of a figure that spans the report."""
 
 STYLE: Final = {
     "axes.facecolor": "none",
@@ -84,29 +84,29 @@ STYLE: Final = {
     "svg.fonttype": "none",
     "svg.hashsalt": "quorbit",
 }
-"""What differs from matplotlib's own defaults; whatever people have set for themselves does not reach these figures."""
+"""Overrides of matplotlib's defaults. The user's own matplotlib settings are ignored."""
 
 LETTER_IN: Final = 0.07
-"""Width of a letter, for names beside the axes."""
+"""Approximate width of one character of a label, in inches."""
 MOST_FOR_NAMES: Final = 0.6
-"""Share of a figure's width that names beside its axes may take."""
+"""Largest share of a figure's width that the labels left of its axes may take."""
 DASHES: Final = (0, (4, 2))
-"""The line of whatever is computed, not measured."""
+"""Dash pattern of lines that show computed values, such as lower bounds, rather than measurements."""
 MOST_WIDENED: Final = 3
-"""How often an axis is made longer so that labels have room."""
+"""Maximum number of times that an axis is extended to make space for line labels."""
 _MARGINS_IN: Final = (0.46, 0.2, 0.3, 0.42)
-"""Left, right, top and bottom of the axes: fixed, so that figures below each other are in line."""
+"""Left, right, top and bottom margins in inches. They are fixed so that stacked figures align."""
 
 
 _NO_GLYPH: Final = r"Glyph (\d+) .*missing from"
-"""How matplotlib says that a font lacks a sign."""
+"""Pattern of matplotlib's warning that a font lacks a character."""
 
 
 class Drawing(Figure):
-    """A matplotlib figure that notebooks show as it is, without pyplot."""
+    """A matplotlib figure that notebooks display without pyplot."""
 
     def _repr_png_(self) -> tuple[bytes, dict[str, int]]:
-        """The picture at twice its size in pixels, for fine screens, and the size to show it at."""
+        """Return a PNG at double resolution, for high-density screens, and the size at which to display it."""
         file = BytesIO()
         self.savefig(file, format="png", dpi=192)
         width, height = (round(96 * inches) for inches in self.get_size_inches())
@@ -114,12 +114,12 @@ class Drawing(Figure):
 
 
 def styled(draw: Callable[Arguments, Drawn]) -> Callable[Arguments, Drawn]:
-    """Let a function draw or save in the style of all figures, and leave matplotlib's settings as they were."""
+    """Decorate a function so that it draws or saves in `STYLE`, and restore matplotlib's settings afterwards."""
 
     @wraps(draw)
     def in_style(*args: Arguments.args, **kwargs: Arguments.kwargs) -> Drawn:
         with style.context(["default", STYLE]), catch_warnings():
-            filterwarnings("ignore", _NO_GLYPH)  # in a page the browser has other fonts; see `save_figure` for the rest
+            filterwarnings("ignore", _NO_GLYPH)  # browsers use their own fonts; `save_figure` reports the others
             return draw(*args, **kwargs)
 
     return in_style
@@ -127,13 +127,13 @@ def styled(draw: Callable[Arguments, Drawn]) -> Callable[Arguments, Drawn]:
 
 @styled
 def save_figure(figure: Figure, file: Path) -> str:
-    """Write a figure as its file's name says: pdf, svg or png. The same run gives the same bytes.
+    """Save a figure as PDF, SVG or PNG, according to the file's suffix. The output is reproducible byte for byte.
 
-    Returns the signs of which the file has only boxes, as no font here has them: none for svg, which keeps text.
+    Returns the characters that no installed font has, which appear as boxes. SVG stores text, so it has none.
     """
     form = file.suffix[1:].lower()
     date = {"pdf": "CreationDate", "svg": "Date"}.get(form)
-    content = BytesIO()  # matplotlib's own writer of pdf does not survive a full disk
+    content = BytesIO()  # matplotlib's PDF writer crashes on a full disk
     with catch_warnings(record=True) as warnings:
         filterwarnings("always", _NO_GLYPH)
         figure.savefig(content, format=form, dpi=300, metadata=None if date is None else {date: None})
@@ -144,7 +144,7 @@ def save_figure(figure: Figure, file: Path) -> str:
 
 
 def blank(width_in: float, height_in: float, *, left_in: float = _MARGINS_IN[0]) -> tuple[Figure, Axes]:
-    """An empty figure with one pair of axes."""
+    """Create an empty figure with one pair of axes."""
     _, right, top, bottom = _MARGINS_IN
     figure = Drawing(figsize=(width_in, height_in))
     size = (width_in - left_in - right) / width_in, (height_in - top - bottom) / height_in
@@ -152,8 +152,10 @@ def blank(width_in: float, height_in: float, *, left_in: float = _MARGINS_IN[0])
 
 
 def names_beside(names: Sequence[str], width_in: float) -> tuple[list[str], float]:
-    """Names as they stand beside the axes of a figure, and the width of the longest in inches. Whatever would leave no
-    room for the axes loses its middle."""
+    """Shorten labels to fit left of the axes. Returns the labels and the width of the longest in inches.
+
+    A label that is too long has its middle replaced by an ellipsis.
+    """
     most = int(MOST_FOR_NAMES * width_in / LETTER_IN)
     lines = [" ".join(name.splitlines()) for name in names]
     shown = [line if len(line) <= most else f"{line[: most // 2]}…{line[1 - (most + 1) // 2 :]}" for line in lines]
@@ -161,8 +163,10 @@ def names_beside(names: Sequence[str], width_in: float) -> tuple[list[str], floa
 
 
 def entitle(axes: Axes, text: str, *, from_edge: bool = False, **more: Any) -> None:
-    """Write above the axes what they show, which takes the place of an upright label. It begins where they begin or,
-    where long names stand before them, at the figure's edge."""
+    """Write a left-aligned title above the axes, which replaces a rotated y-axis label.
+
+    With `from_edge`, the title starts at the edge of the figure instead of the edge of the axes.
+    """
     place, figure = axes.get_position(), axes.get_figure()
     assert isinstance(figure, Figure)
     begin = (0.12 / figure.get_figwidth() - place.x0) / place.width if from_edge else 0.0
@@ -170,8 +174,10 @@ def entitle(axes: Axes, text: str, *, from_edge: bool = False, **more: Any) -> N
 
 
 def name_faults(axes: Axes, faults: Sequence[FaultReport], end_s: float, unit_s: float, height: float) -> None:
-    """Write what faults are at this height of the axes: each name begins with its fault, or earlier if it would not end
-    with the run. Names that would cover each other are one."""
+    """Label each fault at its start time, at `height` (a fraction of the axes' height).
+
+    A label that would extend past the end of the run is moved left. Overlapping labels are merged.
+    """
     figure = axes.get_figure()
     assert isinstance(figure, Figure)
     letter_s = LETTER_IN * end_s / (axes.get_position().width * figure.get_figwidth())
@@ -189,12 +195,12 @@ def name_faults(axes: Axes, faults: Sequence[FaultReport], end_s: float, unit_s:
 
 
 def thinned(count: int, most: int) -> list[int]:
-    """At most `most` of the numbers below `count`, evenly spread, the first and the last among them."""
+    """Return at most `most` evenly spaced indices below `count`, including the first and the last."""
     return sorted({round(place) for place in np.linspace(0, count - 1, min(most, count)).tolist()})
 
 
 def add_legend(axes: Axes, entries: Mapping[str, Artist]) -> Legend:
-    """Name marks in one line above the axes or, where the title needs that room, below them in a taller figure."""
+    """Add a one-row legend above the axes. If it would overlap the title, enlarge the figure and put it below."""
     figure = axes.get_figure()
     assert isinstance(figure, Figure)
     marks, names = list(entries.values()), list(entries)
@@ -213,7 +219,7 @@ def add_legend(axes: Axes, entries: Mapping[str, Artist]) -> Legend:
 
 
 def _grow(figure: Figure, axes: Axes, more_in: float) -> None:
-    """Make a figure taller at its bottom; its axes stay as large as they are."""
+    """Add `more_in` inches at the bottom of a figure without resizing its axes."""
     width_in, height_in = figure.get_size_inches()
     left, bottom, width, height = axes.get_position().bounds
     taller_in = height_in + more_in
@@ -222,9 +228,11 @@ def _grow(figure: Figure, axes: Axes, more_in: float) -> None:
 
 
 def label_lines(axes: Axes, lines: Sequence[Line2D]) -> None:
-    """Write each line's label beside it, where it covers neither another label nor a line. The horizontal axis becomes
-    longer if there is no such place; if that does not help either, a legend names the lines, those that look the same
-    together."""
+    """Write each line's label beside it, where it covers no other label or line.
+
+    If there is no free position, the x-axis is extended. If that fails too, a legend is used instead, with one entry
+    for all lines of the same style.
+    """
     limits = axes.get_xlim()
     for _ in range(1 + MOST_WIDENED):
         texts = [_text(axes, line) for line in lines]
@@ -246,13 +254,13 @@ def _text(axes: Axes, line: Line2D) -> Text:
 
 
 def _widen(axes: Axes) -> None:
-    """Make room of a tenth of the axis at both ends, but none below zero."""
+    """Extend the x-axis by a tenth at both ends, but not below zero."""
     left, right = (axes.transAxes + axes.transData.inverted()).transform([(-0.1, 0), (1.1, 0)])[:, 0]
     axes.set_xlim(left if left > 0 else None, right)
 
 
 def _place(axes: Axes, texts: Sequence[Text], tracks: Sequence[FloatArray]) -> bool:
-    """Move labels to their lines, each to the best place that is left; False if one covers something there."""
+    """Move each label to the best free position near its line. Returns False if any label covers something."""
     taken = [axes.get_window_extent()]
     worst = 0.0
     for text, track in zip(texts, tracks, strict=True):
@@ -267,7 +275,7 @@ def _place(axes: Axes, texts: Sequence[Text], tracks: Sequence[FloatArray]) -> b
 
 
 def _track(axes: Axes, line: Line2D) -> FloatArray:
-    """Points all along a stepped line in pixels, float64[points, 2]."""
+    """Sample points along a line, in pixels, as float64[points, 2]."""
     corners = line.get_path().vertices if line.get_drawstyle() == "default" else _steps(line)
     corners = axes.transData.transform(corners)
     parts = [np.linspace(one, other, 24) for one, other in pairwise(corners)]
@@ -282,9 +290,10 @@ def _steps(line: Line2D) -> FloatArray:
 def _best_place(
     text: Text, track: FloatArray, boxes: Sequence[Bbox], tracks: Sequence[FloatArray]
 ) -> tuple[float, Bbox]:
-    """The best of many places for a label along its line, and what is wrong with it: 1 and more if it covers something.
+    """Return the cost and the box of the best position for a label along its line.
 
-    `boxes` are the axes' frame and the labels there.
+    A cost of 1 or more means that the label covers something. `boxes` is the axes' frame followed by the labels that
+    are already placed.
     """
     figure = text.get_figure()
     assert figure is not None
@@ -310,8 +319,10 @@ def _inside(box: Bbox, track: FloatArray) -> bool:
 
 
 def segments(*ends: Any) -> tuple[FloatArray, FloatArray]:
-    """Coordinates of one line that draws many segments: `x0, y0, x1, y1` with a gap after each. It takes a tenth of
-    the room that as many lines take."""
+    """Join the segments `x0, y0, x1, y1` into the coordinates of one line, with a NaN gap after each segment.
+
+    One such line takes a tenth of the file size of separate lines.
+    """
     x0, y0, x1, y1 = (np.asarray(each, dtype=np.float64) for each in ends)
     gap = np.full(len(x0), np.nan)
     return np.column_stack((x0, x1, gap)).ravel(), np.column_stack((y0, y1, gap)).ravel()

@@ -1,4 +1,4 @@
-"""How soon: finality over blocks, and propagation over replicas, each beside the least that the network allows."""
+"""Cumulative curves of finality and block propagation, each with its lower bound."""
 
 from __future__ import annotations
 
@@ -39,13 +39,13 @@ if TYPE_CHECKING:
     from quorbit.result.model import Result
 
 MOST_STEPS: Final = 120
-"""Number of steps of a curve: as many as can be told apart."""
+"""Maximum number of steps in a curve; more would not be visible."""
 APART: Final = 0.03
-"""Share of the axis by which the first or the last replica must differ from the median one to have its own line."""
+"""The first or last replica gets its own curve if it differs from the median by this share of the axis."""
 LIGHT_BLOCKS: Final = 12
-"""Number of blocks, spread over the run, for which the way of light alone is looked up."""
+"""Number of blocks, spread over the run, for which the pure propagation delay is computed."""
 MOST_LIGHT: Final = 400
-"""Number of replicas up to which that is done: routes between more take seconds."""
+"""Largest committee for which the pure propagation delay is drawn; routing for more replicas takes seconds."""
 
 
 # Finality
@@ -53,7 +53,7 @@ MOST_LIGHT: Final = 400
 
 @styled
 def finality(result: Result, width_in: float = HALF_IN) -> Figure:
-    """Draw the share of blocks that are final after a time: for the first, the median and the last replica."""
+    """Draw the share of final blocks against the time since proposal, for the first, median and last replica."""
     figure, axes = blank(width_in, 2.5)
     curves = finality_curves(result)
     unit = unit_of(max(_reached(ms)[-1] for ms in curves.values()))
@@ -73,8 +73,8 @@ def finality(result: Result, width_in: float = HALF_IN) -> Figure:
 
 
 def _told_apart(curves: Mapping[str, FloatArray], least: float) -> dict[str, FloatArray]:
-    """The curves of the first, median and last replica by their names; one that is nowhere `least` away from the median
-    shares its line."""
+    """Return the curves to draw, by label. The first or last replica's curve is merged into the median's if they differ
+    by less than `least` everywhere."""
     median = curves["median"]
     own = {name for name in ("first", "last") if name in curves and np.abs(curves[name] - median).max() >= least}
     same = [name for name in ("first", "median", "last") if name in curves and name not in own]
@@ -85,9 +85,11 @@ def _told_apart(curves: Mapping[str, FloatArray], least: float) -> dict[str, Flo
 
 
 def finality_curves(result: Result) -> dict[str, FloatArray]:
-    """Times in ms until blocks were final, ascending: for the first, the median and the last replica, and the least
-    possible for the median where a bound is known. Those that the last one never committed are infinite; it has no
-    curve if it committed none."""
+    """Return the sorted finality times in ms for the first, median and last replica, and the lower bound if known.
+
+    A block that the last replica never committed has an infinite time. The last replica's curve is omitted if all its
+    times are infinite.
+    """
     finality_ns = result.blocks["finality_ns"].to_numpy()
     final = ~np.isnan(finality_ns.astype(np.float64))
     times = block_times(result)
@@ -104,7 +106,7 @@ def finality_curves(result: Result) -> dict[str, FloatArray]:
 
 
 def finality_summary(result: Result) -> str:
-    """The figure in one sentence."""
+    """Describe the finality figure in one sentence."""
     took, bound = result.consensus.finality_ms, result.bound.finality_ms
     assert took is not None
     least = "" if bound is None else f"; the least possible is {time_text(bound)} on average"
@@ -119,7 +121,7 @@ def finality_summary(result: Result) -> str:
 
 @styled
 def propagation(result: Result, width_in: float = HALF_IN) -> Figure:
-    """Draw the share of replicas that hold a block after a time: the median over blocks, with the middle 90 %."""
+    """Draw the share of replicas that have received a block against time: the median and middle 90 % of blocks."""
     figure, axes = blank(width_in, 2.5)
     curves = propagation_curves(result)
     light = light_curves(result)
@@ -144,16 +146,22 @@ def propagation(result: Result, width_in: float = HALF_IN) -> Figure:
 
 
 def propagation_curves(result: Result) -> dict[str, FloatArray]:
-    """When each share of the replicas at a class of place held a block: float64[shares, 4], the share, and the 5th,
-    50th and 95th percentile in ms over the blocks that got so far."""
+    """Return a block propagation curve for each class of location, such as orbit or ground.
+
+    A curve is float64[shares, 4]: a share of the replicas, then the 5th, 50th and 95th percentile of the time in ms
+    that blocks took to reach that share.
+    """
     times = block_times(result)
     curves = {place: _over_blocks(times.held_ms, times.base & there) for place, there in _places(result).items()}
     return {place: curve for place, curve in curves.items() if len(curve)}
 
 
 def light_curves(result: Result) -> dict[str, FloatArray]:
-    """The same, for the same replicas, with nothing but the delays of the least-delay routes, or the waits for
-    contacts, over some blocks. Empty where there are no orbits, or too many replicas or satellites."""
+    """Return lower bounds for `propagation_curves`, computed for a sample of blocks.
+
+    They count only the propagation delay of the fastest routes, or the wait for contacts. The result is empty if the
+    run has no satellites, or too many replicas or satellites.
+    """
     if not result.scenario.shell or len(result.replicas) > MOST_LIGHT or not finds_routes(result):
         return {}
     some = thinned(len(result.blocks), LIGHT_BLOCKS)
@@ -165,15 +173,18 @@ def light_curves(result: Result) -> dict[str, FloatArray]:
 
 
 def _places(result: Result) -> dict[str, BoolArray]:
-    """The honest replicas at each class of place, bool[replicas]."""
+    """Return a mask of the honest replicas, bool[replicas], for each class of location."""
     places = np.array([place_of(endpoint) for endpoint in result.replicas["endpoint"].to_pylist()])
     honest = result.replicas["honest"].to_numpy()
     return {str(place): honest & (places == place) for place in np.unique(places) if (honest & (places == place)).any()}
 
 
 def _over_blocks(times_ms: FloatArray, base: BoolArray) -> FloatArray:
-    """Each share of a base, and the 5th, 50th and 95th percentile of the time at which it was reached, over the blocks
-    that got so far; without the shares that fewer than half of all blocks reached."""
+    """Return rows of a share of the replicas in `base` and the 5th, 50th and 95th percentile of the time to reach it.
+
+    The percentiles are over the blocks that reached the share. Shares that fewer than half of the blocks reached are
+    omitted.
+    """
     steps = thinned(int(base.sum(axis=1).max(initial=1)), MOST_STEPS)
     shares = (np.array(steps) + 1) / (steps[-1] + 1)
     reached = np.sort(at_shares(times_ms, base, shares), axis=0)
@@ -184,17 +195,17 @@ def _over_blocks(times_ms: FloatArray, base: BoolArray) -> FloatArray:
 
 
 def propagation_summary(result: Result) -> str:
-    """The figure in one sentence."""
+    """Describe the propagation figure in one sentence."""
     shares = (("half", result.propagation.t50_ms), ("90 %", result.propagation.t90_ms))
     reached = [f"{share} of the replicas hold it within {time_text(ms.p50)}" for share, ms in shares if ms is not None]
     return f"Of a typical block, {' and '.join(reached)}."
 
 
-# Both
+# Helpers of both figures
 
 
 def _shares(axes: Axes, ascending: FloatArray, label: str, **looks: Any) -> Line2D:
-    """Draw the share of values that a value reaches."""
+    """Draw the empirical cumulative distribution of sorted values."""
     reached = _reached(ascending)
     kept = np.array(thinned(len(reached), MOST_STEPS))
     x, y = [reached[0], *reached[kept]], [0.0, *(kept + 1) / len(ascending)]
@@ -203,7 +214,7 @@ def _shares(axes: Axes, ascending: FloatArray, label: str, **looks: Any) -> Line
 
 
 def _reached(ms: FloatArray) -> FloatArray:
-    """The times of what happened at all."""
+    """Return the finite times, dropping those of events that never happened."""
     return ms[np.isfinite(ms)]
 
 

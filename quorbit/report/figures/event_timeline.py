@@ -1,4 +1,4 @@
-"""What real programs told in their logs: how long each thing took, over the run."""
+"""Figure of an emulation: the latency of events in the programs' logs, over the time of the run."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ CAPTION: Final = (
     "How long after the first event about a thing, such as a block, this one came, over the time of the first. The dot "
     "is the median member, and a line leads from the soonest to the latest."
 )
-"""What the figure shows and how to read it."""
+"""Caption of the event timeline on an emulation's page."""
 
 
 @styled
 def event_timeline(result: EmulationResult, event: str, width_in: float = FULL_IN) -> Figure:
-    """Draw how long each thing took until an event happened to it, over the time of the first event about it."""
+    """Draw the latency of `event` for each key, such as a block, against the time of the key's first log event."""
     figure, axes = blank(width_in, 2.5)
     at_s, took_ms = event_durations(result, event)
     unit, clock = unit_of(took_ms.max()), clock_unit(result.lasted_s)
@@ -53,8 +53,11 @@ def event_timeline(result: EmulationResult, event: str, width_in: float = FULL_I
 
 
 def event_durations(result: EmulationResult, event: str) -> tuple[FloatArray, FloatArray]:
-    """Of each thing to which the event happened: when the first event about it was, in s, float64[things]; and how long
-    after that it came to the soonest, the median and the latest member in ms, float64[things, 3]."""
+    """Return the start times and latencies of all keys, such as blocks, for which `event` was logged.
+
+    The start is the time in seconds of the key's first log event, float64[keys]. The latencies are in ms, for the
+    first, median and last node, float64[keys, 3].
+    """
     rows = sorted(later_rows(rows_in(result.log_events))[event], key=lambda row: (row.key, row.after_ns))
     at_s, took_ms = [], []
     for _, group in groupby(rows, key=lambda row: row.key):
@@ -65,7 +68,7 @@ def event_durations(result: EmulationResult, event: str) -> tuple[FloatArray, Fl
 
 
 def event_summary(result: EmulationResult, event: str) -> str:
-    """The figure in one sentence."""
+    """Describe the timeline of `event` in one sentence."""
     took = next(each.after_ms for each in result.events if each.event == event)
     assert took is not None, "it has a figure"
     return f"Half of the {took.count:,} times it came within {time_text(took.p50)}, 99 % within {time_text(took.p99)}."

@@ -1,4 +1,4 @@
-"""The menu of figures: what each shows, when a run has it, and the function that draws it."""
+"""The registry of a run's figures: title, caption, drawing function and the runs to which each applies."""
 
 from __future__ import annotations
 
@@ -26,17 +26,17 @@ class FigureEntry(NamedTuple):
 
     title: str
     caption: str
-    """What it shows and how to read it."""
+    """Text that explains what the figure shows and how to read it."""
     draw: Callable[..., Figure]
-    """Draws it from a result; `width_in` is its width in inches."""
+    """Function that draws the figure from a result. Its argument `width_in` is the width in inches."""
     applies: Callable[[Result], bool]
-    """True for runs that have it."""
+    """Returns True if the figure can be drawn for a run."""
     summary: Callable[[Result], str]
-    """The figure in one sentence with its numbers, for whoever cannot see it."""
+    """Returns a one-sentence description of the figure with its numbers, for screen readers."""
     width_in: float = FULL_IN
-    """Width in the report."""
+    """Width of the figure in the report, in inches."""
     says_something: Callable[[Result], bool] = lambda result: True
-    """False for runs that have it, but of which it would say nothing: reports leave it out."""
+    """Returns False if the figure can be drawn for a run but would be uninformative. Reports then omit it."""
 
 
 FIGURES: Final[Mapping[str, FigureEntry]] = {
@@ -101,13 +101,15 @@ FIGURES: Final[Mapping[str, FigureEntry]] = {
 
 
 def figures_of(result: Result) -> list[str]:
-    """The names of the figures that a run has."""
+    """Return the names of the figures that can be drawn for a run."""
     return [name for name, entry in FIGURES.items() if entry.applies(result)]
 
 
 def figure_svg(result: Result, name: str, **options: Any) -> str:
-    """One figure as SVG to stand in an HTML page, or alone. Its colours are the variables of `figures.css`, so that it
-    is light on a light page and dark on a dark one; the same run gives the same text."""
+    """Render one figure as reproducible SVG, for an HTML page or a file of its own.
+
+    Its colours are the CSS variables of `figures.css`, so it follows the page's light or dark theme.
+    """
     entry = FIGURES[name]
     figure = entry.draw(result, **{"width_in": entry.width_in, **options})
     return themed_svg(figure, name, entry.title, entry.summary(result))
@@ -125,7 +127,7 @@ class Gallery:
         return self._draw(name)
 
     def __dir__(self) -> list[str]:
-        """The names that the tab key offers."""
+        """Return the names of the run's figures, for tab completion."""
         return figures_of(self._result)
 
     def _draw(self, name: str) -> Callable[..., Figure]:

@@ -1,4 +1,4 @@
-"""What links carried: every laser on the unrolled constellation and, where there is no such map, the busiest links."""
+"""Figures of link load: a flat map of one shell's inter-satellite links, and a bar chart of the busiest links."""
 
 from __future__ import annotations
 
@@ -33,19 +33,19 @@ if TYPE_CHECKING:
     from quorbit.result.model import Result
 
 WIDTHS: Final = (0.5, 1.0, 1.6, 2.3)
-"""Line widths of the other lasers that carried anything, by quarters of the least busy highlighted one's load."""
+"""Line widths of the links that are not highlighted, one per quarter of the smallest highlighted load."""
 MOST_BARS: Final = 12
-"""Number of links that are shown as bars."""
+"""Maximum number of links in the bar chart."""
 
 
 class Unrolled(NamedTuple):
-    """A shell on a flat map, whose edges meet.
+    """The layout of a shell on a flat map whose opposite edges wrap around.
 
-    `place`  where satellites stand, by endpoint: across and upwards
-    `satellites`  number of all satellites, those that are not in `place` among them
-    `size`   width and height of the map
-    `stub`   how far lasers are drawn that go round an edge
-    `names`  what is told across and upwards
+    place       x and y of satellites, by endpoint
+    satellites  number of satellites in the shell, including those missing from `place`
+    size        width and height of the map
+    stub        length of the stubs drawn for a link that wraps around an edge
+    names       labels of the x-axis and the y-axis
     """
 
     place: Mapping[str, tuple[float, float]]
@@ -56,12 +56,12 @@ class Unrolled(NamedTuple):
 
 
 class LaserMap(NamedTuple):
-    """The lasers of one shell.
+    """The inter-satellite links of one shell and their loads.
 
-    `sky`      where its satellites stand
-    `lasers`   pairs of endpoints, each once
-    `megabytes`  float64[lasers], both directions together
-    `busy`     bool[lasers], true for those with a direction that is among the busiest tenth
+    sky        layout of the shell's satellites
+    lasers     pairs of endpoints, each pair once
+    megabytes  float64[lasers], the sum of both directions
+    busy       bool[lasers], True if either direction is among the busiest 10 %
     """
 
     sky: Unrolled
@@ -72,7 +72,8 @@ class LaserMap(NamedTuple):
 
 @styled
 def lasers(result: Result, width_in: float = FULL_IN) -> Figure:
-    """Draw every laser of the shell that carried most: planes across, places within a plane upwards."""
+    """Draw the load of each inter-satellite link in the busiest shell, with planes on the x-axis and slots on the
+    y-axis."""
     chart = laser_map(result)
     assert chart is not None, "see `applies` in the menu"
     sky, (across, up) = chart.sky, chart.sky.size
@@ -104,13 +105,13 @@ def lasers(result: Result, width_in: float = FULL_IN) -> Figure:
 
 
 def has_busy_lasers(result: Result) -> bool:
-    """True if any laser carried anything."""
+    """Return True if any inter-satellite link carried traffic."""
     links = zip(*(result.links[name].to_pylist() for name in ("from", "to", "bytes")), strict=True)
     return any(size and place_of(one) == place_of(other) == ORBIT for one, other, size in links)
 
 
 def laser_map(result: Result) -> LaserMap | None:
-    """The shell whose lasers carried most; None if no laser carried anything."""
+    """Build the map of the shell with the most inter-satellite traffic. Returns None if there was no such traffic."""
     links = zip(*(result.links[name].to_pylist() for name in ("from", "to", "bytes")), strict=True)
     directed = {(one, other): size / 1e6 for one, other, size in links if place_of(one) == place_of(other) == ORBIT}
     if not any(directed.values()):
@@ -133,15 +134,15 @@ def laser_map(result: Result) -> LaserMap | None:
 
 
 def carried_by_few(result: Result) -> bool:
-    """True if less than a tenth of all lasers carried everything."""
+    """Return True if at most 10 % of the inter-satellite links carried all inter-satellite traffic."""
     return result.network.busiest_lasers_share == 1.0
 
 
 def _busiest(result: Result, directed: Mapping[tuple[str, str], float]) -> set[tuple[str, str]]:
-    """The busiest tenth of all lasers, those that `network.busiest_lasers_share` is about.
+    """Return the busiest 10 % of all directed inter-satellite links, as counted by `network.busiest_lasers_share`.
 
-    The tables have only lasers that carried anything. How many a tenth of all are follows from that share; if it is all
-    of the bytes, the busiest tenth of those that carried anything stand out.
+    The result's tables omit idle links, so the size of that set is derived from its share of the bytes. If the share is
+    100 %, the busiest 10 % of the links that carried traffic are returned instead.
     """
     order = sorted(directed, key=lambda pair: (-directed[pair], pair))
     if carried_by_few(result):
@@ -152,7 +153,7 @@ def _busiest(result: Result, directed: Mapping[tuple[str, str], float]) -> set[t
 
 
 def _unroll(result: Result, shell: str, satellites: Iterable[str]) -> Unrolled:
-    """The map of a shell with some of its satellites: planes side by side or, for the uneven planes of element sets,
+    """Lay out satellites of a shell on a flat map: by plane and slot for a Walker shell, otherwise by orbital
     angles."""
     table = next(each for each in result.scenario.shell if each.name == shell)
     if isinstance(table, WalkerDelta | WalkerStar):
@@ -170,8 +171,10 @@ def _unroll(result: Result, shell: str, satellites: Iterable[str]) -> Unrolled:
 
 
 def _unrolled(chart: LaserMap) -> tuple[FloatArray, IntArray]:
-    """The lines to draw, float64[lines, 4] as x0, y0, x1, y1, and the laser of each. A laser that goes round the edge
-    of the map has two: it leaves a little beyond one edge and comes in at the other."""
+    """Return the segments to draw, float64[lines, 4] as x0, y0, x1, y1, and the index of each segment's link.
+
+    A link that wraps around the map has two segments, one stub at each edge.
+    """
     ends = np.array([[*chart.sky.place[one], *chart.sky.place[other]] for one, other in chart.lasers], dtype=np.float64)
     laser = np.arange(len(ends))
     away = ends[:, 2:] - ends[:, :2]
@@ -201,7 +204,7 @@ def links(result: Result, width_in: float = FULL_IN) -> Figure:
 
 
 def busiest_links(result: Result) -> tuple[list[str], FloatArray]:
-    """The links that carried most and their loads in MB, the busiest first."""
+    """Return the names of the busiest links and their loads in MB, busiest first."""
     megabytes = result.links["bytes"].to_numpy() / 1e6
     order = np.argsort(-megabytes, kind="stable")[:MOST_BARS]
     source, target = (result.links[end].to_pylist() for end in ("from", "to"))
@@ -209,7 +212,7 @@ def busiest_links(result: Result) -> tuple[list[str], FloatArray]:
 
 
 def lasers_summary(result: Result) -> str:
-    """The figure in one sentence."""
+    """Describe the map of inter-satellite link loads in one sentence."""
     chart = laser_map(result)
     assert chart is not None, "see `applies` in the menu"
     one, other = chart.lasers[int(chart.megabytes.argmax())]
@@ -220,6 +223,6 @@ def lasers_summary(result: Result) -> str:
 
 
 def links_summary(result: Result) -> str:
-    """The figure in one sentence."""
+    """Describe the bar chart of link loads in one sentence."""
     names, megabytes = busiest_links(result)
     return f"The busiest of {len(result.links):,} links, {names[0]}, carried {number(float(megabytes[0]))} MB."

@@ -1,4 +1,4 @@
-"""One block, message by message: a lane for each replica, and a line from each sending to its arrival."""
+"""Space-time diagram of one block's messages: a lane per replica, and a line from each send to its arrival."""
 
 from __future__ import annotations
 
@@ -37,18 +37,18 @@ if TYPE_CHECKING:
     from quorbit.result.model import Result
 
 MOST_NAMED: Final = 16
-"""Number of lanes up to which each has its replica's name."""
+"""Lanes are labelled with their replica's endpoint only if there are at most this many."""
 KIND_COLOURS: Final = (HELD, VOTE, OTHER, INK)
-"""Colours of the kinds of messages, in order of appearance; the last one is for all others."""
+"""Colours of the message kinds, in order of first appearance. All further kinds share the last colour."""
 STUB: Final = 0.3
-"""Part of its way that a lost message is drawn for."""
+"""Fraction of a lost message's line that is drawn."""
 
 
 @styled
 def messages(result: Result, width_in: float = FULL_IN, block: int | None = None) -> Figure:
-    """Draw the messages of one block, a row of the table `blocks`; without one, of the block that tells most.
+    """Draw the messages of one block. `block` is a row of the table `blocks`; the default is a representative block.
 
-    Raises ValueError with a sentence if the block's messages were not kept.
+    Raises ValueError if the block's messages were not recorded.
     """
     log = message_log(result)
     chosen = telling_block(result, log) if block is None else _recorded(result, log, block)
@@ -81,7 +81,7 @@ def messages(result: Result, width_in: float = FULL_IN, block: int | None = None
 
 
 def telling_block(result: Result, log: MessageLog) -> int:
-    """The recorded block that took the typical time or, after a run that failed, the longest; an index in the log."""
+    """Return the index in `log` of the block to show by default: the median one, or the slowest if the run failed."""
     took_ms = log.end_ms if is_mined(result) else _median_ms(log)
     if not result.ok:
         return int(np.where(np.isfinite(took_ms), took_ms, -1.0).argmax())
@@ -105,15 +105,17 @@ def _recorded(result: Result, log: MessageLog, row: int) -> int:
 
 
 def lane_order(log: MessageLog, chosen: int) -> IntArray:
-    """The lane of each slot, int64[lanes + 1]: who held the block first is on top. A proposer without a lane shares
-    the first one."""
+    """Return the lane of each slot of the log, int64[lanes + 1], in order of receiving the block.
+
+    A proposer that has no lane of its own uses the top lane.
+    """
     place = np.zeros(len(log.replicas) + 1, dtype=np.int64)
     place[np.argsort(log.held_ms[chosen, :-1], kind="stable")] = np.arange(len(log.replicas))
     return place
 
 
 def block_title(result: Result, log: MessageLog, chosen: int) -> str:
-    """Which block it is, who proposed it, and when in the run."""
+    """Return the diagram's title: the block's height, its proposer and the time of its proposal."""
     row = int(log.rows[chosen])
     proposer = result.replicas["endpoint"][result.blocks["proposer"][row].as_py()]
     clock = clock_unit(result.engine.virtual_s)
@@ -123,7 +125,7 @@ def block_title(result: Result, log: MessageLog, chosen: int) -> str:
 
 
 def _draw_messages(axes: Axes, log: MessageLog, chosen: int, place: IntArray, unit: TimeUnit) -> None:
-    """A line for each message; those about other blocks, which may help to make this one final, are faint."""
+    """Draw a line for each message. Messages about other blocks, which may help finalise this block, are faint."""
     begin_ms, end_ms = log.begin_ms[chosen], log.end_ms[chosen]
     within = (log.sent_ms >= begin_ms) & (log.sent_ms <= begin_ms + end_ms)
     within &= (log.sender < len(log.replicas)) | (log.about == chosen)
@@ -149,22 +151,22 @@ def _lines(log: MessageLog, shown: BoolArray, place: IntArray, begin_ms: float) 
     reach = np.where(lost, STUB, 1.0)
     travel_ms = np.where(lost, typical_ms, travel_ms)
     ends = sent_ms, source, sent_ms + reach * travel_ms, source + reach * (target - source)
-    # The first one has no length and cannot be seen: the report's reader may pick a block for which the line is needed.
+    # Prepend an invisible segment so that the line always exists: the block picker may need it for another block.
     return segments(*(np.append(0.0, each) for each in ends))
 
 
 def _draw_states(axes: Axes, log: MessageLog, chosen: int, place: IntArray, unit: TimeUnit, size: float) -> None:
-    """A dot where a replica held the block, and a square where it committed it."""
+    """Draw a dot where each replica received the block, and a square where it committed the block."""
     for times_ms, marker, colour, name in ((log.held_ms, "o", HELD, "held"), (log.final_ms, "s", FINAL, "final")):
         at_ms = times_ms[chosen, :-1]
         there = at_ms <= log.end_ms[chosen]
-        # Here, too, one more that cannot be seen, beyond the axes.
+        # Append an invisible point outside the axes so that the SVG element always exists for the block picker.
         x, y = np.append(at_ms[there], 1.035 * log.end_ms[chosen]), np.append(place[:-1][there], 0)
         axes.plot(x / unit.ms, y, marker, color=colour, ms=size, mew=0, zorder=4, gid=f"dots-{name}")
 
 
 def _legend(axes: Axes, log: MessageLog) -> None:
-    """Name the colours above the axes; faint lines need no entry, the caption speaks of them."""
+    """Add the legend of the message kinds and markers. Faint lines are explained in the caption instead."""
     lines = {line.get_gid(): line for line in axes.get_lines()}
     entries = {name: lines[f"own{number_}"] for number_, name in enumerate(log.kinds[: len(KIND_COLOURS)])}
     if np.isinf(log.travel_ms).any():
@@ -178,7 +180,7 @@ def _legend(axes: Axes, log: MessageLog) -> None:
 
 
 def messages_summary(result: Result) -> str:
-    """The figure in one sentence."""
+    """Describe the message diagram in one sentence."""
     log = message_log(result)
     chosen = telling_block(result, log)
     held_ms, final_ms = (each[chosen, :-1][np.isfinite(each[chosen, :-1])] for each in (log.held_ms, log.final_ms))

@@ -1,5 +1,4 @@
-"""The messages of a run's recorded blocks as arrays: what the diagram of one block draws, and what the report keeps so
-that its reader can pick another one."""
+"""The messages of a run's recorded blocks as arrays, for the message diagram and the report's block picker."""
 
 from __future__ import annotations
 
@@ -18,30 +17,31 @@ if TYPE_CHECKING:
     from quorbit.result.model import Result
 
 MOST_LINES: Final = 300
-"""Number of messages of one kind that a block may have; of more, only those of some senders are drawn."""
+"""Maximum number of messages of one kind per block. Above it, only a sample of the senders is drawn."""
 LONGEST: Final = 3
-"""A block is followed for so many times the typical time: a replica that was down may commit it much later."""
+"""Longest time shown for a block, as a multiple of the typical time. A replica that was down may commit much later."""
 
 
 @dataclass(frozen=True, eq=False)
 class MessageLog:
-    """Blocks whose messages were kept, and these messages in order of time.
+    """The recorded blocks of a run and their messages, in order of time.
 
-    Replicas have *slots*: their place in `replicas` or, for the proposer of a block that is not among them, the last
-    slot. Times are in ms.
+    A replica's *slot* is its index in `replicas`. A proposer that is not in `replicas` has the extra last slot.
 
-    `replicas`    int64[lanes], the replicas that are drawn
-    `kinds`       names of the kinds of messages, in order of appearance
-    `few`         those kinds of which only some senders' messages are here
-    `rows`        int64[blocks], rows in the table `blocks`
-    `begin_ms`    float64[blocks], when each was proposed
-    `end_ms`      float64[blocks], how long each is followed
-    `held_ms`     float64[blocks, lanes + 1], when each slot held it, since its proposal; infinite for never
-    `final_ms`    likewise, when each slot committed it
-    `sender`, `target`, `kind`  int64[messages], slots and index in `kinds`
-    `about`       int64[messages], index in `rows` of the block that a message is about, or -1
-    `sent_ms`     float64[messages], since the start
-    `travel_ms`   float64[messages]; infinite for a message that was lost
+        replicas      int64[lanes], the replicas that are drawn
+        kinds         names of the message kinds, in order of first appearance
+        few           the kinds for which only a sample of the senders is included
+        rows          int64[blocks], rows in the table `blocks`
+        begin_ms      float64[blocks], time of the proposal
+        end_ms        float64[blocks], length of the time that is shown
+        held_ms       float64[blocks, lanes + 1], time from proposal to reception by slot; infinite for never
+        final_ms      float64[blocks, lanes + 1], time from proposal to commit by slot; infinite for never
+        sender        int64[messages], a slot
+        target        int64[messages], a slot
+        kind          int64[messages], index in `kinds`
+        about         int64[messages], index in `rows` of the message's block, or -1
+        sent_ms       float64[messages], since the start of the run
+        travel_ms     float64[messages]; infinite for a lost message
     """
 
     replicas: IntArray
@@ -76,7 +76,8 @@ def message_log(result: Result) -> MessageLog:
     block = np.nan_to_num(table["block"].to_numpy().astype(np.float64), nan=-1).astype(np.int64)
     about = np.where(np.isin(block, rows), np.searchsorted(rows, block), -1)
     kept = (sender < len(replicas)) | (about >= 0)
-    # A message without an arrival may still be under way. It is drawn as lost if it is overdue and the run lost any.
+    # A message without an arrival time may still be in flight. It is drawn as lost only if it is overdue and the run
+    # dropped messages.
     lost, longest_ms = np.isnan(travel_ms), np.nanmax(travel_ms, initial=0.0)
     overdue = sent_ms + longest_ms < result.engine.virtual_s * 1e3
     kept &= ~lost | (overdue & any(result.network.drops.values()))
@@ -111,14 +112,14 @@ def _slots(replicas: IntArray, of: IntArray) -> IntArray:
 
 
 def _lives(result: Result, rows: IntArray, replicas: IntArray) -> tuple[FloatArray, FloatArray, FloatArray, FloatArray]:
-    """`begin_ms`, `end_ms`, `held_ms` and `final_ms` of a log."""
+    """Compute the fields `begin_ms`, `end_ms`, `held_ms` and `final_ms` of a `MessageLog`."""
     times = block_times(result)
     proposer = result.blocks["proposer"].to_numpy()[rows]
     slots = np.column_stack((np.tile(replicas, (len(rows), 1)), proposer))
     held_ms, final_ms = (each[rows[:, None], slots] for each in (times.held_ms, times.committed_ms))
     done_ms = held_ms if is_mined(result) else final_ms
     last_ms = np.where(np.isfinite(done_ms), done_ms, 0.0).max(axis=1, initial=0.0)
-    # Where nothing was final, what replicas held has to do.
+    # If no block became final, derive the typical time from the reception times.
     known_ms = last_ms[last_ms > 0] if last_ms.any() else LONGEST * held_ms[np.isfinite(held_ms)]
     typical_ms = float(np.median(known_ms[known_ms > 0])) if known_ms.any() else 1.0
     end_ms = np.where(last_ms > 0, np.minimum(last_ms, LONGEST * typical_ms), typical_ms)

@@ -1,4 +1,4 @@
-"""The control under the diagram of messages, with which a report's reader picks another block."""
+"""The slider below the report's message diagram, which selects the block to show."""
 
 from __future__ import annotations
 
@@ -19,14 +19,17 @@ if TYPE_CHECKING:
     from quorbit.result.model import Result
 
 STEPS: Final = 2_000
-"""Number of steps in which the time of a typical block is told: finer ones cannot be seen, and take more room."""
+"""Resolution of the stored times, in steps per typical block duration. Finer steps would only enlarge the page."""
 _HERE: Final = Path(__file__).parent
 _SCRIPTS: Final = (_HERE.with_name("globe") / "columns.js", _HERE / "message_picker.js")
 
 
 def message_picker(result: Result) -> str:
-    """HTML to stand under the figure `messages`: a slider over all blocks whose messages were kept, their data, and the
-    script that moves the figure's lines. Empty if there is nothing to choose; without JavaScript it is not seen."""
+    """Return the HTML of the block slider, with the data of all recorded blocks and the script that redraws the
+    diagram.
+
+    The result is empty if fewer than two blocks were recorded. Without JavaScript the slider stays hidden.
+    """
     if not result.recorded.messages:
         return ""
     log = message_log(result)
@@ -34,7 +37,7 @@ def message_picker(result: Result) -> str:
         return ""
     chosen = telling_block(result, log)
     data, packed = _data(result, log, chosen)
-    about = json.dumps(data).replace("<", "\\u003c")  # nothing in it may end the element
+    about = json.dumps(data).replace("<", "\\u003c")  # so that it cannot close the script element
     script = "\n".join(file.read_text(encoding="utf-8") for file in _SCRIPTS)
     return (
         f'<p class="picker" id="messages-picker" hidden><label>Another block '
@@ -45,7 +48,7 @@ def message_picker(result: Result) -> str:
 
 
 def _data(result: Result, log: MessageLog, chosen: int) -> tuple[dict[str, Any], str]:
-    """What the script needs: a few values and the manifest of the columns, and these columns in base64."""
+    """Return the data for the slider's script: settings with the column manifest, and the packed columns in base64."""
     step_ms = float(np.median(log.end_ms)) / STEPS or 1.0
     endpoints = np.array(result.replicas["endpoint"].to_pylist())
     proposer = result.blocks["proposer"].to_numpy()[log.rows]

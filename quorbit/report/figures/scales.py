@@ -1,4 +1,4 @@
-"""The scales of figures: how far an axis reaches, its ticks, and the unit that they are in."""
+"""Limits, ticks and units of the axes of figures."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ if TYPE_CHECKING:
     from matplotlib.axis import Axis
 
 MUCH_LONGER: Final = 5
-"""How many times the typical time the longest one must be for a logarithmic axis."""
+"""An axis becomes logarithmic if the longest time exceeds the typical time by this factor."""
 SAME: Final = 1e-4
-"""Times that differ by a smaller share than this are the same to people."""
+"""Times with a smaller relative difference than this are drawn as equal."""
 HANDS: Final = {
     "min": (1, 2, 5, 10, 15, 20, 30, 60, 120, 180, 240, 360, 720, 1440),
     "h": (1, 2, 3, 6, 12, 24, 48, 72, 96, 120, 240),
 }
-"""Steps between the ticks of an axis, for units that do not go by tens."""
+"""Allowed tick spacings for time units that are not decimal."""
 LANDMARKS: Final = {
     "1 ms": 1.0,
     "10 ms": 10.0,
@@ -37,20 +37,20 @@ LANDMARKS: Final = {
     "4 days": 345_600e3,
     "40 days": 3_456_000e3,
 }
-"""Ticks with units of their own, and the ms of each, for logarithmic axes that reach from moments to hours."""
+"""Tick labels and their values in ms, for logarithmic time axes that span many orders of magnitude."""
 WIDE: Final = 1_000
-"""How many times its low end the high end of such an axis is."""
+"""Ratio of an axis's upper to its lower limit above which `LANDMARKS` are used as ticks."""
 
 
 class _Hands(MaxNLocator):
-    """Ticks where clocks have theirs: minutes by fives and quarters of an hour, hours by parts of a day."""
+    """Tick locator for minutes and hours, with spacings such as 5 min, 15 min and 6 h."""
 
     def __init__(self, steps: Sequence[int]) -> None:
         super().__init__("auto", steps=[1, 2, 5, 10])
         self._hands = steps
 
     def tick_values(self, vmin: float, vmax: float) -> Sequence[float]:
-        """The ticks between two ends of an axis."""
+        """Return the tick positions between the limits of the axis."""
         assert self.axis is not None
         most = min(max(self.axis.get_tick_space(), 2), 9)  # as many as matplotlib would draw
         step = next((step for step in self._hands if vmax - vmin <= most * step), None)
@@ -61,8 +61,10 @@ class _Hands(MaxNLocator):
 
 
 def number_axis(axis: Axis, unit: TimeUnit | None = None) -> None:
-    """Write an axis's numbers in full, with commas, and few of them; where they are times in this unit, at those that
-    clocks have."""
+    """Give an axis a few round ticks, written in full with thousands separators.
+
+    If `unit` is minutes or hours, the ticks use clock spacings such as 15 min.
+    """
     if axis.get_scale() == "log":
         axis.set_minor_locator(NullLocator())
         low, high = axis.axes.get_xlim() if axis is axis.axes.xaxis else axis.axes.get_ylim()
@@ -79,19 +81,21 @@ def number_axis(axis: Axis, unit: TimeUnit | None = None) -> None:
 
 
 def around_same(low: float, high: float) -> tuple[float, float] | None:
-    """The ends of an axis for times that nobody can tell apart; None, for matplotlib's own ends, if one can."""
+    """Return axis limits 5 % around values that are almost equal. Returns None if matplotlib's defaults will do."""
     return (0.95 * low, 1.05 * high) if 0 < high - low < SAME * high else None
 
 
 def with_unit(axis: Axis, unit: TimeUnit, text: str) -> str:
-    """What an axis shows, after its unit if its ticks have none of their own."""
+    """Return an axis label with its unit, unless the ticks already carry units."""
     named = isinstance(axis.get_major_locator(), FixedLocator) and len(axis.get_majorticklocs())
     return text if named else f"{unit.name} {text}"
 
 
 def span_times(axes: Axes, low: float, typical: float, high: float, unit: TimeUnit | None = None) -> float:
-    """Let the horizontal axis reach from `low` to `high`, and return how wide that is by the scale of its low end. It
-    is logarithmic where some values are much longer than typical ones."""
+    """Set the x-axis to cover `low` to `high`, on a logarithmic scale if `high` is far above `typical`.
+
+    Returns the width of the range in data units; on a logarithmic axis, as measured at its lower end.
+    """
     number_axis(axes.xaxis, unit)
     if low > 0 and high > MUCH_LONGER * typical:
         room = (high / low) ** 0.04

@@ -1,5 +1,4 @@
-"""From matplotlib's SVG to one that lives in a page: colours that follow it, text that is text, ids of its own, and a
-third of the size."""
+"""Post-process matplotlib's SVG for embedding in a page: theme colours, real text, unique ids, a third of the size."""
 
 from __future__ import annotations
 
@@ -19,16 +18,16 @@ _SVG: Final = "{http://www.w3.org/2000/svg}"
 _LINK: Final = "{http://www.w3.org/1999/xlink}href"
 _VARIABLES: Final = {light: f"var(--{name}, {light})" for name, (light, _) in COLOURS.items()}
 _OWN_ID: Final = re.compile(r"_\d+$")
-"""The end of the ids that matplotlib gives to everything, where figures have given none."""
+"""Suffix of the ids that matplotlib generates for elements without an explicit id."""
 _NUMBER: Final = re.compile(r"-?\d+\.\d+")
 _USELESS: Final = re.compile(r"font-family:[^;]*(;|$)|stroke-linejoin:[^;]*(;|$)|stroke-linecap:butt(;|$)")
 
 
 @styled
 def themed_svg(figure: Figure, name: str, title: str, summary: str) -> str:
-    """The figure as SVG. `name` begins all its ids; `title` and `summary` are for whoever cannot see it.
+    """Render a figure as SVG. `name` prefixes all ids; `title` and `summary` are for screen readers.
 
-    `data-scale` is what turns the axes' numbers into the picture's: x₀, x₁, y₀, y₁ with x₀ + x₁·x and y₀ + y₁·y.
+    The attribute `data-scale` holds x₀, x₁, y₀, y₁. The data point (x, y) is drawn at (x₀ + x₁·x, y₀ + y₁·y).
     """
     file = BytesIO()
     figure.savefig(file, format="svg", facecolor="none", metadata=dict.fromkeys(("Date", "Creator", "Format", "Type")))
@@ -58,14 +57,14 @@ def themed_svg(figure: Figure, name: str, title: str, summary: str) -> str:
 
 
 def _scale(figure: Figure) -> tuple[float, float, float, float]:
-    """x₀, x₁, y₀ and y₁ of linear axes."""
+    """Return the offsets and factors x₀, x₁, y₀, y₁ that map data to SVG coordinates, assuming linear axes."""
     (x0, y0), (x1, y1) = figure.axes[0].transData.transform([(1, 1), (2, 2)]) * 72 / figure.dpi
     top = 72 * figure.get_figheight()
     return 2 * x0 - x1, x1 - x0, top - 2 * y0 + y1, y0 - y1
 
 
 def _drop_unseen(root: Element) -> None:
-    """Take out metadata, a style that would reach the whole page, what has no colour, and indentation."""
+    """Remove metadata, invisible paths, indentation and the style element, which would affect the whole page."""
     for parent in root.iter():
         for child in list(parent):
             style = child.get("style", "")
@@ -78,7 +77,7 @@ def _drop_unseen(root: Element) -> None:
 
 
 def _rename(root: Element, name: str) -> None:
-    """Let ids begin with the figure's name, and drop those that nobody asks for: a page has many figures."""
+    """Prefix ids with the figure's name and drop unused generated ids, so that ids are unique within a page."""
     text = ElementTree.tostring(root, encoding="unicode")
     asked = dict.fromkeys(re.findall(r'(?:url\(|href=")#(\w+)', text))
     short = {old: f"{name}-{number}" for number, old in enumerate(asked)}
@@ -95,7 +94,7 @@ def _rename(root: Element, name: str) -> None:
 
 
 def _shorten(element: Element) -> None:
-    """Write colours as variables, numbers to a tenth of a point, and nothing that is understood anyway."""
+    """Replace an element's colours by CSS variables, round its coordinates and remove redundant attributes."""
     if "style" in element.attrib:
         style = _USELESS.sub("", element.attrib["style"].replace(": ", ":").replace("; ", ";")).rstrip(";")
         element.set("style", re.sub(r"#\w{6}", lambda colour: _VARIABLES[colour[0]], style))
@@ -111,7 +110,7 @@ def _shorten(element: Element) -> None:
 
 
 def _merge_dots(group: Element) -> None:
-    """Let one path draw all dots, as lines without length whose round or square ends are the dots."""
+    """Replace a group's markers by one path of zero-length lines, whose round or square caps draw the dots."""
     marker, uses = group.find(f".//{_SVG}defs/{_SVG}path"), list(group.iter(f"{_SVG}use"))
     clipped = group.find(f"{_SVG}g")
     if marker is None or clipped is None or not uses:
@@ -128,7 +127,7 @@ def _merge_dots(group: Element) -> None:
 
 
 def _share_style(group: Element) -> None:
-    """Say once what all marks of a group look like."""
+    """Move a style that all markers of a group share to the group element."""
     uses = group.findall(f"{_SVG}use")
     styles = {use.get("style", "") for use in uses}
     if len(uses) > 1 and len(styles) == 1:

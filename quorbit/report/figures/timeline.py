@@ -1,4 +1,4 @@
-"""The run over time: every block with what happened around it, and the tree where blocks have rivals."""
+"""Figures of a run over time: the latency of each block with faults and view changes, and the tree of forks."""
 
 from __future__ import annotations
 
@@ -39,17 +39,17 @@ if TYPE_CHECKING:
 
 UNDECIDED: Final = "not final by the end"
 MOST_CHANGES: Final = 40
-"""Number of times at which links change up to which each has a line of its own; more would be a grey wall."""
+"""Link changes are marked by vertical lines only if there are at most this many; more would hide the data."""
 CROWDED: Final = 80
-"""Number of blocks an inch from which they are small dots."""
+"""Blocks per inch above which smaller markers are used."""
 MOST_IN_TREE: Final = 80
-"""Number of blocks that a tree shows at a width of ten inches; of a longer run it shows the part with most forks."""
+"""Number of blocks in a fork tree that is ten inches wide. For a longer run, the part with most forks is shown."""
 
 
 BELOW: Final = 0.82
-"""Share of the height up to which blocks stand at the time that they took; above are faults and lost blocks."""
+"""Share of the axes' height used for block latencies. The strip above it shows faults and unfinished blocks."""
 LONG_PAUSE: Final = 0.25
-"""Share of the run that a time without new blocks must last to be named."""
+"""A pause without new blocks is labelled if it lasts longer than this share of the run."""
 
 
 # Every block
@@ -57,7 +57,7 @@ LONG_PAUSE: Final = 0.25
 
 @styled
 def blocks(result: Result, width_in: float = FULL_IN) -> Figure:
-    """Draw how long each block took over the time of its proposal, with whatever disturbed the run."""
+    """Draw each block's latency against the time of its proposal, with faults, view changes and link changes."""
     figure, axes = blank(width_in, 2.7)
     at_s, took_ms = block_durations(result)
     tree = block_tree(result)
@@ -75,7 +75,7 @@ def blocks(result: Result, width_in: float = FULL_IN) -> Figure:
         (known & tree.stale, "x", LOST, LOST, "stale"),
         (known & tree.undecided, "o", DIM, "none", UNDECIDED),
     ):
-        gid = "dots" if name == "final" else None  # there are many: they are drawn in one go
+        gid = "dots" if name == "final" else None  # `themed_svg` merges these many markers into one path
         marks = at[chosen], took_ms[chosen] / unit.ms
         axes.plot(*marks, marker, color=colour, mfc=inside, ms=size, mew=0.9, label=name, gid=gid)
     if known.any() and took_ms[known].max() > MUCH_LONGER * np.median(took_ms[known]) > 0:
@@ -99,8 +99,11 @@ def blocks(result: Result, width_in: float = FULL_IN) -> Figure:
 
 
 def block_durations(result: Result) -> tuple[FloatArray, FloatArray]:
-    """Of each block: when it was proposed in s, float64[blocks]; and how long it took in ms to be final for the median
-    replica or, for longest chains, to be held by 90 % of all, infinite for never."""
+    """Return each block's proposal time in seconds and its latency in ms, both float64[blocks].
+
+    The latency is the time until the median replica commits the block or, in a longest-chain run, until 90 % of the
+    replicas have received it. It is infinite if that never happened.
+    """
     at_s = result.blocks["proposed_ns"].to_numpy() / SECOND_NS
     times = block_times(result)
     reached_ms, share = (times.held_ms, 0.9) if is_mined(result) else (times.committed_ms, 0.5)
@@ -108,8 +111,7 @@ def block_durations(result: Result) -> tuple[FloatArray, FloatArray]:
 
 
 def _mark_events(axes: Axes, result: Result, stale_s: FloatArray, never_s: FloatArray) -> None:
-    """Mark view changes, new links and, above all others, faults and blocks that did not get there, whether they are
-    stale or not."""
+    """Mark view changes, link changes and long pauses. The top strip shows faults and blocks without a latency."""
     edge, unit_s = axes.get_xaxis_transform(), clock_unit(result.engine.virtual_s).s
     windows = {on_s for fault in result.faults for on_s in fault.times_s(result.engine.virtual_s)}
     if windows or len(stale_s) or len(never_s):
@@ -144,7 +146,7 @@ def _mark_events(axes: Axes, result: Result, stale_s: FloatArray, never_s: Float
 
 
 def _clear_edge(axes: Axes) -> None:
-    """Take the times away that would stand beside the marks at the upper edge, which are at none."""
+    """Remove the y-axis ticks beside the top strip, whose markers have no latency."""
     if axes.get_yscale() == "linear":
         low, high = axes.get_ylim()
         axes.set_yticks([tick for tick in axes.get_yticks() if low <= tick <= low + BELOW * (high - low)])
@@ -157,14 +159,14 @@ def _times_s(result: Result, event: str) -> FloatArray:
 
 
 def _legend(axes: Axes) -> None:
-    """Name the marks that there are."""
+    """Add a legend of the markers that appear in the figure."""
     handles, names = axes.get_legend_handles_labels()
     shown = zip(names, handles, strict=True)
     add_legend(axes, {name: each for name, each in shown if not isinstance(each, Line2D) or np.size(each.get_xdata())})
 
 
 def blocks_summary(result: Result) -> str:
-    """The figure in one sentence."""
+    """Describe the figure of block latencies in one sentence."""
     _, took_ms = block_durations(result)
     known, stale = took_ms[np.isfinite(took_ms)], block_tree(result).stale[np.isinf(took_ms)]
     deed = "reached 90 % of the replicas" if is_mined(result) else "became final"
@@ -184,9 +186,10 @@ def blocks_summary(result: Result) -> str:
 
 
 class Tree(NamedTuple):
-    """Blocks as a tree: parents by row, -1 for the genesis block, and lanes; 0 is the chain that won.
+    """The layout of a run's block tree, with one array element per block.
 
-    Stale blocks are those that `consensus.stale_blocks` counts: they are not above the highest final one.
+    `parent` is the parent's row, or -1 for the genesis block. Lane 0 is the main chain. `stale` marks the blocks that
+    `consensus.stale_blocks` counts: not final, and no higher than the highest final block.
     """
 
     at_s: FloatArray
@@ -197,7 +200,7 @@ class Tree(NamedTuple):
 
     @property
     def undecided(self) -> BoolArray:
-        """Blocks that may still have become final, bool[blocks]."""
+        """Mask of the blocks that were neither final nor stale when the run ended, bool[blocks]."""
         return ~self.final & ~self.stale
 
 
@@ -212,7 +215,7 @@ def forks(result: Result, width_in: float = FULL_IN) -> Figure:
     child = np.flatnonzero(shown & (tree.parent >= 0))
     parent = tree.parent[child]
     begin, end, at = begin_s / clock.s, end_s / clock.s, tree.at_s / clock.s
-    # Straight along a lane, then across: whose child a block is can be followed by eye.
+    # Draw each edge along the parent's lane and then across, so that it is easy to follow.
     bend = np.maximum(at[parent], at[child] - 0.012 * (end - begin))
     axes.plot(*segments(at[parent], tree.lane[parent], bend, tree.lane[parent]), color=DIM, lw=1.0)
     axes.plot(*segments(bend, tree.lane[parent], at[child], tree.lane[child]), color=DIM, lw=1.0)
@@ -238,7 +241,7 @@ def forks(result: Result, width_in: float = FULL_IN) -> Figure:
 
 
 def block_tree(result: Result) -> Tree:
-    """The tree of a run's blocks."""
+    """Lay out the tree of a run's blocks."""
     table = result.blocks
     row = {block: number for number, block in enumerate(table["block"].to_pylist())}
     parent = np.array([row.get(block, -1) for block in table["parent"].to_pylist()], dtype=np.int64)
@@ -253,8 +256,7 @@ def block_tree(result: Result) -> Tree:
 
 
 def _lanes(at_s: FloatArray, parent: IntArray, main: BoolArray) -> IntArray:
-    """A lane for each branch beside the main chain, int64[blocks]: the nearest one, above or below in turn, that is
-    free when the branch begins."""
+    """Assign each block a lane, int64[blocks]. A side branch takes the nearest lane that is free when it begins."""
     lane = np.zeros(len(at_s), dtype=np.int64)
     busy_until: dict[int, float] = {}
     heirs: set[int] = set()
@@ -272,7 +274,7 @@ def _lanes(at_s: FloatArray, parent: IntArray, main: BoolArray) -> IntArray:
 
 
 def forks_window(result: Result, tree: Tree, width_in: float) -> tuple[float, float]:
-    """The part of a run that a tree shows: all of it, or the part with most stale blocks."""
+    """Return the time window of the fork figure in seconds: the whole run, or the part with most stale blocks."""
     end_s, most = result.engine.virtual_s, MOST_IN_TREE * width_in / FULL_IN
     if len(tree.at_s) <= most:
         return 0.0, end_s
@@ -284,7 +286,7 @@ def forks_window(result: Result, tree: Tree, width_in: float) -> tuple[float, fl
 
 
 def forks_summary(result: Result) -> str:
-    """The figure in one sentence."""
+    """Describe the fork figure in one sentence."""
     stale, depth = result.consensus.stale_rate, result.consensus.max_reorg_depth
     took_back = f"the deepest reorganisation took back {counted(depth, 'block')}"
     return f"{stale.count:,} of {stale.of:,} blocks went stale; {took_back}."

@@ -1,1 +1,1 @@
-"""The globe's own files: plain JavaScript, CSS, shaders and a coastline, which `quorbit.report.globe.page` joins."""
+"""The interactive globe. `quorbit.report.globe.page` joins its JavaScript, CSS, shaders and coastline into a page."""

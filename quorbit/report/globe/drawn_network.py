@@ -1,6 +1,6 @@
-"""The drawn network: the places of a run on and above the Earth, and how long each link between them stood.
+"""The network as the globe draws it: the positions of endpoints, and the lifetime of each link.
 
-Nothing of it is stored with a run: it is built again from the scenario.
+A run stores neither, so both are rebuilt from the scenario.
 """
 
 from __future__ import annotations
@@ -20,24 +20,24 @@ from quorbit.world.build import World
 from quorbit.world.plans import stations_of
 
 MOST_LINKED: Final = 20_000
-"""Greatest number of satellites whose links are drawn: more lines than that hide the Earth."""
+"""Maximum number of satellites for which links are drawn; more lines would hide the Earth."""
 MOST_CHOICES: Final = 1_000
-"""Greatest number of times at which links are looked at; of a run in which they changed more often, evenly spread."""
+"""Maximum number of times at which the links are sampled. More frequent changes are sampled at even intervals."""
 LASER, RADIO, FIBRE = range(3)
 """Kinds of link as they are drawn."""
 _KIND_OF: Final = np.array([LASER, LASER, LASER, RADIO, RADIO, FIBRE])
-"""By `LinkClass`."""
+"""The drawn kind of link for each `LinkClass`."""
 assert len(_KIND_OF) == len(LinkClass)
 
 
 class StandingLinks(NamedTuple):
-    """Links without direction, one row for each time that one was set up; arrays are in the order of these times.
+    """The lifetimes of undirected links, in order of setup. A link that is set up again has another row.
 
-    `ends`      int64[links, 2], places, the smaller first
-    `begin_ns`  int64[links]
-    `end_ns`    int64[links], the end of the run for those that stood then
-    `kind`      int64[links]: LASER, RADIO or FIBRE
-    `extra_ns`  int64[links], the delay beyond what light takes from end to end; of fibre, all of it
+    ends      int64[links, 2], endpoint indices, the smaller first
+    begin_ns  int64[links]
+    end_ns    int64[links]; the end of the run for a link that was still up
+    kind      int64[links]: LASER, RADIO or FIBRE
+    extra_ns  int64[links], the delay beyond straight-line propagation; for fibre, the whole delay
     """
 
     ends: IntArray
@@ -47,12 +47,14 @@ class StandingLinks(NamedTuple):
     extra_ns: IntArray
 
     def rows_at(self, ends: IntArray, before_ns: IntArray) -> IntArray:
-        """For each pair of places, int64[k, 2], the row of its last link that was set up before a time, int64[k]; -1
-        for none."""
+        """Return the row of the last link set up before `before_ns[i]` between the endpoints `ends[i]`, or -1 if none.
+
+        `ends` is int64[k, 2]; `before_ns` and the result are int64[k].
+        """
         ends, begin_ns = np.concatenate((self.ends, ends)), np.concatenate((self.begin_ns, before_ns))
         asked = np.arange(len(ends)) >= len(self.ends)
         order = np.lexsort((~asked, begin_ns, ends[:, 1], ends[:, 0]))
-        # The last link before each question, if it is of the same pair.
+        # In sorted order, take the last link before each query, provided that it joins the same pair.
         last = np.maximum.accumulate(np.where(asked[order], -1, np.arange(len(order))))
         found = np.where(last >= 0, order[last], -1)
         found[(ends[found] != ends[order]).any(axis=1)] = -1
@@ -62,13 +64,13 @@ class StandingLinks(NamedTuple):
 
 
 class DrawnNetwork:
-    """The places and links of a world that is not a laboratory.
+    """The endpoints and links that the globe draws. The network must not be a laboratory network.
 
-    `names`     endpoints: satellites first, then places on the ground
-    `at`        int64[members], the place of each replica and, after them, of each client
-    `relays`    bool[places], true for those that pass messages on
-    `links`     None where there are too many to draw
-    `every_s`   the time between two looks at the links; 0 if none of their changes is left out
+    names    endpoint names: satellites first, then ground endpoints
+    at       int64[replicas + clients], the endpoint index of each replica, then of each client
+    relays   bool[endpoints], True for endpoints that forward messages
+    links    link lifetimes; None if there are too many to draw
+    every_s  interval at which the links were sampled; 0 if every change is included
     """
 
     def __init__(self, world: World, until_ns: int) -> None:
@@ -76,7 +78,7 @@ class DrawnNetwork:
         self._constellation = None if world.network.orbits is None else world.constellation
         flying = () if self._constellation is None else self._constellation.endpoints
         self.satellites = len(flying)
-        # A place that does not relay has two nodes: one sends, one receives.
+        # An endpoint that does not relay has two graph nodes, one for sending and one for receiving.
         ground = plan.node_names[self.satellites :]
         self.names = Endpoints(flying, tuple(dict.fromkeys(ground)))
         on_ground = np.array([self.names.index(name) for name in ground], dtype=np.int64)
@@ -90,8 +92,11 @@ class DrawnNetwork:
         self.links = self._standing(plan, world.whole_plan, until_ns) if self.satellites <= MOST_LINKED else None
 
     def course(self, places: IntArray) -> Callable[[float], FloatArray]:
-        """The Earth-fixed positions of some places, which ascend, at any time, float64[places, 3]; NaN for a satellite
-        that has decayed. No others are moved."""
+        """Return a function from a time in seconds to the Earth-fixed positions in km of the endpoints in `places`.
+
+        `places` must be sorted. Positions are float64[places, 3], with NaN for a decayed satellite. Only the orbits of
+        these endpoints are propagated.
+        """
         satellites = places[places < self.satellites]
         ground_km = self._ground_km[places[len(satellites) :] - self.satellites]
         if self._constellation is None:
@@ -101,7 +106,7 @@ class DrawnNetwork:
         return lambda at_s: np.concatenate((flying.positions_itrs_km(at_s), ground_km))
 
     def _standing(self, plan: MeshSource, delays: DelayMap, until_ns: int) -> StandingLinks:
-        """Find from when to when each link stood, from the links at each time at which they can change."""
+        """Compute the lifetime of each link by sampling the topology at every time at which it can change."""
         moments: list[tuple[int, _Moment]] = []
         positions_km = self.course(np.arange(len(self.names)))
         choices_ns = [0, *sorted(at_ns for at_ns in delays.link_changes_ns(until_ns) if at_ns < until_ns)]
@@ -117,7 +122,7 @@ class DrawnNetwork:
         number = np.repeat(np.arange(len(moments)), [len(moment.code) for _, moment in moments])
         code, kind, extra_ns = (np.concatenate(column) for column in zip(*(each for _, each in moments), strict=True))
         order = np.lexsort((number, code))
-        # A link that was there at the moment before as well is still the same one.
+        # A link that is present in consecutive samples is one link.
         first = np.flatnonzero((np.diff(code[order], prepend=-1) != 0) | (np.diff(number[order], prepend=-1) != 1))
         last = np.append(first[1:], len(order)) - 1
         rows = np.lexsort((code[order][first], number[order][first]))
@@ -132,14 +137,14 @@ class DrawnNetwork:
         length_km = np.sqrt(np.sum((position_km[tail] - position_km[head]) ** 2, axis=1))
         extra_ns = mesh.delay_ns - np.where(kind == FIBRE, 0, propagation_ns(length_km))
         code = np.minimum(tail, head) * len(self.names) + np.maximum(tail, head)
-        # Both directions are one line; where they differ, the faster one counts.
+        # Both directions are drawn as one line, with the smaller of their delays.
         order = np.lexsort((extra_ns, code))
         order = order[np.diff(code[order], prepend=-1) > 0]
         return _Moment(code[order], kind[order], extra_ns[order])
 
 
 class _Moment(NamedTuple):
-    """The links at one time, int64[links] each; `code` is first place * number of places + second place, ascending."""
+    """The links at one time, as int64[links] arrays sorted by `code` = first end * endpoint count + second end."""
 
     code: IntArray
     kind: IntArray
@@ -147,5 +152,5 @@ class _Moment(NamedTuple):
 
 
 def _passed(mesh: Mesh, place_of: IntArray) -> IntArray:
-    """The places that have a node which links enter and leave."""
+    """Return the endpoints that can forward messages: those with a graph node that has incoming and outgoing links."""
     return place_of[np.intersect1d(mesh.graph.tail, mesh.graph.head)]

@@ -1,7 +1,6 @@
-"""The live view: the globe of a run that still goes on, for browsers on this machine alone.
+"""The live view: serves the globe of a run in progress to browsers on this machine only.
 
-Its address has a random part that nobody can guess, and other pages cannot read it: a run may hold what its owner has
-not published.
+A run may contain unpublished data, so the URL includes a random token and other sites cannot read the page.
 """
 
 from __future__ import annotations
@@ -37,11 +36,11 @@ if TYPE_CHECKING:
 
 LOOPBACK: Final = "127.0.0.1"
 LEAST_PAUSE_S: Final = 1.0
-"""Least time between two scenes."""
+"""Minimum time between two scenes."""
 PAUSES: Final = 20
-"""A pause is at least so many times as long as it took to make the scene before it: a run is slowed by 5 % at most."""
+"""The pause after a scene is at least this multiple of the time taken to build it, which limits the slowdown to 5 %."""
 FAREWELL_S: Final = 10.0
-"""Time that browsers have, once the run is over, to take its last scene."""
+"""Time that browsers get to fetch the last scene after the run has ended."""
 _HEADERS: Final = {
     "Cache-Control": "no-store",
     "Cross-Origin-Resource-Policy": "same-origin",
@@ -52,7 +51,7 @@ _HEADERS: Final = {
 
 
 class SceneServer(ThreadingHTTPServer):
-    """Serves the newest scene: as a page, and to that page again whenever there is a newer one."""
+    """HTTP server for the live globe. It serves the page, and streams each new scene to it as a server-sent event."""
 
     daemon_threads = True
 
@@ -64,14 +63,14 @@ class SceneServer(ThreadingHTTPServer):
         self.number = 0
         """Number of scenes so far."""
         self.over = False
-        """True once there will be no more."""
+        """True once the last scene has been published."""
         self.watched = False
-        """True while somebody waits for a newer scene."""
+        """True while a browser is waiting for a newer scene."""
         self._served = Counter[str]()
         self._changed = Condition()
 
     def publish(self, scene: Scene, *, over: bool = False) -> None:
-        """Give this scene to all who wait, and to all who come."""
+        """Make this the current scene and wake all waiting requests. `over` marks it as the last scene."""
         with self._changed:
             if self.over:
                 return
@@ -80,7 +79,7 @@ class SceneServer(ThreadingHTTPServer):
             self._changed.notify_all()
 
     def later(self, number: int) -> tuple[int, Scene, bool]:
-        """Wait until there were more scenes than `number`; returns how many, the last one, and whether it stays so."""
+        """Wait for a scene newer than scene `number`. Returns its number, the scene, and whether it is the last."""
         with self._changed:
             self.watched = True
             self._changed.wait_for(lambda: self.number > number)
@@ -88,18 +87,18 @@ class SceneServer(ThreadingHTTPServer):
             return self.number, self.scene, self.over
 
     def handle_error(self, request: Any, client_address: Any) -> None:
-        """Say nothing of browsers that have gone away."""
+        """Ignore the errors caused by a browser disconnecting, and report all others."""
         if not isinstance(sys.exception(), ConnectionError):
             super().handle_error(request, client_address)
 
     def count(self, what: str) -> None:
-        """Note that a page was asked for, or has been told everything."""
+        """Count a page request ("pages") or the end of a scene stream ("told")."""
         with self._changed:
             self._served[what] += 1
             self._changed.notify_all()
 
     def wait_for_pages(self, expected: int) -> None:
-        """Wait, but not for long, until all pages, and at least so many, have been told everything."""
+        """Wait up to `FAREWELL_S` until the scene streams of all served pages, and at least `expected`, have ended."""
         with self._changed:
             self._changed.wait_for(lambda: self._served["told"] >= max(expected, self._served["pages"]), FAREWELL_S)
 
@@ -108,7 +107,7 @@ class _Request(BaseHTTPRequestHandler):
     server: SceneServer
 
     def do_GET(self) -> None:
-        # Another site may let its own name lead here, to read us as one of its pages: browsers then say that name.
+        # Guard against DNS rebinding: such a request carries the other site's name in its Host header.
         if self.headers.get("Host") != self.server.host:
             self.send_error(HTTPStatus.FORBIDDEN)
         elif self._asks_for(self.server.path):
@@ -142,18 +141,18 @@ class _Request(BaseHTTPRequestHandler):
             self.wfile.write(f"data: {json.dumps(news)}\n\n".encode())
 
     def log_message(self, *_: object) -> None:
-        """Write nothing: the terminal is the run's."""
+        """Suppress request logging, because the terminal shows the run's output."""
 
 
 class LiveView:
-    """Shows one run while it goes on. Scenes are made between two events of the run, and only if somebody looks."""
+    """Live globe of one run. Scenes are built between simulation events, and only while a browser is watching."""
 
     def __init__(self, world: World) -> None:
-        """Raises ValueError for a laboratory network, see `why_no_globe`."""
+        """Start the server. Raises ValueError for a laboratory network, see `why_no_globe`."""
         if (why := why_no_globe(world.scenario)) is not None:
             raise ValueError(why)
         self.visitors = 0
-        """Number of browsers that will come, as far as one knows."""
+        """Number of browsers that are expected to connect."""
         self._world = world
         self._stage = Stage(world, shown_s(world, float(world.scenario.duration_s), np.zeros(0, dtype=np.int64)))
         setup = Setup(world, load_protocol(world.scenario.consensus.protocol))
@@ -176,11 +175,11 @@ class LiveView:
 
     @property
     def scenes(self) -> int:
-        """Number of scenes that there have been."""
+        """Number of scenes published so far."""
         return self._server.number
 
     def wants_scene(self) -> bool:
-        """True if somebody looks and it is time for another scene: then `show` has to follow."""
+        """Return True if a browser is waiting and the next scene is due. The caller must then call `show`."""
         now_s = time.monotonic()
         if now_s < self._next_s or not self._server.watched:
             return False
@@ -188,20 +187,20 @@ class LiveView:
         return True
 
     def show(self, ledger: Ledger, disturbances: Sequence[Disturbance] = ()) -> None:
-        """Show how far the run has come."""
+        """Publish a scene of the run so far, and schedule the next one."""
         if ledger.blocks:
             self._server.publish(self._stage.scene(self._seen(ledger, disturbances)))
         now_s = time.monotonic()
         self._next_s = now_s + max(LEAST_PAUSE_S, PAUSES * (now_s - self._began_s))
 
     def finish(self, result: Result) -> None:
-        """Show the run as it ended."""
+        """Publish the last scene, built from the finished run's result."""
         self._server.publish(scene_of(result, self._world), over=True)
 
     def _seen(self, ledger: Ledger, disturbances: Sequence[Disturbance]) -> SeenRun:
-        """What there is of a run so far. Loads of links, and how long finality took, are known when it is over."""
+        """Copy the run's data so far from the ledger. Link loads and finality times are only known at the end."""
         most = MOST_ARRIVALS // ledger.n
-        # The ledger cannot grow while somebody has a view of its arrays.
+        # Copy the arrays, because the ledger cannot grow while a view of them exists.
         blocks, proposed_ns = ledger.blocks[:most], ledger.proposed_ns[:most].copy()
         held_ns, committed_ns = ledger.held_ns[:most].copy(), ledger.committed_ns[:most].copy()
         columns = {name: [getattr(block, name) for block in blocks] for name in ("height", "view", "proposer")}

@@ -1,6 +1,6 @@
-"""Packed columns: arrays of numbers as one deflated blob, with a manifest that says where each one stands in it.
+"""Packs numeric arrays into one zlib-compressed blob, with a manifest of each array's type and offset.
 
-A browser unpacks them without any library: `quorbit/report/globe/columns.js` is the other half of this module.
+`quorbit/report/globe/columns.js` unpacks them in the browser, without any library.
 """
 
 from __future__ import annotations
@@ -15,21 +15,21 @@ import numpy.typing as npt
 from quorbit.network.arrays import FloatArray, IntArray
 
 LARGEST_CODE: Final = {"u1": 254, "u2": 65_534, "i2": 32_767}
-"""The greatest number that a coded value may have, by type."""
+"""Largest integer of each type that may encode a quantised value."""
 NO_VALUE: Final = {"u1": 255, "u2": 65_535, "i2": -32_768}
-"""The number that stands where there is no value, by type."""
+"""Integer of each type that encodes a missing value."""
 _ALIGNED_BYTES: Final = 8
-"""Typed arrays of JavaScript begin at multiples of their elements' size."""
+"""Alignment of columns in the blob. A JavaScript typed array must start at a multiple of its element size."""
 
 
 class PackedColumns:
-    """Takes columns one after the other. `manifest` has an entry for each:
+    """Builder of a blob of numeric columns. `manifest` has an entry for each column, with these keys:
 
-    `type`   kind and size in bytes, little-endian: u1, u2, u4, i2, i4, f4 or f8
-    `shape`  number of elements along each axis
-    `at`     offset in bytes in the blob once it is inflated
-    `scale`  factor that turns codes into values; if it is a text, the column of that name has a factor for each row
-    `none`   code that stands for no value
+    type   kind and size in bytes, little-endian: u1, u2, u4, i2, i4, f4 or f8
+    shape  number of elements along each axis
+    at     offset in bytes in the decompressed blob
+    scale  factor from stored integers to values, or the name of a column with one factor per row
+    none   stored integer that means "missing"
     """
 
     def __init__(self) -> None:
@@ -38,13 +38,13 @@ class PackedColumns:
         self._size = 0
 
     def copy(self) -> PackedColumns:
-        """The same columns, to which others can be added."""
+        """Return a copy to which more columns can be added without changing this object."""
         other = PackedColumns()
         other.manifest, other._parts, other._size = dict(self.manifest), list(self._parts), self._size
         return other
 
     def add(self, name: str, values: npt.NDArray[Any], **coding: object) -> None:
-        """Add an array as it is."""
+        """Add an array without converting its values. `coding` is copied into its manifest entry."""
         content = np.ascontiguousarray(values, dtype=values.dtype.newbyteorder("<"))
         padding = bytes(-self._size % _ALIGNED_BYTES)
         kind = f"{content.dtype.kind}{content.dtype.itemsize}"
@@ -53,20 +53,20 @@ class PackedColumns:
         self._size += len(padding) + content.nbytes
 
     def add_counts(self, name: str, values: IntArray) -> None:
-        """Add whole numbers, int64 of any shape, in the smallest type that holds them; -1 may stand for none."""
+        """Add an integer array of any shape, in the smallest type that fits. Callers may use -1 for "missing"."""
         lowest = min(0, int(values.min(initial=0)))
         self.add(name, values.astype(np.promote_types(np.min_scalar_type(lowest), _type_up_to(values, lowest))))
 
     def add_coded(self, name: str, values: FloatArray, kind: str) -> None:
-        """Add numbers of any size as steps of one length, of type `kind`; NaN is no value."""
+        """Add floats, quantised to integers of type `kind` with one scale factor. NaN means "missing"."""
         largest = float(np.nanmax(np.abs(values), initial=0.0)) or 1.0
         scale = largest / LARGEST_CODE[kind]
         self.add(name, _coded(values / scale, kind), scale=scale, none=NO_VALUE[kind])
 
     def add_coded_rows(self, name: str, values: FloatArray) -> None:
-        """Add float64[rows, columns], 0 or more, as steps whose length each row has for itself; NaN is no value.
+        """Add non-negative float64[rows, columns], quantised with one scale factor per row. NaN means "missing".
 
-        A block that one replica got a minute late must not blur the others.
+        With one factor per row, a block that arrived a minute late does not reduce the precision of the others.
         """
         largest = np.nanmax(values, axis=1, initial=0.0)
         steps = np.where(largest > 0, largest, 1.0) / LARGEST_CODE["u2"]
@@ -75,12 +75,12 @@ class PackedColumns:
         self.add(name, codes, scale=f"{name}_steps", none=NO_VALUE["u2"])
 
     def blob(self) -> bytes:
-        """All columns, deflated in the format of zlib."""
+        """Return all columns as one zlib-compressed byte string."""
         return zlib.compress(b"".join(self._parts), 9)
 
 
 def unpack(manifest: Mapping[str, Mapping[str, Any]], blob: bytes, name: str) -> npt.NDArray[Any]:
-    """One column as floats if it is coded, with NaN for no value, else as it is."""
+    """Read one column from a blob. A quantised column is returned as floats, with NaN for missing values."""
     column, content = manifest[name], zlib.decompress(blob)
     count = int(np.prod(column["shape"], dtype=np.int64))
     values = np.frombuffer(content, f"<{column['type']}", count, column["at"]).reshape(column["shape"])

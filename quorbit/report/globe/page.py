@@ -1,6 +1,6 @@
-"""The globe as a page: one HTML file that asks for nothing from anywhere.
+"""Builds the globe as one self-contained HTML file that makes no network requests.
 
-Its scripts and shaders are plain files in `quorbit/report/globe`, joined here; there is no build.
+The scripts and shaders are plain files in `quorbit/report/globe` that are concatenated here, with no build step.
 """
 
 from __future__ import annotations
@@ -43,17 +43,17 @@ SCRIPTS: Final = (
     "controls.js",
     "start.js",
 )
-"""The page's scripts, in the order in which they are joined to one."""
+"""The page's scripts, in the order in which they are concatenated."""
 _HERE: Final = Path(__file__).parent
 
 
 def globe_page(result: Result) -> str:
-    """The run on a globe, as HTML. Raises ValueError for a laboratory network, see `why_no_globe`."""
+    """Return the HTML of a run's globe. Raises ValueError for a laboratory network, see `why_no_globe`."""
     return page_of(scene_of(result))
 
 
 def page_of(scene: Scene, *, live: bool = False) -> str:
-    """A scene on a globe, as HTML. A `live` page asks its server for later scenes, see `quorbit.report.globe.live`."""
+    """Return the HTML of a globe that shows `scene`. A `live` page fetches later scenes from its server."""
     shaders = f"const SHADERS = {_in_script({name: _file(name) for name in SHADERS})};"
     units = f"const TIME_UNITS = {_in_script(UNITS)};"
     pages = Environment(
@@ -78,12 +78,12 @@ def _file(name: str) -> str:
 
 
 def _in_script(value: object) -> Markup:
-    """JSON that can stand in a script element: nothing in it ends the element."""
+    """Encode a value as JSON that is safe inside an HTML script element."""
     return Markup(json.dumps(value, ensure_ascii=False).replace("<", "\\u003c"))
 
 
 def _about(scene: Scene) -> Iterator[str]:
-    """Sentences under the title."""
+    """Yield the notes shown below the globe's title."""
     about, columns = scene.manifest, scene.manifest["columns"]
     parts = [] if about["alone"] else [about["protocol"], counted(columns["honest"]["shape"][0], "replica")]
     if about["satellites"]:

@@ -1,6 +1,6 @@
-"""The scene: everything that a picture of a run needs, as a manifest and one blob of packed columns.
+"""The scene: all data that the globe needs to draw a run, as a JSON manifest and one blob of packed columns.
 
-The globe reads it. Positions and links are not stored with a run but built again from its scenario.
+A run does not store positions and links, so they are rebuilt from its scenario.
 """
 
 from __future__ import annotations
@@ -39,40 +39,42 @@ if TYPE_CHECKING:
 
 SCENE_SCHEMA: Final = "quorbit/scene/1"
 KEYFRAME_S: Final = 300.0
-"""Longest time between two keyframes: a cubic between them is less than 0.2 km off in low orbits."""
+"""Longest time between position keyframes. In low orbits, cubic interpolation is then accurate to 0.2 km."""
 MOST_PLACED: Final = 4_000_000
-"""Greatest number of positions, over all keyframes."""
+"""Maximum number of stored positions, summed over all keyframes."""
 MOST_DRAWN: Final = 100_000
-"""Greatest number of satellites that are drawn; of more, every so many planes stand for all."""
+"""Maximum number of satellites drawn. For a larger constellation, only every n-th plane is drawn."""
 MOST_ARRIVALS: Final = 1_000_000
-"""Greatest number of pairs of a block and a replica."""
+"""Maximum number of (block, replica) pairs in a scene."""
 LINKS_S: Final = 300.0
-"""Longest time for which links are drawn as they were at its begin: a satellite passes a station in ten minutes."""
+"""Longest interval between two samples of the links. A satellite passes over a station in about ten minutes."""
 LOAD_STEPS: Final = 16
-"""Number of steps in which the code of a load doubles: it is at most 2.2 % off."""
+"""Link loads are stored on a logarithmic scale with this many steps per doubling, which is accurate to 2.2 %."""
 _TEXTS: Final = ("block", "parent", "event", "from", "to")
 _LAND: Final = Path(__file__).with_name("land.json")
 
 
 @dataclass(frozen=True)
 class Scene:
-    """`manifest` becomes JSON; its `columns` say where each column stands in `blob`, see `PackedColumns`.
+    """The data of a globe. `manifest` becomes JSON; its `columns` locate each column in `blob`, see `PackedColumns`.
 
-    Columns, with one row for each
-    keyframe:  `keyframe_s`; `position`, in km, and `velocity`, in km/s, by place and axis, Earth-fixed; `sun`, a unit
-               vector
-    place:     `names`, UTF-8, a line each, satellites first; `relays`
-    member:    `member`, its place: replicas first, then clients; `honest`, of replicas only
-    link:      `link`, its two places; `link_begin_s`, `link_end_s`, `link_kind` (0 laser, 1 radio, 2 fibre) and
-               `link_extra_ms`, its delay beyond light from end to end. A link that is set up again has another row.
-    window:    `window_s`, its begin, and one more for the last one's end; `busiest_mbps`; `loads`, its number of loads
-    load:      `load_link`, the row of the link less that of the load before it; `load`, see `LOAD_STEPS`
-    block:     `block_name`, 8 hexadecimal digits as a number; `proposed_s`, `parent` (a row, or -1), `height`,
-               `view_names`, UTF-8, a line each; `proposer`, `transactions`, `final`, `finality_ms`; `held_ms` and
-               `committed_ms` by replica, counted from the proposal, and where messages wait for contacts `contacts_ms`,
-               when the block could first be there
-    outage:    `down`, a place; `down_begin_s`, `down_end_s`
-    others:    `view_change_s`, one row for each view that was given up; `coast` and `coast_points`, see land.json
+    The columns, grouped by what one row represents:
+
+        keyframe  `keyframe_s`; Earth-fixed `position` (km) and `velocity` (km/s) by endpoint and axis; `sun`, a unit
+                  vector
+        endpoint  `names`, one UTF-8 line each, satellites first; `relays`
+        member    `member`, the endpoint of each replica, then of each client; `honest`, for replicas only
+        link      `link`, its two endpoints; `link_begin_s`, `link_end_s`, `link_kind` (0 laser, 1 radio, 2 fibre);
+                  `link_extra_ms`, its delay beyond straight-line propagation. A link that is set up again has
+                  another row.
+        window    `window_s`, its start, plus the end of the last window; `busiest_mbps`; `loads`, its number of loads
+        load      `load_link`, the link's row, delta-encoded within each window; `load`, see `LOAD_STEPS`
+        block     `block_name`, 8 hexadecimal digits as a number; `proposed_s`, `parent` (a row, or -1), `height`,
+                  `view_names` (one UTF-8 line each), `proposer`, `transactions`, `final`, `finality_ms`; `held_ms` and
+                  `committed_ms` by replica, from the proposal; `contacts_ms`, the earliest possible arrival, if
+                  messages wait for contacts
+        outage    `down`, an endpoint; `down_begin_s`, `down_end_s`
+        others    `view_change_s`, one row per abandoned view; `coast` and `coast_points`, see land.json
     """
 
     manifest: dict[str, Any]
@@ -80,14 +82,14 @@ class Scene:
 
 
 def why_no_globe(scenario: Scenario) -> str | None:
-    """A sentence for runs that have no globe; None for all others."""
+    """Return a sentence that explains why a scenario has no globe, or None if it has one."""
     if scenario.network.laboratory:
         return "This run has no globe: its replicas are in a laboratory network, which has no places."
     return None
 
 
 class SeenRun(NamedTuple):
-    """What a scene shows of a run, which may still go on: tables of its result, or such as it has so far."""
+    """The data of a finished or running run that a scene shows, as tables in the format of a result."""
 
     until_s: float
     honest: BoolArray
@@ -100,21 +102,21 @@ class SeenRun(NamedTuple):
 
     @classmethod
     def of(cls, result: Result) -> SeenRun:
-        """All of a run that is over."""
+        """Collect the data of a finished run from its result."""
         honest = result.replicas["honest"].to_numpy(zero_copy_only=False)
         tables = result.blocks, result.arrivals, result.links, result.loads, result.events
         return cls(result.engine.virtual_s, honest, *tables, result.safety.violations)
 
 
 def empty_table(name: str) -> Table:
-    """A table of a result without rows, for runs in which nobody proposes blocks."""
+    """Return the result table `name` with no rows, for scenes without blocks."""
     import pyarrow as pa
 
     return pa.table({column: pa.array([], pa.string() if column in _TEXTS else pa.int64()) for column in COLUMNS[name]})
 
 
 def scene_of(result: Result, world: World | None = None) -> Scene:
-    """The scene of a run that has places; `world` is its network, for whoever has it already.
+    """Build the scene of a finished run. Pass `world` to reuse a network that is already built.
 
     Raises ValueError for a laboratory network.
     """
@@ -127,13 +129,15 @@ def scene_of(result: Result, world: World | None = None) -> Scene:
 
 
 class Stage:
-    """What a scene has before its run begins: places, links and the land."""
+    """The part of a scene that is known before the run starts: endpoint positions, links and the coastline."""
 
     def __init__(
         self, world: World, until_s: float, *, alone: bool = False, notes: ProtocolNotes | None = None
     ) -> None:
-        """`until_s` is how much of the run will be shown. On a stage that is `alone` nobody takes part: the members of
-        the plan are only places. `notes` are those of a stored run."""
+        """Prepare the first `until_s` seconds. With `alone`, the scene shows only the network, without replicas.
+
+        `notes` are the protocol notes of a stored run.
+        """
         start = world.scenario.start
         assert start is not None, "element sets decide it where the scenario does not"
         self._world, self._until_s = world, until_s
@@ -158,7 +162,7 @@ class Stage:
         }
 
     def scene(self, run: SeenRun) -> Scene:
-        """The scene of a run on this stage."""
+        """Add a run's blocks, link loads and outages to the prepared data, and return the scene."""
         columns, network = self._columns.copy(), self._network
         columns.add("honest", run.honest.astype("u1"))
         if network.links is not None:
@@ -170,8 +174,8 @@ class Stage:
 
 
 def shown_s(world: World, until_s: float, proposed_ns: IntArray) -> float:
-    """How much a scene shows of a run that ends at `until_s` and has blocks proposed at these times: all of it, unless
-    that would take a browser's memory."""
+    """Return how many seconds of a run the globe shows: all `until_s`, unless the browser would need too much
+    memory."""
     places = len(world.constellation) if world.constellation is not None else 1
     keyframes = MOST_PLACED // min(places, MOST_DRAWN)
     too_late_ns = np.sort(proposed_ns)[MOST_ARRIVALS // max(1, len(world.plan.endpoints)) :][:1]
@@ -182,7 +186,7 @@ def shown_s(world: World, until_s: float, proposed_ns: IntArray) -> float:
 
 
 def _about(world: World, quorum: float | None) -> dict[str, Any]:
-    """Everything about the scenario that is no column."""
+    """Return the manifest entries that describe the scenario."""
     scenario = world.scenario
     faults = [
         {"what": fault.behaviour or fault.kind, "target": targeted(fault.targets, fault.during), "window_s": window_s}
@@ -201,23 +205,27 @@ def _about(world: World, quorum: float | None) -> dict[str, Any]:
 
 
 def _times_s(fault: Fault, episodes: Episodes, until_ns: int) -> list[list[float]]:
-    """The times at which a fault is on, each with its begin and, if it ends, its end."""
+    """Return the intervals in which a fault is active, each as [start, end], or as [start] if it never ends."""
     if not fault.recurs:
         return [list(fault.window_s)]
     return [[begin_ns / SECOND_NS, end_ns / SECOND_NS] for begin_ns, end_ns in struck_until(episodes, until_ns)]
 
 
-# -- places and links -------------------------------------------------------------------------------------------------
+# -- endpoints and links ---------------------------------------------------------------------------------------------
 
 
 def _drawn(world: World, network: DrawnNetwork) -> IntArray:
-    """The places that are drawn, ascending: all, or those of members, those on the ground, and whole planes."""
+    """Return the sorted indices of the endpoints to draw.
+
+    Above `MOST_DRAWN` satellites, these are the ground endpoints, the hosts of replicas and clients, and every n-th
+    plane.
+    """
     places = np.arange(len(network.names))
     if network.satellites <= MOST_DRAWN or world.constellation is None:
         return places
     every = ceil(network.satellites / MOST_DRAWN)
     plane = world.constellation.plane_of
-    # Satellites of element sets may fly in no plane.
+    # A satellite from an element set may belong to no plane.
     chosen = np.where(plane == NO_PLANE, places[: network.satellites], plane) % every == 0
     return np.union1d(np.concatenate((np.flatnonzero(chosen), places[network.satellites :])), network.at)
 
@@ -239,7 +247,7 @@ def _add_places(columns: PackedColumns, network: DrawnNetwork, drawn: IntArray, 
 
 
 def _lines(texts: Iterable[str]) -> npt.NDArray[np.uint8]:
-    """Texts in UTF-8, a line each."""
+    """Encode texts as UTF-8, one per line."""
     return np.frombuffer("\n".join(texts).encode(), dtype=np.uint8)
 
 
@@ -252,12 +260,12 @@ def _add_links(columns: PackedColumns, links: StandingLinks) -> None:
 
 
 def load_window_ns(loads: Table) -> int:
-    """The length in ns of the windows in a table `loads`; any, if it is empty."""
+    """Return the length in ns of the time windows in a `loads` table, or one second if the table is empty."""
     return loads["end_ns"][0].as_py() - loads["begin_ns"][0].as_py() if len(loads) else SECOND_NS
 
 
 def _add_loads(columns: PackedColumns, run: SeenRun, links: StandingLinks, names: Sequence[str]) -> None:
-    """The load of each link in each window, in its busier direction: lasers carry both ways at once."""
+    """Add the load of each link in each time window. Links are full duplex, so the busier direction is used."""
     begin_ns, size = (run.loads[name].to_numpy() for name in ("begin_ns", "bytes"))
     begins_ns = np.unique(begin_ns)
     window_ns = load_window_ns(run.loads)
@@ -284,7 +292,8 @@ def _add_loads(columns: PackedColumns, run: SeenRun, links: StandingLinks, names
 
 
 def _places_of_links(links: Table, names: Sequence[str]) -> IntArray:
-    """The ends of the rows of the table `links`, int64[rows, 2], the smaller first; -1 for what is not drawn."""
+    """Return the sorted endpoint indices of each row of `links`, int64[rows, 2]; -1 for an endpoint that is
+    not drawn."""
     number = {name: place for place, name in enumerate(names)}
     ends = [[number.get(name, -1) for name in links[end].to_pylist()] for end in ("from", "to")]
     return np.sort(np.array(ends, dtype=np.int64).T, axis=1)
@@ -294,7 +303,7 @@ def _places_of_links(links: Table, names: Sequence[str]) -> IntArray:
 
 
 def _add_blocks(columns: PackedColumns, run: SeenRun, until_s: float, name_of: ViewNames, model: NetworkModel) -> None:
-    """All blocks proposed by then, and when replicas held and committed them."""
+    """Add the blocks proposed up to `until_s`, with the times at which replicas received and committed them."""
     proposed_ns = run.blocks["proposed_ns"].to_numpy()
     rows = np.flatnonzero(proposed_ns <= until_s * SECOND_NS)
     blocks = run.blocks.take(rows)
@@ -318,7 +327,7 @@ def _add_blocks(columns: PackedColumns, run: SeenRun, until_s: float, name_of: V
 
 
 def _milliseconds(column: ChunkedArray) -> FloatArray:
-    """A column of nanoseconds in ms, float64[rows]; NaN for null."""
+    """Convert a column of nanoseconds to ms, float64[rows], with NaN for null."""
     known = column.is_valid().to_numpy()
     return np.where(known, column.fill_null(0).to_numpy() / MILLISECOND_NS, np.nan)
 
@@ -326,7 +335,7 @@ def _milliseconds(column: ChunkedArray) -> FloatArray:
 def _add_disturbances(
     columns: PackedColumns, run: SeenRun, world: World, network: DrawnNetwork, drawn: IntArray
 ) -> None:
-    """Places that are out, and views that were given up."""
+    """Add the outages of endpoints and the times of view changes."""
     number = {network.names[place]: row for row, place in enumerate(drawn.tolist())}
     down = [
         (number[endpoint], outage.begin_ns / SECOND_NS, min((outage.end_ns or np.inf) / SECOND_NS, run.until_s))
@@ -345,7 +354,7 @@ def _add_disturbances(
 
 
 def _crashes(run: SeenRun) -> Iterator[tuple[int, float, float]]:
-    """A replica, and from when to when its node was down."""
+    """Yield the replica, start and end in seconds of each period in which a node was down."""
     since_s: dict[int, float] = {}
     for event in run.events.to_pylist():
         if event["event"] == "crash":

@@ -1,4 +1,4 @@
-"""The scene of a network alone: satellites, stations and the links between them, and nobody who takes part."""
+"""The globe scene of a network without a run: satellites, ground stations and links, but no replicas."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from quorbit.world.build import World
 
 
 def sky_scene(world: World, until_s: float) -> Scene:
-    """The scene of a world's satellites and all ground stations from the start until `until_s`.
+    """Build the scene of a world's satellites and all its ground stations, from the start until `until_s`.
 
     Raises ValueError for a network without satellites.
     """

@@ -1,1 +1,1 @@
-"""What replicas said and did, a line an event: `quorbit trace`."""
+"""The readable log of replicas' messages and actions that `quorbit trace` prints, one line per event."""

@@ -1,4 +1,4 @@
-"""The events that led to a violation: followed from the blocks in question back to who proposed and voted for them."""
+"""Finds the events that led to a violation, such as the proposals and votes for conflicting blocks."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ if TYPE_CHECKING:
     from quorbit.world.run_settings import Setup
 
 MOST_LINES: Final = 30
-"""Greatest number of lines about a violation."""
+"""Maximum number of lines in the explanation of a violation."""
 _GENERATIONS: Final = 6
-"""Greatest number of blocks, one on the other, that are looked at to see why the one below them was decided."""
+"""Maximum number of descendants of a block that are examined to explain its commit."""
 
 
 def causes(witness: Witness, violation: Violation) -> list[Line]:
-    """What led to a violation, and last of all the violation, in at most `MOST_LINES` lines."""
+    """Return the events that led to a violation, followed by the violation itself, in at most `MOST_LINES` lines."""
     told = _about_blocks(witness, violation) if violation.blocks else _last_deeds(witness, violation)
     end_s = witness.result.engine.virtual_s if violation.at_s is None else violation.at_s
     begin_s = min((line.at_s for line in told), default=end_s)
@@ -43,7 +43,7 @@ def causes(witness: Witness, violation: Violation) -> list[Line]:
 
 
 def _shortened(lines: list[Line], most: int) -> list[Line]:
-    """At most so many lines: where there are more, the middle gives way to their number."""
+    """Shorten a list to at most `most` lines by replacing its middle with a count of the omitted lines."""
     if len(lines) <= most:
         return lines
     begin = most // 3
@@ -52,7 +52,8 @@ def _shortened(lines: list[Line], most: int) -> list[Line]:
 
 
 def _about_blocks(witness: Witness, violation: Violation) -> list[Line]:
-    """Who proposed, voted for and committed the blocks in question, and who gave up the views between them."""
+    """Return lines for the proposals, votes and commits of a violation's blocks, and for the timeouts of
+    their views."""
     assert violation.at_s is not None, "what is about blocks happens at a time"
     until_ns = round(violation.at_s * 1e9)
     lineage = _lineage(witness, violation.blocks, until_ns)
@@ -74,7 +75,7 @@ def _about_blocks(witness: Witness, violation: Violation) -> list[Line]:
             return mined and happening.replica in violation.replicas
         if isinstance(what, Message) and not isinstance(what, Fetch | Ancestors):
             name = "" if subject is None else subject.hex()
-            # In a chain, the next proposal says who has voted for a block.
+            # In a chained protocol, the next proposal's certificate already lists a block's voters.
             return name in (violation.blocks if chained and isinstance(what, Vote) else lineage)
         return what in (CRASHED, RESTARTED)
 
@@ -82,7 +83,7 @@ def _about_blocks(witness: Witness, violation: Violation) -> list[Line]:
 
 
 def _lineage(witness: Witness, blocks: Collection[str], until_ns: int) -> dict[str, tuple[int, int]]:
-    """These blocks, and those built on them that can have decided them: when they were proposed, and their views."""
+    """Return the proposal time in ns and the view of `blocks` and of the descendants that may have committed them."""
     result = witness.result
     columns = (result.blocks[name].to_pylist() for name in ("block", "parent", "height", "proposed_ns", "view"))
     decided_by = _decided_by(witness, until_ns)
@@ -100,9 +101,10 @@ def _lineage(witness: Witness, blocks: Collection[str], until_ns: int) -> dict[s
 
 
 def _decided_by(witness: Witness, until_ns: int) -> Callable[[int, int], int]:
-    """A function that tells, from a block's row and height, the height of the last block that can have decided it.
+    """Return a function from a block's row and height to the height of the last descendant that may have committed it.
 
-    Whoever commits a block commits its ancestors with it, and a chain's blocks are decided by those on them.
+    Descendants matter because committing a block commits its ancestors, and because chained protocols commit a block
+    once later blocks confirm it.
     """
     setup, result = witness.setup, witness.result
     on_it = min(_confirming(setup), _GENERATIONS)
@@ -118,7 +120,7 @@ def _decided_by(witness: Witness, until_ns: int) -> Callable[[int, int], int]:
 
 
 def _confirming(setup: Setup) -> int:
-    """How many blocks on a block it takes to decide it."""
+    """Return the number of descendants that the protocol needs in order to commit a block."""
     match setup.facts.shape:
         case Chained(chain):
             return chain
@@ -130,7 +132,7 @@ def _confirming(setup: Setup) -> int:
 
 
 def _last_deeds(witness: Witness, violation: Violation) -> list[Line]:
-    """The last event of each kind at each replica that got stuck."""
+    """Return lines for the last event of each kind at each stalled replica."""
     stuck = frozenset(violation.replicas)
     until_ns = None if violation.at_s is None else round(violation.at_s * 1e9)
 
@@ -145,7 +147,7 @@ def _last_deeds(witness: Witness, violation: Violation) -> list[Line]:
 
 
 def _fault_lines(fault: FaultReport, begin_s: float, end_s: float) -> Iterator[Line]:
-    """A line for each time in the window at which a fault was on; crashes are events anyway."""
+    """Yield a line for each period of a fault that overlaps the time window. Crashes are skipped: they are events."""
     if FAULTS[fault.kind].stops_nodes:
         return
     what = fault.kind if fault.behaviour is None else f"{fault.kind} behaviour ({fault.behaviour})"

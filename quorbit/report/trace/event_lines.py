@@ -1,4 +1,4 @@
-"""From events to lines: replicas that do the same at the same time share one."""
+"""Formats events as lines of text. Equal events of several replicas at about the same time share a line."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ if TYPE_CHECKING:
     from quorbit.world.run_settings import Setup
 
 _NOTICED_NS: Final = 1_000_000
-"""Replicas that do the same within this time do it at once."""
+"""Events that are closer together than this count as simultaneous."""
 
 
 class Line(NamedTuple):
-    """One event, or the same event of several replicas."""
+    """One line of `quorbit trace`: an event of one replica, or equal events of several."""
 
     at_s: float
     replicas: tuple[int, ...]
@@ -33,7 +33,7 @@ class Line(NamedTuple):
 
 
 class _Group(NamedTuple):
-    """Events that are told together: the same words, to the same replicas, heard by the same one."""
+    """Key by which events are merged into a line: their wording, their recipients and the observing replica."""
 
     phrase: Phrase
     to: frozenset[int] | None
@@ -43,10 +43,10 @@ class _Group(NamedTuple):
 def lines_of(
     happenings: Sequence[Happening], setup: Setup, *, votes_known: bool, hearers: Collection[int] = ()
 ) -> list[Line]:
-    """One line for all who do the same, at the time of the first; who does it more than Δ later has another line.
+    """Format events as lines, merging equal events of different replicas. A gap longer than Δ starts a new line.
 
-    If all `votes_known` are, those who do not get enough of them are told. For `hearers` there are lines for what they
-    hear from others.
+    Set `votes_known` if the events include all votes; a line then says which replicas miss a quorum. Messages from
+    other replicas to `hearers` are reported when they arrive.
     """
     n, name_of = setup.committee.n, setup.view_name
     to_all = {phrase(each.what, name_of) for each in happenings if isinstance(each.what, Vote) and each.to is None}
@@ -54,7 +54,7 @@ def lines_of(
     for happening in happenings:
         words, to = phrase(happening.what, name_of), None if happening.to is None else frozenset(happening.to)
         if to is not None and (len(to) == n - 1 > 1 or words in to_all):
-            to = None  # a twin's votes stand beside those of the others
+            to = None  # merge a twin's votes with those of the other replicas
         if not hearers or happening.replica in hearers:
             groups.setdefault(_Group(words, to, None), []).append((happening.at_ns, happening))
             continue
@@ -74,7 +74,7 @@ def lines_of(
 
 
 def _together(events: list[tuple[int, Happening]], gap_ns: int) -> list[list[tuple[int, Happening]]]:
-    """Events in order of time, parted where nothing happens for longer than that."""
+    """Sort events by time and split them wherever the gap between two exceeds `gap_ns`."""
     events.sort(key=lambda event: event[0])
     parts = [events[:1]]
     for before, event in pairwise(events):
@@ -104,14 +104,14 @@ def _line(group: _Group, events: Sequence[tuple[int, Happening]]) -> Line:
 
 
 def _who(happenings: Sequence[Happening]) -> str:
-    """The replicas by number, and which copy of a twin it is."""
+    """Format the numbers of the events' replicas, including the copy number of a Byzantine twin."""
     copies = sorted({(each.replica, each.copy) for each in happenings if each.copy is not None})
     twins = {replica for replica, _ in copies}
     return names({each.replica for each in happenings} - twins, [f"{twin} (copy {copy})" for twin, copy in copies])
 
 
 def _fate(group: _Group, happenings: Sequence[Happening], setup: Setup, votes_known: bool) -> str:
-    """Who does not get a message or, of votes to all, who does not get enough."""
+    """Return a clause that says which replicas miss a message or, for broadcast votes, which ones reach a quorum."""
     if group.hearer is not None:
         return ""
     if isinstance(happenings[0].what, Vote) and group.to is None and votes_known:
@@ -123,7 +123,7 @@ def _fate(group: _Group, happenings: Sequence[Happening], setup: Setup, votes_kn
 
 
 def _count_votes(votes: Sequence[Happening], setup: Setup) -> str:
-    """Say who gets enough of the votes for a block if not everybody does; those still under way count."""
+    """Return a clause that says which replicas get a quorum of these votes, or "" if all do. Votes in flight count."""
     committee, needed = setup.committee, setup.facts.certificate_size(setup.committee)
 
     def enough(some: Iterable[Happening]) -> bool:

@@ -1,4 +1,4 @@
-"""Events in plain words: a verb, and what it is about. Messages of any protocol are read by their fields."""
+"""Describes a single event in words. Messages of any protocol are described from their fields."""
 
 from __future__ import annotations
 
@@ -15,24 +15,24 @@ from quorbit.report.digits import NAMED, names
 from quorbit.report.trace.transcript import CRASHED, RESTARTED, Occurrence
 
 DIGITS: Final = 8
-"""Number of a hash's first digits that are a block's short name, here and in the sentences of checks."""
+"""Number of leading hexadecimal digits of a block's hash in its short name, here and in the messages of checks."""
 _HASH_BYTES: Final = 32
 
 
 class Phrase(NamedTuple):
-    """What somebody does, without who does it: the verb as it is after "they", and the rest."""
+    """An action without its subject: a verb in the plural form, such as "vote", and the rest of the sentence."""
 
     verb: str
     rest: str = ""
 
     def of(self, who: str, *, several: bool) -> str:
-        """The whole sentence."""
+        """Return the full sentence with `who` as its subject, conjugating the verb."""
         verb = self.verb if several else f"{self.verb}es" if self.verb.endswith("sh") else f"{self.verb}s"
         return f"{who} {verb} {self.rest}".rstrip()
 
 
 def phrase(what: Occurrence, name_of: ViewNames = NUMBERED) -> Phrase:
-    """An event in words."""
+    """Describe an event as a phrase without its subject."""
     match what:
         case Entered(view, timed_out):
             return Phrase("enter", name_of(view) + " after a timeout" * timed_out)
@@ -50,12 +50,12 @@ def phrase(what: Occurrence, name_of: ViewNames = NUMBERED) -> Phrase:
 
 
 def short(block_id: bytes) -> str:
-    """The short name of a block. Who votes for none names it by no bytes."""
+    """Return the short name of a block. An empty id, as in a nil vote, gives "no block"."""
     return "genesis" if block_id == GENESIS.id else block_id.hex()[:DIGITS] or "no block"
 
 
 def _place(block: Block, name_of: ViewNames) -> str:
-    """Height and view of a block; what its view is called may have the height in it."""
+    """Format a block's height and view. The height is not repeated if the view's name includes it."""
     height, view = f"height {block.height}", name_of(block.view)
     return view if view.startswith(f"{height},") else f"{height}, {view}"
 
@@ -75,7 +75,7 @@ def _said(message: Message, name_of: ViewNames) -> Phrase:
 
 
 def _reasons(message: Message, block: Block, name_of: ViewNames) -> str:
-    """Why a proposal may stand where it stands: the certificates that it brings."""
+    """Describe the certificates that justify a proposal."""
     texts = []
     for certificate in message.certificates():
         if not certificate.signers:  # as for genesis
@@ -89,14 +89,14 @@ def _reasons(message: Message, block: Block, name_of: ViewNames) -> str:
 
 
 def _fields(struct: msgspec.Struct, name_of: ViewNames) -> Iterator[str]:
-    """The fields of a message or of what is in it, those that say something to people."""
+    """Yield a description of each human-readable field of a message or nested struct."""
     for name in struct.__struct_fields__:
         if name != "signature" and (text := _field(name.replace("_", " "), getattr(struct, name), name_of)):
             yield text
 
 
 def _field(name: str, value: object, name_of: ViewNames) -> str:
-    """One field in words; empty for what people cannot read."""
+    """Describe one field of a message. Returns "" for empty values and for bytes that are not a hash."""
     match value:
         case bytes():
             return f"{name} {short(value)}" if len(value) == _HASH_BYTES else ""
@@ -124,5 +124,5 @@ def _field(name: str, value: object, name_of: ViewNames) -> str:
 
 
 def _spaced(name: str) -> str:
-    """`QuorumCertificate` and `new_view` as words."""
+    """Convert a name such as `QuorumCertificate` or `new_view` to lower-case words."""
     return re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name).replace("_", " ").lower()

@@ -1,4 +1,4 @@
-"""What replicas said and did in a run, a line an event: around its first violation, about a block, or as chosen."""
+"""Excerpts of a run's event log: the events before its first violation, those of a block, or a user's selection."""
 
 from __future__ import annotations
 
@@ -23,45 +23,45 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Excerpt:
-    """A part of what happened in a run."""
+    """A titled selection of lines from a run's event log."""
 
     about: str
-    """What the lines are about, as a title; empty for what somebody has chosen."""
+    """Title of the excerpt; empty for a selection made by the user."""
     lines: Sequence[Line]
     doubt: str = ""
-    """See `Witness.doubt`."""
+    """Warning that the replayed run may differ from the stored run; empty if there is none."""
 
     def rows(self, most: int | None = None) -> list[tuple[str, str]]:
-        """When and what, as people read it: of all lines, or of the first ones."""
+        """Return the formatted time and the text of each line, or of the first `most` lines."""
         shown = self.lines[:most]
         return list(zip(moment_texts([line.at_s for line in shown]), (line.text for line in shown), strict=True))
 
 
 class Selection(NamedTuple):
-    """The events that somebody has asked for: those that are all that is given here."""
+    """A user's filter for events. An event must match every field that is set."""
 
     blocks: frozenset[str] = frozenset()
     """Hashes of blocks."""
     replicas: frozenset[int] = frozenset()
-    """Replicas that say, do or hear something."""
+    """Replicas whose actions, sent messages and received messages are selected."""
     window_s: tuple[float, float] | None = None
 
 
 def around_failure(result: Result, progress: Callable[[Progress], None] | None = None) -> Excerpt | None:
-    """What led to a run's first violation, in a few lines; None if it had none with a place in the run.
+    """Replay a run up to its first violation and return the events that led to it.
 
-    The run is repeated up to that moment.
+    Returns None if the result records no first violation.
     """
     violation = result.safety.first_violation
     if violation is None:
         return None
     witness = Witness(result, progress)
-    lines = causes(witness, violation)  # before `witness.doubt`, which comes with them
+    lines = causes(witness, violation)  # the replay sets `witness.doubt`, so it must come first
     return Excerpt("what led to the first violation", lines, witness.doubt)
 
 
 def excerpt(witness: Witness, choice: Selection, about: str) -> Excerpt:
-    """The chosen events of a run."""
+    """Replay a run and return the events that match `choice`, under the title `about`."""
     begin_s, end_s = choice.window_s or (0.0, witness.result.engine.virtual_s)
     begin_ns, end_ns = seconds(begin_s), seconds(min(end_s, ETERNITY_S))
     if choice.blocks:
@@ -74,7 +74,7 @@ def excerpt(witness: Witness, choice: Selection, about: str) -> Excerpt:
             return False
         if isinstance(what, Held) and not (choice.blocks or choice.replicas):
             return False
-        if isinstance(what, Adopted) and not (mined or choice.replicas):  # others say by their votes what they build on
+        if isinstance(what, Adopted) and not (mined or choice.replicas):  # in BFT protocols, votes show this already
             return False
         if isinstance(what, Message):
             whose |= choice.replicas if happening.to is None else happening.to
@@ -86,7 +86,10 @@ def excerpt(witness: Witness, choice: Selection, about: str) -> Excerpt:
 
 
 def find_blocks(result: Result, wanted: str) -> frozenset[str]:
-    """Hashes of the blocks at a height, or of the one whose hash begins like this. Raises LookupError."""
+    """Return the hashes of the blocks at the height `wanted`, or of the block whose hash starts with `wanted`.
+
+    Raises LookupError if no block matches or the prefix is ambiguous.
+    """
     hashes, heights = result.blocks["block"].to_pylist(), result.blocks["height"].to_pylist()
     found = {name for name, height in zip(hashes, heights, strict=True) if str(height) == wanted}
     found = found or {name for name in hashes if name.startswith(wanted.lower())}
@@ -98,13 +101,13 @@ def find_blocks(result: Result, wanted: str) -> frozenset[str]:
 
 
 def first_final(result: Result) -> str | None:
-    """The hash of the first block that became final; None if none did."""
+    """Return the hash of the first final block, or None if there is none."""
     finality = zip(result.blocks["block"].to_pylist(), result.blocks["finality_ns"].to_pylist(), strict=True)
     return next((name for name, finality_ns in finality if finality_ns is not None), None)
 
 
 def _is_about(happening: Happening, blocks: Collection[str]) -> bool:
-    """True if it is about one of the blocks, or proposes to build on one; also if there are none."""
+    """Return True if an event concerns one of `blocks` or proposes a child of one, or if `blocks` is empty."""
     if not blocks:
         return True
     subject = happening.subject
@@ -113,7 +116,7 @@ def _is_about(happening: Happening, blocks: Collection[str]) -> bool:
 
 
 def _settled_ns(result: Result, blocks: Collection[str]) -> int:
-    """When the last replica to commit one of these blocks did so; the end of the run if none did."""
+    """Return the time of the last commit of any of `blocks`, or the end of the run if none was committed."""
     rows = {row for row, block in enumerate(result.blocks["block"].to_pylist()) if block in blocks}
     times_ns = [
         at_ns

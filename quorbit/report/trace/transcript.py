@@ -1,4 +1,4 @@
-"""The events of a run that somebody wants to read: who did or said what, when, and who heard it."""
+"""Records selected events of a run: each replica's actions and messages, and which replicas received each message."""
 
 from __future__ import annotations
 
@@ -25,34 +25,34 @@ _TURNS: Final = 4
 CRASHED: Final = "crashed"
 RESTARTED: Final = "restarted"
 Occurrence = Message | Entered | Held | Adopted | Committed | Rejected | str
-"""What a replica said, or did, or what befell its node: `CRASHED` or `RESTARTED`."""
+"""The content of an event: a message sent, a replica's action, or its node's `CRASHED` or `RESTARTED`."""
 
 
 @dataclass(eq=False, slots=True)
 class Happening:
-    """One event of one replica. A message is one event, however many it is for."""
+    """One event of one replica. A message to several recipients is a single event."""
 
     at_ns: int
     replica: int
     what: Occurrence
     copy: int | None = None
-    """Of a Byzantine twin, which of its two copies said it: 1 or 2; None for everybody else."""
+    """Which copy of a Byzantine twin sent the message, 1 or 2; None for other replicas."""
     to: set[int] | None = None
-    """Replicas that a message is for; None for all others."""
+    """Recipients of the message; None for a broadcast."""
     lost: set[int] = field(default_factory=set)
-    """Those of them that it never reaches, because it is lost or their node is down."""
+    """Recipients that never get the message, because it is lost or their node is down."""
     absent: frozenset[int] = frozenset()
-    """Replicas whose nodes were down when it was said."""
+    """Replicas whose nodes were down when the message was sent."""
     came_ns: dict[int, int] = field(default_factory=dict)
-    """When it reached the others, as far as that is known."""
+    """Arrival time of the message by recipient, where known."""
     times: int = 1
-    """How often the replica said or did the same, where only its latest events are kept."""
+    """Number of repetitions of this event. Only counted if the transcript keeps just the latest events."""
     last_ns: int = 0
     envelopes: list[Envelope] = field(default_factory=list)
 
     @property
     def kind(self) -> Hashable:
-        """What makes two events of a replica events of one kind."""
+        """Key of the event's kind. A transcript of the latest events keeps one event per replica and kind."""
         if isinstance(self.what, str):  # a restart must not hide the crash before it
             return self.what
         if isinstance(self.what, Vote):
@@ -61,7 +61,7 @@ class Happening:
 
     @property
     def subject(self) -> BlockId | None:
-        """The block that it is about."""
+        """Id of the block that the event concerns, if any."""
         if isinstance(self.what, Message):
             block = self.what.proposes() or getattr(self.what, "block", None)
         else:
@@ -70,7 +70,7 @@ class Happening:
 
 
 class Twinned:
-    """Knows the Byzantine twins of a run, and whom their schedule, if they have one, makes deaf to whom."""
+    """The Byzantine twins of a run, and the partitions that their schedule imposes on honest replicas."""
 
     def __init__(self, setup: Setup) -> None:
         self._twins: set[int] = set()
@@ -82,11 +82,14 @@ class Twinned:
                     self._rounds = Rounds(adversary.schedule, setup.protocol, setup.committee)
 
     def copy(self, envelope: Envelope) -> int | None:
-        """The copy that says this; see `Happening.copy`."""
+        """Return which copy of a twin sent the envelope, 1 or 2, or None if the sender is not a twin."""
         return 1 + envelope.second_copy if envelope.sender in self._twins else None
 
     def deaf(self, envelope: Envelope, listener: int, due_ns: int) -> bool:
-        """True if an honest replica does not hear this from another one: see `consensus.byzantine.twins_schedule`."""
+        """Return True if the twins' schedule blocks this message between two honest replicas.
+
+        See `consensus.byzantine.twins_schedule`.
+        """
         message = envelope.message
         if self._rounds is None or isinstance(message, Fetch | Ancestors) or {envelope.sender, listener} & self._twins:
             return False
@@ -95,35 +98,40 @@ class Twinned:
 
 
 def _goes_on(said: Happening, envelope: Envelope, copy: int | None) -> bool:
-    """True if this is the last message again, for somebody else: who misbehaves may write to each one alone."""
+    """Return True if `envelope` carries the message of an earlier event to a new recipient.
+
+    A Byzantine replica may send one message to each recipient separately.
+    """
     if said.to is None or envelope.to is None or envelope.to in said.to or said.copy != copy:
         return False
     return said.what == envelope.message
 
 
 class Transcript(Observer):
-    """Keeps those events that are wanted, and notes who gets the messages among them."""
+    """Observer that records the events accepted by a filter, and which replicas receive each recorded message."""
 
     def __init__(self, setup: Setup, wanted: Callable[[Happening], bool], *, latest: bool = False) -> None:
-        """With `latest`, only the last event of each kind is kept of each replica."""
+        """Record the events for which `wanted` is true. With `latest`, keep only each replica's last event per kind."""
         self._wanted = wanted
         self._latest = latest
         self._twinned = Twinned(setup)
         self._directions = Directions(setup.committee.n)
         self._kept: dict[Hashable, Happening] = {}
         self._under_way: dict[int, Happening] = {}
-        """Messages by the identity of their envelopes, which they keep alive."""
+        """Message events by the `id()` of their envelopes. Each event references its envelopes, so the ids
+        stay valid."""
         self._said: dict[int, deque[Happening]] = {}
-        """The last messages of each replica: one that equivocates takes turns between them."""
+        """Recent message events of each replica. Several are kept because an equivocating replica alternates between
+        them."""
         self._changes: list[tuple[int, int, str]] = []
-        """Crashes and restarts of nodes: the replica, when, and which of the two."""
+        """Crashes and restarts as (replica, time in ns, `CRASHED` or `RESTARTED`)."""
         self._down: set[int] = set()
         """Replicas whose nodes are down now."""
         self.heard_ns = 0
-        """When the last message arrived anywhere: the run has come that far."""
+        """Time of the latest message arrival, which shows how far the run has progressed."""
 
     def happenings(self) -> list[Happening]:
-        """What was kept, in order of time."""
+        """Return the recorded events in order of time."""
         for each in self._kept.values():
             for replica in [who for who, at_ns in each.came_ns.items() if self._was_down(who, at_ns)]:
                 del each.came_ns[replica]
@@ -131,12 +139,13 @@ class Transcript(Observer):
         return sorted(self._kept.values(), key=lambda each: each.at_ns)
 
     def _was_down(self, replica: int, at_ns: int) -> bool:
-        """True if the last that befell a replica's node before that time was a crash."""
+        """Return True if the replica's node was down at `at_ns`."""
         changes = [change for change in self._changes if change[0] == replica and change[1] <= at_ns]
         return bool(changes) and changes[-1][2] == CRASHED
 
     def _keep(self, happening: Happening) -> Happening | None:
-        """Keep an event if it is wanted; returns the one that now stands for it."""
+        """Record an event if the filter accepts it. Returns the stored event, which may be an equal earlier one, or
+        None."""
         if not self._wanted(happening):
             return None
         happening.last_ns = happening.at_ns
