@@ -1,1 +1,1 @@
-"""What the figures in docs/speed.md come from: `make benchmarks`."""
+"""The measurements behind benchmarks/README.md and docs/speed.md: `make benchmarks`."""

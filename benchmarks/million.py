@@ -18,7 +18,7 @@ import numpy as np
 
 from benchmarks.sky import costs
 from quorbit import simulate
-from quorbit.analysis.block_propagation import SHARES, arrivals, plan_from, times_ms
+from quorbit.analysis.block_propagation import arrivals, plan_from, times_ms
 from quorbit.network.arrays import FloatArray
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.scenario import load_scenario
@@ -28,9 +28,9 @@ from quorbit.world.build import build_world
 
 PAGE: Final = Path(__file__).parent.parent / "docs/a-million-satellites.md"
 BLOCK: Final = re.compile(r"(<!-- (\w+): printed by python -m benchmarks\.million -->\n).*?(<!-- /\2 -->)", re.DOTALL)
-LADDER: Final = ("million/starmind_1k", "million/starmind_10k", "million/starmind_100k", "million/starmind")
+LADDER: Final = ("million/starmind_1k", "million/starmind_100k", "million/starmind")
 PLACES: Final = {
-    "orbit": "sat/mid30/00/05",
+    "Orbit": "sat/mid30/00/05",
     "London": "gs/london",
     "Singapore": "gs/singapore",
     "Svalbard": "gs/svalbard",
@@ -49,23 +49,23 @@ def _in_plane(shells: Sequence[str], stride: int) -> tuple[str, ...]:
 
 SLOW: Final = "network.processing_us_per_hop=100"
 LAYOUTS: Final[dict[str, Sequence[str]]] = {
-    "as in `million/starmind`": (),
-    "sun-synchronous: to the next, 10 km away": _in_plane(SUN_SYNCHRONOUS, 1),
-    "sun-synchronous: to the 131st, 1,300 km away": _in_plane(SUN_SYNCHRONOUS, 131),
-    "at 30 degrees: to the 7th, 1,100 km away": _in_plane(AT_30_DEG, 7),
-    "as in `million/starmind`, 100 µs a hop": (SLOW,),
-    "sun-synchronous: to the next, 100 µs a hop": (SLOW, *_in_plane(SUN_SYNCHRONOUS, 1)),
+    "Baseline": (),
+    "SSO: next satellite (10 km)": _in_plane(SUN_SYNCHRONOUS, 1),
+    "SSO: 131st (1,300 km)": _in_plane(SUN_SYNCHRONOUS, 131),
+    "30°: 7th (1,100 km)": _in_plane(AT_30_DEG, 7),
+    "Baseline, 100 µs per hop": (SLOW,),
+    "SSO: next, 100 µs per hop": (SLOW, *_in_plane(SUN_SYNCHRONOUS, 1)),
 }
 """Settings of `million/starmind` by what lasers do there."""
 ROWS: Final = {
-    "final after, ms": 0,
-    "the least that delays allow, ms": 0,
-    "busiest laser, kB a block": 0,
-    "stale, one block in 12 s, %": 2,
-    "stale, one block a second, %": 1,
-    "a run of 10 s, CPU-s": 1,
+    "Finality, ms": 0,
+    "Lower bound, ms": 0,
+    "Busiest laser, kB per block": 0,
+    "Stale at 12 s, %": 2,
+    "Stale at 1 s, %": 1,
+    "10 s run, CPU-s": 1,
 }
-"""What is said of a chain on each rung, and its decimals."""
+"""The rows of the table `chains`, with their numbers of decimals."""
 
 
 @cache
@@ -89,73 +89,54 @@ def reached(name: str, at_s: Sequence[int], settings: Sequence[str] = ()) -> Flo
 
 def groups() -> Iterator[Sequence[str]]:
     """The constellation as the scenario has it, a row for each group of layers."""
-    yield "group", "altitude, km", "inclination", "layers", "planes a layer", "satellites a plane", "satellites"
+    yield "Group", "Altitude, km", "Layers", "Planes per layer", "Satellites per plane"
     scenario = load_scenario(LADDER[-1])
     for shell in scenario.shell:
         if shell.name in DATA_CENTRES:
             assert isinstance(shell, Walker)
             low_km, high_km = shell.altitudes_km[0], shell.altitudes_km[-1]
-            tilt = "sun-synchronous" if isinstance(shell.inclination_deg, str) else f"{shell.inclination_deg:.0f}°"
-            counts = (
-                len(shell.altitudes_km),
-                shell.planes,
-                shell.satellites_per_plane,
-                Places(scenario).satellites(shell),
-            )
-            yield f"`{shell.name}`", f"{low_km:,.0f} to {high_km:,.0f}", tilt, *(f"{count:,}" for count in counts)
+            counts = len(shell.altitudes_km), shell.planes, shell.satellites_per_plane
+            yield f"`{shell.name}`", f"{low_km:,.0f} to {high_km:,.0f}", *(f"{count:,}" for count in counts)
 
 
 def over_a_day() -> Iterator[Sequence[str]]:
-    """When satellites have a block from each place: the mean over a day, and the range of the last one."""
-    yield (
-        "a block from",
-        *(f"{name.removesuffix('_ms')}, ms" for name in SHARES),
-        "last one, range",
-        "light alone",
-        "hops",
-    )
+    """Yield the propagation times from each origin, as means over a day."""
+    yield "Origin", "50 %", "90 %", "All", "Speed of light", "Hops"
     for place, times in zip(PLACES, reached(LADDER[-1], DAY_S), strict=True):
-        mean, last = times.mean(axis=0), times[:, 3]
-        yield (
-            place,
-            *(f"{each:.0f}" for each in mean[:4]),
-            f"{last.min():.0f} to {last.max():.0f}",
-            f"{mean[8]:.0f}",
-            f"{mean[4]:.0f}",
-        )
+        yield place, *(f"{each:.0f}" for each in times.mean(axis=0)[[0, 1, 3, 8, 4]])
 
 
 def layouts() -> Iterator[Sequence[str]]:
-    """What lasers of different reach make of the same satellites: means over all places and some times."""
-    yield "lasers", *(f"{name.removesuffix('_ms')}, ms" for name in SHARES), "hops"
+    """Yield the propagation times of each laser topology, as means over all origins and three times of day."""
+    yield "Lasers", "50 %", "All", "Hops"
     for what, settings in LAYOUTS.items():
         mean = reached(LADDER[-1], SOME_S, settings).mean(axis=(0, 1))
-        yield what, *(f"{each:.0f}" for each in mean[:5])
-    yield "light alone", *(f"{each:.0f}" for each in mean[5:]), "-"
+        yield what, *(f"{each:.0f}" for each in mean[[0, 3, 4]])
+    yield "Speed of light", *(f"{each:.0f}" for each in mean[[5, 8]]), "-"
 
 
 def growth() -> Iterator[Sequence[str]]:
-    """The ladder of sizes, and the exponent with which each figure grows from the last but one to the last."""
+    """Yield propagation times and costs for each constellation size, with their scaling exponents."""
     skies = [costs(name) for name in LADDER]
     sizes = [_data_centres(name) for name in LADDER]
     times = np.array([reached(name, SOME_S).mean(axis=(0, 1)) for name in LADDER])
-    yield "", *(f"{size:,}" for size in sizes), "exponent"
+    yield "", *(f"{size:,}" for size in sizes), "Exponent"
     for what, values, digits in (
-        ("t50, ms", times[:, 0], 0),
-        ("t100, ms", times[:, 3], 0),
-        ("mean hops", times[:, 4], 0),
-        ("first step, CPU-s", [world["first_s"] for world in skies], 2),
-        ("each later step, CPU-s", [world["step_s"] for world in skies], 3),
-        ("a block's arrival at all, CPU-s", [world["block_s"] for world in skies], 4),
-        ("peak memory, MiB", [world["memory_mib"] for world in skies], 0),
+        ("To 50 %, ms", times[:, 0], 0),
+        ("To all, ms", times[:, 3], 0),
+        ("Mean hops", times[:, 4], 0),
+        ("First step, CPU-s", [world["first_s"] for world in skies], 2),
+        ("Later step, CPU-s", [world["step_s"] for world in skies], 3),
+        ("One block, CPU-s", [world["block_s"] for world in skies], 4),
+        ("Memory, MiB", [world["memory_mib"] for world in skies], 0),
     ):
         yield what, *(f"{value:,.{digits}f}" for value in values), _exponent(list(values), sizes)
 
 
 def chains() -> Iterator[Sequence[str]]:
-    """What a chain up there is like on each rung: 50 voters of HotStuff, and a longest chain that everybody mines."""
+    """Yield HotStuff's finality with 50 replicas and the predicted stale rates for each constellation size."""
     sizes = [_data_centres(name) for name in LADDER]
-    yield "", *(f"{size:,}" for size in sizes), "exponent"
+    yield "", *(f"{size:,}" for size in sizes), "Exponent"
     columns = [_chain(name) for name in LADDER]
     for what, digits in ROWS.items():
         values = [column[what] for column in columns]
@@ -192,7 +173,7 @@ def _mean_delay_s(name: str) -> float:
 
 
 def _exponent(values: Sequence[float], sizes: Sequence[int]) -> str:
-    """With which values grow from the last size but one to the last."""
+    """Return the scaling exponent between the two largest sizes."""
     return f"{round(log(values[-1] / values[-2]) / log(sizes[-1] / sizes[-2]), 2) + 0.0:.2f}"
 
 

@@ -103,7 +103,7 @@ def test_benchmarks_find_what_they_measure(name: str) -> None:
 
 def test_there_is_a_figure_for_each_benchmark() -> None:
     """The figures depend on the machine, so only the rows, goals, limits and marks are compared."""
-    page = (ROOT / "docs/speed.md").read_text(encoding="utf-8")
+    page = (ROOT / "benchmarks/README.md").read_text(encoding="utf-8")
     block = page.split("<!-- benchmarks:")[1].split("<!-- /benchmarks -->")[0].splitlines()[3:-1]
     assert len(block) == len(LIMITS)
     for limit, line in zip(LIMITS.values(), block, strict=True):

@@ -17,7 +17,13 @@ html_title = "Quorbit"
 extensions = ["myst_parser"]
 root_doc = "README"
 source_suffix = {".md": "markdown", ".txt": "markdown"}
-include_patterns = ["*.md", "docs/**.md", "tests/releases/README.md", "tests/consensus/interactions/*.txt"]
+include_patterns = [
+    "*.md",
+    "docs/**.md",
+    "benchmarks/README.md",
+    "tests/releases/README.md",
+    "tests/consensus/interactions/*.txt",
+]
 exclude_patterns = [".*", "build", "quorbit", "runs", "studies"]
 myst_heading_anchors = 3
 highlight_language = "text"
