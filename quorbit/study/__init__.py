@@ -1,1 +1,1 @@
-"""Studies: many runs that vary what matters, compared, with a verdict that they can support."""
+"""Studies: run variants of a scenario repeatedly, compare them statistically, and report the findings."""

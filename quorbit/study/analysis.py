@@ -1,4 +1,4 @@
-"""From the rows of a study to its findings."""
+"""Computes a study's findings from the rows of its runs."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _DESCRIPTION: Final = (
     *("name", "question", "scenario", "settings", "scenario_toml"),
     *("command", "asked", "runs", "x_scale", "y_scale"),
 )
-"""The fields of findings that do not depend on the metrics."""
+"""The fields of `Findings` that do not depend on the metrics, and that a new analysis therefore keeps."""
 
 
 def analyse(
@@ -67,7 +67,7 @@ def reanalyse(stored: Findings, rows: Sequence[Row], metrics: Sequence[str] = ()
 
 
 def name_columns(metrics: Sequence[str]) -> dict[str, str]:
-    """Give each of several metrics its own heading. A single metric needs no column."""
+    """Map column headings to metrics. The result is empty for a single metric, which needs no column of its own."""
     return {_heading(Metric(key)): key for key in metrics} if len(metrics) > 1 else {}
 
 

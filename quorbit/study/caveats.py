@@ -26,7 +26,7 @@ Runs = Mapping[str, Sequence[Row]]
 """The runs of each variant."""
 
 LAST: Final = 0.25
-"""A run has stopped if nothing became final in this last share of it, while another variant went on."""
+"""A run counts as stopped if nothing became final in this last fraction of it, while another variant continued."""
 COMPLETE: Final = 0.9
 """A time is marked if it covers less than this share of the blocks or transactions that had time to finish."""
 LITTLE: Final = 0.5
@@ -43,11 +43,12 @@ class Caveats:
 
     found: list[Caveat]
     unranked: dict[str, str]
-    """The reason why a variant is not ranked, as a predicate: "stopped after 1 s". It never has all variants."""
+    """The reason why each unranked variant is not ranked, such as "stopped after 1 s". At least one variant
+    is ranked."""
 
 
 def find_caveats(metric: Metric, runs: Runs, design: Design) -> Caveats:
-    """Find the caveats of a metric. Each variant gets at most one for an incomplete time: the most specific."""
+    """Find the caveats of a metric. If a variant's latency covers only part of a run, it gets the most specific one."""
     valid = {name: [row for row in rows if row.ok] for name, rows in runs.items()}
     stopped = dict(_find_stopped(valid)) if metric.among else {}
     unranked = {name: f"stopped after {_format_time(after_s)}" for name, after_s in stopped.items()}
@@ -73,7 +74,7 @@ class _Progress:
     share: float
     """The share of all blocks or transactions that finished."""
     due: float
-    """The share that was submitted early enough to finish at the pace of consensus. The rest is merely under way."""
+    """The share that was submitted early enough to finish before the run ended. The rest is still in progress."""
     overloaded: bool
 
     @property
@@ -82,7 +83,7 @@ class _Progress:
 
 
 def _measure_progress(rows: Sequence[Row], key: str, among: OutOf) -> _Progress | None:
-    """Pool the runs of a variant. `key` counts the blocks or transactions that finished."""
+    """Sum the finished and due blocks or transactions over a variant's runs. `key` is the count of finished ones."""
     rows = [row for row in rows if row.numbers.get(among.key) and row.numbers.get(key)]
     if not rows:
         return None
@@ -93,8 +94,8 @@ def _measure_progress(rows: Sequence[Row], key: str, among: OutOf) -> _Progress 
 
 
 def _count_due(numbers: Numbers, key: str, among: OutOf) -> float:
-    """Count the blocks or transactions of a run, without those that must still be under way at its end."""
-    if among.things == "transactions":  # they wait for a block, and then for its finality
+    """Count the blocks or transactions of a run that were submitted early enough to finish before its end."""
+    if among.things == "transactions":  # a transaction waits for a block, then for its finality
         pace_ms = numbers.get("consensus.block_interval_ms.mean", 0.0) + numbers.get("consensus.finality_ms.p50", 0.0)
     else:
         pace_ms = numbers.get(key.removesuffix("count") + "p50", 0.0)
@@ -125,7 +126,7 @@ def _describe_incomplete(progress: Mapping[str, _Progress], among: OutOf) -> Ite
 def _find_stopped(runs: Runs) -> Iterator[tuple[str, float]]:
     """Yield the variants that stopped in all their runs, with the median time of their last final block in seconds.
 
-    A single run may just pause at its end, as when it is the turn of replicas that are down.
+    One run is not enough: it may only pause at its end, for example because the next leaders are down.
     """
     made = {name: [row for row in rows if row.last_final_s] for name, rows in runs.items()}
     furthest: dict[int, float] = {}
@@ -137,7 +138,7 @@ def _find_stopped(runs: Runs) -> Iterator[tuple[str, float]]:
 
 
 def _has_stopped(row: Row, furthest: float) -> bool:
-    """Tell whether a run was silent at its end, and another variant went on for more than half of that time."""
+    """Return True if a run ended with a long stall, and another variant continued for more than half of that stall."""
     silence = 1 - _last_final_share(row)
     return silence >= LAST and furthest > 1 - silence / 2 and not row.mined  # mining pauses at random
 
@@ -169,7 +170,7 @@ def _is_partitioned(numbers: Numbers) -> bool:
     lost = sum(numbers.get(f"network.drops.{reason}", 0.0) for reason in ("no_route", "partition"))
     if lost > UNREACHABLE * numbers.get("network.messages", 0.0):
         return True
-    # Floods and gossip drop nothing at a partition: they only end there.
+    # Flooding and gossip record no drops at a partition; their messages just stop there.
     reached = "propagation.t100_ms.count"
     if "network.drops.loss" in numbers or "network.drops.buffer_full" in numbers or lost:
         return False
@@ -201,7 +202,8 @@ def _explain_failure(row: Row, metric: Metric) -> str:
 
 
 def _find_silent_replicas(runs: Runs, design: Design) -> Iterator[Caveat]:
-    """Note replicas that committed nothing while others did: they add nothing to any time."""
+    """Yield a caveat if some replicas committed nothing while others did, because latencies leave those
+    replicas out."""
     silent = {name: found for name, rows in runs.items() if (found := [row for row in rows if row.never_committed])}
     if silent:
         rows = list(chain.from_iterable(silent.values()))
@@ -215,7 +217,7 @@ def _find_silent_replicas(runs: Runs, design: Design) -> Iterator[Caveat]:
 
 
 def _find_unfilled_blocks(runs: Runs, design: Design) -> Iterator[Caveat]:
-    """Mark the variants whose blocks stay far below the size limit that names them."""
+    """Mark the variants whose blocks stay far below their varied `block_max_bytes`."""
     for index, factor in enumerate(design.factors):
         if factor.key != "workload.block_max_bytes" or not factor.numeric:
             continue
@@ -240,7 +242,7 @@ def _mean_block_bytes(numbers: Numbers) -> float | None:
 
 
 def _find_idle_keys(runs: Runs, design: Design) -> Iterator[Caveat]:
-    """Note levels of a factor whose runs have the same digests, so that nothing at all differs between them."""
+    """Yield a caveat for levels of a factor that have no effect, meaning that their runs have identical digests."""
     for index, factor in enumerate(design.factors):
         found: dict[tuple[int, ...], list[str]] = {}
         for group in design.groups(index):
@@ -274,7 +276,7 @@ def group_warnings(rows: Iterable[Row]) -> list[RunWarning]:
 
 
 def _skeleton(text: str) -> str:
-    """Reduce a sentence to its words, without numbers, endpoints, units and the words that list them."""
+    """Strip a sentence of numbers, endpoints, units and list words, so that similar warnings compare equal."""
     words = (word.strip(",;:()") for word in text.split() if not re.search(r"[\d/]", word))
     return " ".join(
         word.removesuffix("s") for word in words if word not in ("to", "and", "more", "ms", "s", "min", "h")

@@ -17,9 +17,9 @@ from quorbit.study.metric import Metric
 from quorbit.study.panels import THEORY, Panel, style_of
 
 PHONE_IN: Final = 3.7
-"""The width of a figure that fits on a phone with text of the usual size."""
+"""Width in inches of a figure that fits on a phone at the normal text size."""
 CURVES_IN, DOTS_IN = 2.9, 1.7
-"""The least width of a panel of curves, and of a panel of categories."""
+"""Minimum width in inches of a panel of curves, and of a panel of categories."""
 LINE_IN: Final = 0.17
 """The height of a line of the legend."""
 NOTE_PT, NOTE_LINE_IN, NOTE_LETTER_IN = 7.0, 0.125, 0.056
@@ -31,7 +31,8 @@ def is_drawable(findings: Findings) -> bool:
 
 
 def chart_svg(findings: Findings, width_in: float = FULL_IN) -> str:
-    """Draw the figure as SVG that follows a page's colours. A page can hold it in several widths."""
+    """Render the study's figure as SVG in the page's theme colours. Each width gets its own ids, so one page can embed
+    several."""
     name = "study" if width_in == FULL_IN else f"study-{width_in * 100:.0f}"
     return themed_svg(chart(findings, width_in), name, findings.title, findings.verdict)
 
@@ -40,7 +41,10 @@ def chart_svg(findings: Findings, width_in: float = FULL_IN) -> str:
 def chart(
     findings: Findings, width_in: float = FULL_IN, *, x_scale: AxisScale | None = None, y_scale: AxisScale | None = None
 ) -> Figure:
-    """Draw curves over a numeric key or a metric, or else the categories in rows. The scales override the study's."""
+    """Draw a study's figure: curves if the x-axis is numeric, otherwise one row per category.
+
+    `x_scale` and `y_scale` override the scales stored with the study.
+    """
     design, shown = findings.design, findings.shown
     curves = findings.x is not None or design.axis.numeric
     names, names_in = names_beside([design.axis.levels[level].text for level in findings.level_order], width_in)
@@ -89,7 +93,7 @@ def chart(
 
 
 def _legend_entries(findings: Findings, width_in: float, *, curves: bool) -> dict[str, Line2D]:
-    """Return a sample of each series and of the theory, by name; nothing for one series without theory."""
+    """Return the legend's sample line for each series and for the theory, by label. A single entry needs no legend."""
     design, entries = findings.design, {}
     labels = [design.label(group[0], design.others) or "measured" for group in design.groups()]
     for index, label in enumerate(names_beside(labels, 1.5 * width_in)[0]):

@@ -1,6 +1,6 @@
-"""Clusters: the same runs on the workers of a Dask scheduler, which need Quorbit installed and nothing else.
+"""Runs a study's jobs on the workers of a Dask cluster, which only need Quorbit installed.
 
-What a scenario names travels with it: element sets, tables of delays, and the modules of the user's own protocol.
+Each job is sent with the files that its scenario refers to: element sets, delay tables and protocol modules.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from quorbit.scenario.portable import Portable
 from quorbit.study.row import GONE, Job, Row, append_rows, failed, rows_of
 
 ANSWER_S: Final = 10
-"""Seconds that a scheduler has to answer."""
+"""Timeout in seconds for connecting to the scheduler."""
 
 
 class Parcel(msgspec.Struct, frozen=True):
-    """A run as text and bytes, for a machine that has none of its files."""
+    """A job with its scenario as TOML and the contents of its files, for a worker on another machine."""
 
     key: str
     variant: str
@@ -33,7 +33,7 @@ class Parcel(msgspec.Struct, frozen=True):
 
 
 def check_scheduler(address: str) -> None:
-    """Raise ValueError with a sentence if nobody answers at an address, before anybody waits for more."""
+    """Raise ValueError if no Dask scheduler answers at `address`, so that a study fails before it starts."""
     try:
         Client(address, timeout=ANSWER_S).close()
     except (OSError, ValueError) as error:
@@ -41,11 +41,10 @@ def check_scheduler(address: str) -> None:
 
 
 def on_cluster(groups: Sequence[Sequence[Job]], file: Path, address: str) -> Iterator[None]:
-    """Make groups of runs on the workers of the scheduler at an address, such as tcp://host:8786 or tls://host:8786,
-    and write their rows into a file.
+    """Run groups of jobs on the Dask scheduler at `address`, such as tcp://host:8786, and append their rows to `file`.
 
-    A worker that goes away costs time only: its groups are made again elsewhere. Where several went away with one
-    group, its runs are made alone, and one that still ends its workers is a row with that error.
+    Yields after each group. Dask reruns the groups of a worker that dies. If a group kills several workers, its jobs
+    are retried one by one, and a job that still kills its workers gets an error row.
     """
     with Client(address) as client:
         groups_of: dict[object, Sequence[Job]] = {}
@@ -69,18 +68,18 @@ def on_cluster(groups: Sequence[Sequence[Job]], file: Path, address: str) -> Ite
 
 
 def pack(job: Job) -> Parcel:
-    """Put a run and all its files into a parcel."""
+    """Bundle a job with the files that its scenario refers to."""
     return Parcel(job.key, job.variant, job.repetition, *Portable.of(job.scenario))
 
 
 def rows_there(parcels: Sequence[Parcel]) -> list[Row]:
-    """Unpack runs and make them: the function that runs on the cluster's workers."""
+    """Unpack jobs, run them and return their rows. This function runs on the cluster's workers."""
     with scratch_folder() as folder:
         try:
             jobs = [Job(one.key, one.variant, one.repetition, _unpack(one, folder)) for one in parcels]
             return rows_of(jobs)
         finally:
-            # The worker lives on, and the next study's protocol may have the same name.
+            # Unload the protocol's modules: the worker is reused, and the next protocol may have the same name.
             for module, loaded in list(sys.modules.items()):
                 if folder in Path(getattr(loaded, "__file__", None) or "").parents:
                     del sys.modules[module]

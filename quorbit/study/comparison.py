@@ -20,16 +20,16 @@ from quorbit.study.row import Row
 from quorbit.study.verdict import NEGLIGIBLE, Contender, Estimate, find_differences, pooled, standings
 
 LEAST_IN_GRID: Final = 6
-"""The number of variants from which JSON and CSV give each a row and a column, if several keys vary."""
+"""Minimum number of variants for which JSON and CSV include the keys `row` and `column`, if several keys vary."""
 
 
 def default_metric(*, mined: bool) -> str:
-    """Choose the metric of a comparison that names none: finality, or the stale rate if all chains are mined."""
+    """Return the metric to use if the user names none: the stale rate for longest chains, otherwise median finality."""
     return "consensus.stale_rate.value" if mined else "consensus.finality_ms.p50"
 
 
 def metric_for(scenarios: Iterable[Scenario]) -> str:
-    """Choose the `default_metric` of scenarios that are about to run, whose protocols may be imported."""
+    """Return the default metric for scenarios that are about to run. This may import their protocols."""
     return default_metric(mined=all(is_lottery(scenario.consensus.protocol) for scenario in scenarios))
 
 
@@ -96,7 +96,7 @@ class Comparison:
         return all(found.half <= share * abs(found.mean) for found in self.estimates.values() if found.count)
 
     def points(self) -> list[Point]:
-        """Return the variants as they are stored, best first."""
+        """Convert the standings to the `Point` records that `study.json` stores, best first."""
         return [
             Point(
                 name=each.name,
@@ -129,7 +129,7 @@ class Comparison:
         return fmean(values) if values else None
 
     def _pool_shares(self, contender: Contender) -> Contender:
-        """Estimate a share from the counts of all repetitions together, as each alone may have few forks."""
+        """Estimate a rate from the pooled counts of all repetitions, because a single repetition may have few forks."""
         if not self.metric.is_share:
             return contender
         keys = [self.metric.key.removesuffix("value") + key for key in ("count", "of")]
@@ -138,7 +138,7 @@ class Comparison:
         return replace(contender, estimate=pooled(hits, of)) if len(of) else contender
 
     def _clip_intervals(self, contender: Contender, best: Estimate) -> Contender:
-        """Clip a contender's intervals to the values that the metric can have in its runs."""
+        """Clip a variant's confidence intervals to the range that the metric can take in its runs."""
         metric, found = self.metric, contender.estimate
         if not math.isfinite(found.half):
             return contender
@@ -169,5 +169,5 @@ def _average_costs(rows: Sequence[Row]) -> dict[str, Any]:
 
 
 def _finite(value: float) -> float | None:
-    """Round off the last digits, which logarithms leave uncertain. Return None for NaN and infinity."""
+    """Round to 12 digits, which removes the rounding errors of logarithms. Returns None for NaN and infinity."""
     return float(f"{value:.12g}") if math.isfinite(value) else None

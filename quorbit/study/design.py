@@ -16,22 +16,22 @@ from quorbit.scenario.labels import Label
 MOST_NAMED: Final = 4
 """Largest number of variants or levels that a sentence lists by name."""
 VARIANT: Final = "Variant"
-"""The heading of variants that have names and no common key."""
+"""Column heading for named variants that do not share a varied key."""
 
 
 class Level(msgspec.Struct, frozen=True):
     """One value of a factor."""
 
     text: str
-    """The value under the factor's heading: "16"."""
+    """The value as shown in a column under the factor's heading, such as "16"."""
     phrase: str
-    """The value on its own: "16 replicas"."""
+    """The value as shown without a heading, such as "16 replicas"."""
     number: float | None = None
     """The value in the unit of the factor's label; None for a category, and for "unlimited"."""
 
 
 class Factor(msgspec.Struct, frozen=True):
-    """A varied key, several keys that vary together, or a set of named variants."""
+    """One dimension of a study: a varied key, several keys that vary together, or a set of named variants."""
 
     key: str
     """The first scenario key, or the heading of named variants."""
@@ -84,7 +84,8 @@ class Design(msgspec.Struct, frozen=True):
     def with_main(self, key: str = "") -> Design:
         """Choose the main factor by its key, the end of its key or its label. Raise ValueError if none matches.
 
-        The default is the numeric factor with the most levels. Two numbers give way to more than two categories.
+        The default is the numeric factor with the most levels. A numeric factor with only two levels is chosen only if
+        no factor has more.
         """
         if key:
             found = [
@@ -108,7 +109,10 @@ class Design(msgspec.Struct, frozen=True):
         return self.factors[factor].levels[self.variants[variant][factor]]
 
     def groups(self, along: int | None = None) -> list[list[str]]:
-        """Group the variants that differ only in one factor, by default the main one. Both are in order of levels."""
+        """Group the variants that differ only in the factor `along`, by default the main one.
+
+        The groups, and the variants within each group, are sorted by level.
+        """
         along = self.main if along is None else along
         found: dict[tuple[int, ...], list[str]] = {}
         for name, levels in sorted(self.variants.items(), key=lambda entry: entry[1][along]):
@@ -143,7 +147,10 @@ class Design(msgspec.Struct, frozen=True):
         return f"{self.capitalise(f'{subject}: {clause}' if subject else clause)}."
 
     def crossed(self, heading: str, variants: Mapping[str, tuple[str, str]]) -> Design:
-        """Add a factor of named levels. `variants` gives each new variant's old name and its new level."""
+        """Return this design with an added factor of named levels.
+
+        `variants` maps each new variant's name to the old variant's name and the new level.
+        """
         factor = Factor.of_names(heading, (level for _, level in variants.values()))
         texts = [level.text for level in factor.levels]
         levels = {name: [*self.variants[old], texts.index(level)] for name, (old, level) in variants.items()}
@@ -162,7 +169,10 @@ def list_levels(factor: Factor, indices: Sequence[int]) -> str:
 
 
 def drop_shared_words(phrases: Sequence[str]) -> list[str]:
-    """Keep words that all phrases begin with only in the first phrase, and a shared unit only in the last."""
+    """Remove repeated words from a list of phrases: ["1 MB", "10 MB"] becomes ["1", "10 MB"].
+
+    A common prefix is kept in the first phrase only, and a common suffix in the last.
+    """
     words = [phrase.split(" ") for phrase in phrases]
     if len(words) < 2:
         return list(phrases)

@@ -1,4 +1,4 @@
-"""The settings in which compared scenarios differ."""
+"""Finds the settings in which compared scenarios differ."""
 
 from __future__ import annotations
 
@@ -15,11 +15,13 @@ from quorbit.scenario.mistakes import key_text
 
 
 def differences(scenarios: Mapping[str, Scenario]) -> dict[str, list[str]]:
-    """The settings in which scenarios differ, with the value that each has, shortened. Of tables that not all of them
-    have it says only how many there are."""
+    """Return each key in which the scenarios differ, with a shortened value for each scenario.
+
+    Lists of tables that differ in length are summarised by their lengths.
+    """
     tables = [scenario.resolved() for scenario in scenarios.values()]
     for each in tables:
-        for key in ("title", "question", "expectation"):  # texts for people
+        for key in ("title", "question", "expectation"):  # descriptive text
             each.pop(key, None)
         each["consensus"].pop("protocol_folder", None)  # each run keeps the protocol in a folder of its own
     return dict(_differences(tables))
@@ -38,7 +40,7 @@ def _differences(values: Sequence[Any], path: KeyPath = ()) -> Iterator[tuple[st
 
 
 def _same_file(values: Sequence[Any]) -> bool:
-    """True for copies of one file: each run keeps its own."""
+    """Return True if all values are paths of files with identical content, such as the copies stored with each run."""
     files = [Path(value) for value in values if isinstance(value, str) and os.path.isfile(value)]
     return len(files) == len(values) and len({file.read_bytes() for file in files}) == 1
 

@@ -28,7 +28,7 @@ class Caveat(msgspec.Struct, frozen=True):
     summary: str
     """A short clause for the answer: "the chain is overloaded"."""
     text: str
-    """The footnote. It names its variants only if it has no mark."""
+    """The footnote's text. It names the variants only if `marked` is False."""
     marked: bool = True
     """True if the values get a mark in tables and a hollow marker in figures."""
 
@@ -57,7 +57,7 @@ class Point(msgspec.Struct, frozen=True, kw_only=True):
     unranked: str = ""
     """The reason why the variant is not ranked."""
     label: str = ""
-    """The name of the variant for people."""
+    """The variant's display name."""
 
 
 class Measure(msgspec.Struct, frozen=True, kw_only=True):
@@ -92,9 +92,10 @@ class Measure(msgspec.Struct, frozen=True, kw_only=True):
         return [caveat for caveat in self.caveats if caveat.marked and variant in caveat.variants]
 
     def display(self, name: str) -> tuple[str, DisplayUnit]:
-        """Return the heading and the unit under which to show the values, given the name of their column.
+        """Return the heading and the display unit for this metric's column, which is called `name`.
 
-        A name that the user chose may state the metric's own unit, so only shares are converted under it.
+        A name chosen by the user may already state the metric's unit, so values are then not rescaled, except to
+        percent.
         """
         label = Metric(self.metric).label
         unit = DisplayUnit.of(label.unit, [point.mean for point in self.variants if point.mean is not None])
@@ -106,17 +107,17 @@ class Measure(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RunWarning(msgspec.Struct, frozen=True):
-    """A warning of runs. It stands for all warnings that differ from it only in numbers and endpoints."""
+    """A group of warnings from a study's runs that differ only in numbers and endpoints. `text` is one example."""
 
     text: str
     variants: list[str]
     runs: int
     identical: bool
-    """True if all these runs have this very text."""
+    """True if all warnings of the group have exactly this text."""
 
 
 class Capacity(msgspec.Struct, frozen=True):
-    """The knee of one curve of a saturation study."""
+    """The maximum throughput (the knee) and the bottleneck of one curve of a saturation study."""
 
     name: str
     label: str
@@ -125,13 +126,13 @@ class Capacity(msgspec.Struct, frozen=True):
     low: float | None
     high: float | None
     bottleneck: str
-    """The limiting resource; empty if doubling no single one helps."""
+    """The limiting resource; empty if doubling any single resource does not raise the throughput."""
     gain: float
     """The factor by which doubling that resource raised the throughput, in the first repetition."""
 
 
 class Findings(Measure, frozen=True, kw_only=True):
-    """The comparison by a study's main metric, with all else that its outputs show."""
+    """The comparison of a study's variants by its main metric, plus all other data that its outputs show."""
 
     design: Design
     columns: dict[str, Measure] = {}
@@ -152,7 +153,7 @@ class Findings(Measure, frozen=True, kw_only=True):
     """The complete scenario of the first variant."""
     command: str = ""
     asked: str = ""
-    """A hash of the scenarios and metrics. Two studies that differ in it are not versions of one."""
+    """A hash of the scenarios and metrics. Stored studies with different hashes are different studies, not reruns."""
     runs: str = ""
     """A hash of the runs, which `runs.parquet` has in its metadata too. Empty in studies of release 0.1.0."""
 
@@ -175,7 +176,7 @@ class Findings(Measure, frozen=True, kw_only=True):
 
     @property
     def title(self) -> str:
-        """The question or, without one, what is measured against what."""
+        """The study's question or, if it has none, a title such as "Median finality by committee size"."""
         metrics = [Metric(measure.metric).label.noun for measure in self.shown.values()][:2]
         factors = [factor.label.noun for factor in self.design.factors if len(factor.levels) > 1]
         title = " by ".join(filter(None, (join_words(metrics), join_words(factors or [""]))))
@@ -183,7 +184,8 @@ class Findings(Measure, frozen=True, kw_only=True):
 
     @property
     def level_order(self) -> list[int]:
-        """The levels of the main factor: numbers ascending, named variants as written, other categories best first."""
+        """Display order of the main factor's levels: numbers ascending, named variants as written, otherwise best
+        first."""
         design = self.design
         if design.axis.numeric or (design.axis.named and any(design.values.values())):
             return list(range(len(design.axis.levels)))
@@ -202,7 +204,8 @@ class Findings(Measure, frozen=True, kw_only=True):
         return {text: _MARKS[index % len(_MARKS)] * (1 + index // len(_MARKS)) for index, text in enumerate(texts)}
 
     def footnotes(self, *, unmarked: bool = True) -> list[str]:
-        """Return each footnote after its mark, then the caveats without a mark if `unmarked`."""
+        """Return the footnotes, each with its mark in front. If `unmarked` is set, append the caveats that have no
+        mark."""
         notes = dict.fromkeys(caveat.text for caveat in self.shown_caveats if unmarked and not caveat.marked)
         return [*(f"{mark} {text}" for text, mark in self.marks.items()), *notes]
 

@@ -38,7 +38,7 @@ Search: TypeAlias = Generator[Scenario, Row, _Found]
 
 @dataclass(frozen=True)
 class Knee:
-    """The outcome of the search for one variant."""
+    """The result of the search for one variant's maximum sustainable load."""
 
     transactions_per_s: float
     """The highest throughput that the search saw; 0 if nothing became final."""
@@ -49,7 +49,7 @@ class Knee:
     gain: float = 1.0
     """The factor by which doubling that resource raises the throughput."""
     bracketed: bool = True
-    """False if the search ended before it had a sustained and a failing load close to each other."""
+    """False if the search ended before it found a sustained load and a failing load within `BRACKET` of each other."""
 
 
 def with_load(scenario: Scenario, rate: float | None, duration_s: float) -> Scenario:
@@ -63,7 +63,10 @@ def with_load(scenario: Scenario, rate: float | None, duration_s: float) -> Scen
 
 
 def search_knee(scenario: Scenario) -> Search[Knee]:
-    """Find the knee of a scenario that has no clients."""
+    """Search for the highest load that a scenario sustains, and for its bottleneck. The scenario must have no clients.
+
+    This generator yields each scenario to run and must be sent that run's row.
+    """
     duration_s, full = yield from _run_until_steady(scenario)
     sustained, failed, best = 0.0, math.inf, 0.0
     rate = 1.1 * full or scenario.workload.transactions_per_s or 1000.0
@@ -93,12 +96,15 @@ def search_knee(scenario: Scenario) -> Search[Knee]:
 
 
 def _run_until_steady(scenario: Scenario) -> Search[tuple[float, float]]:
-    """Lengthen a run with full blocks until it has enough of them; return its length and its throughput."""
+    """Rerun a scenario with full blocks, longer each time, until it commits enough blocks for a steady state.
+
+    Returns the duration in seconds and the throughput of the last run.
+    """
     duration_s = scenario.duration_s
     for attempts_left in (2, 1, 0):
         row = yield with_load(scenario, None, duration_s)
         blocks = row.numbers.get("consensus.committed_blocks", 0.0)
-        # Protocols that commit many blocks at once also need many times their finality.
+        # A protocol that commits many blocks at once also needs a run that is much longer than its finality.
         finality_s = row.numbers.get("consensus.finality_ms.p50", 0.0) / 1e3
         lacking = max(LEAST_BLOCKS / max(blocks, 8), 10 * finality_s / duration_s)
         if lacking <= 1 or not attempts_left:
@@ -127,7 +133,7 @@ def _double_each_resource(scenario: Scenario) -> Iterator[tuple[str, Scenario]]:
 
 
 def _scale(table: _Table, factors: Mapping[str, float]) -> _Table:
-    """Multiply the numbers under these keys, in a table and in all tables within it."""
+    """Return a copy of a scenario table in which each key of `factors` is multiplied by its factor, at any depth."""
 
     def scaled(name: str, value: Any) -> object:
         if isinstance(value, Table):

@@ -1,4 +1,4 @@
-"""The number by which a study compares: what its definition in the result says of it, and its name for people."""
+"""The metrics by which studies compare variants, with the properties that the result schema declares for them."""
 
 from __future__ import annotations
 
@@ -21,21 +21,21 @@ PREDICTED: Final = {
     "consensus.fork_rate.value": "bound.fork_rate.predicted",
     "consensus.stale_rate.value": "bound.stale_rate.predicted",
 }
-"""What theory says of a metric: the key of the result that has it."""
+"""For each metric with a theoretical value, the result key that holds that value."""
 USUAL: Final = (".p50", ".value")
-"""The statistics that people mean who name none."""
+"""Suffixes of the statistics that are suggested first when a user names a metric without a statistic."""
 Numbers = Mapping[str, float]
-"""The numbers of one run, by their whole keys."""
+"""The numeric results of one run, by dotted key."""
 
 
 @dataclass(frozen=True)
 class Metric:
-    """A number of results, by its whole key."""
+    """A numeric value of a result, identified by its dotted key, such as `consensus.finality_ms.p50`."""
 
     key: str
 
     def __post_init__(self) -> None:
-        """Raise ValueError with a sentence for what is no number of a result, before anybody waits for its runs."""
+        """Raise ValueError with a suggestion if the key is not a metric, so that a study fails before it runs."""
         known = list(_known())
         if not is_metric(self.key):
             near = sorted((each for each in known if self.key in each), key=lambda each: not each.endswith(USUAL))
@@ -49,16 +49,17 @@ class Metric:
 
     @property
     def more_is_better(self) -> bool:
-        """True if its definition says so."""
+        """True if higher values of the metric are better."""
         return self._definition.better == MORE.which
 
     @property
     def has_a_better(self) -> bool:
-        """False for numbers of which neither less nor more is better: nobody can be ahead by them."""
+        """True if either lower or higher values are better, so that a variant can be called "ahead"."""
         return self._definition.better in (LESS.which, MORE.which)
 
     def most(self, numbers: Numbers) -> float | None:
-        """The greatest value that it can have in a run; None if nothing limits it."""
+        """Return the largest value that the metric can have in the run with these numbers, or None if it is
+        unbounded."""
         limit = self._definition.limit
         if limit is None:
             return None
@@ -71,18 +72,21 @@ class Metric:
 
     @property
     def least(self) -> float | None:
-        """The least value that it can have; None for numbers that may be negative."""
+        """The smallest possible value of the metric; None if it may be negative."""
         return None if self._definition.signed else 0.0
 
     @property
     def among(self) -> tuple[tuple[str, OutOf], ...]:
-        """For a number of those that got so far: the key of how many they are, and among which."""
+        """The populations of a metric that covers only finished blocks or transactions.
+
+        Each entry pairs the key of the number that finished with a description of the total.
+        """
         own = f"{self.key.rpartition('.')[0]}.count"
         return tuple((each.got or own, each) for each in self._definition.among)
 
     @property
     def is_share(self) -> bool:
-        """True for the shares of results, which have counts beside them."""
+        """True for rates such as the fork rate, which a result stores together with their counts."""
         return self.key.endswith("_rate.value")
 
     @property
@@ -92,12 +96,12 @@ class Metric:
 
     @cached_property
     def label(self) -> Label:
-        """Its name and unit for people: "Median finality", in ms."""
+        """The metric's display name and unit, such as "Median finality" in ms."""
         return label_metric(self.key, self._definition.unit)
 
     @property
     def theory(self) -> str:
-        """The name of its predicted value."""
+        """The display name of the metric's predicted value: "lower bound" or "theory"."""
         return "lower bound" if self.label.unit == "ms" else "theory"
 
 
@@ -108,7 +112,7 @@ def is_metric(key: str) -> bool:
 
 @cache
 def _known() -> dict[str, Definition]:
-    """The definitions of all numbers that a study's rows can have, by their whole keys; `*` stands for any name."""
+    """Return the definition of every metric by dotted key. A `*` in a key matches any name."""
     return dict(_numbers())
 
 

@@ -1,4 +1,4 @@
-"""Names and units of metrics for people: `consensus.finality_ms.p50` is "Median finality", in ms."""
+"""Display names and units of metrics: `consensus.finality_ms.p50` is "Median finality", in ms."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ _NAMES: Final = {
     "bound.fork_rate.predicted": "fork rate in theory",
     "bound.stale_rate.predicted": "stale rate in theory",
 }
-"""Names that do not follow from the key. Statistics such as `.p50` are added to them."""
+"""Display names that cannot be derived from the key. A statistic such as `.p50` adds a word to the name."""
 _PATTERNS: Final = {
     r"propagation\.t(\d+)_ms": r"propagation to \1 %",
     r"propagation\.effective(\d+)_mbps": r"effective rate to \1 %",
@@ -96,11 +96,11 @@ _SHARES: Final = re.compile(
 )
 _TRANSACTIONS: Final = ("transactions_per_s", "submitted_per_s", "backlog_growth_per_s", "backlog_growth_se")
 _OBVIOUS: Final = ("consensus", "network", "workload")
-"""Parts of a result that the names of their metrics leave out."""
+"""Top-level sections of a result that are left out of display names."""
 
 
 def label_metric(key: str, unit: str) -> Label:
-    """Return the label of a metric, whose definition has this unit."""
+    """Return the display name and unit of the metric `key`. `unit` is the unit that the result schema declares."""
     base, _, statistic = key.rpartition(".")
     name = _find_name(key)
     if name is None and statistic in _STATISTICS:

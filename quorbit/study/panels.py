@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from matplotlib.axis import Axis
 
 THEORY: Final[Mapping[str, Any]] = {"linestyle": (0, (1, 1.5)), "linewidth": 1.1}
-"""The line of a lower bound or a prediction."""
+"""Line style of a lower bound or a prediction."""
 DECADES: Final = 20
 """Values get a logarithmic axis if the largest is at least this many times the smallest."""
 MOST_TICKS: Final = 7
@@ -32,9 +32,9 @@ Place = tuple[float, float, float]
 
 
 def style_of(design: Design, series: int, *, line: bool) -> dict[str, Any]:
-    """Return the look of a series. Colours differ in lightness, and markers in shape, so both survive greyscale.
+    """Return the colour, marker and dashes of a series. Series remain distinguishable in greyscale.
 
-    With several factors, the first decides the colour and the others the dashes.
+    If series differ in several factors, the first factor selects the colour and the others the dashes.
     """
     colour, dashes = series, series // len(SERIES)
     if len(design.others) > 1:
@@ -53,7 +53,7 @@ def style_of(design: Design, series: int, *, line: bool) -> dict[str, Any]:
 
 @dataclass(frozen=True)
 class Panel:
-    """The axes that show one metric, whose column has this name."""
+    """One subplot of a study's figure. It shows the metric `measure`, whose table column is called `name`."""
 
     axes: Axes
     findings: Findings
@@ -118,12 +118,12 @@ class Panel:
         return places
 
     def _set_key_axis(self, scale: AxisScale) -> dict[str, Place]:
-        """Scale and label the x axis for the main factor, and return each variant's place on it."""
+        """Scale and label the x-axis for the main factor, and return each variant's position on it."""
         axes, design = self.axes, self.findings.design
         label, levels = design.axis.label, design.axis.levels
         values = [level.number for level in levels if level.number is not None]
         ticks = [label.number(math.inf if level.number is None else level.number) for level in levels]
-        if len(values) < len(levels):  # "unlimited" has no place on a scale, so the levels stand at equal distances
+        if len(values) < len(levels):  # "unlimited" has no numeric position, so space the levels evenly
             values, scale = [float(index) for index in range(len(levels))], "linear"
         steps = [after - before for before, after in pairwise(values)]
         uneven = bool(steps) and max(steps) > 2.5 * min(steps) and values[0] > 0 and values[-1] >= 8 * values[0]
@@ -162,7 +162,7 @@ def _scale_values(axes: Axes, which: str, places: Sequence[Place], scale: AxisSc
 
 
 def _set_scale(axes: Axes, which: str, values: Sequence[float], log: bool, write: Callable[[float], str]) -> bool:
-    """Set the scale and the ticks of an axis, and tell whether it is logarithmic. Such an axis is linear around 0."""
+    """Set the scale and the ticks of an axis, and return True if it is logarithmic. Values ≤ 0 make it symlog."""
     axis: Axis = axes.xaxis if which == "x" else axes.yaxis
     set_scale = axes.set_xscale if which == "x" else axes.set_yscale
     positive = [value for value in values if value > 0]

@@ -1,4 +1,4 @@
-"""The plan of a study: its runs and its design, before anything runs; and the findings that its rows give."""
+"""Plans a study: builds its variants and design from a file and options, and later analyses its rows."""
 
 from __future__ import annotations
 
@@ -66,7 +66,11 @@ class Plan:
         return findings if self.knees is None else add_knees(findings, self.knees, rows)
 
     def with_loads(self, run: Callable[[Sequence[Job]], Sequence[Row]]) -> Plan:
-        """Search the knees of a saturation study, and plan its loads. `run` makes jobs and returns their rows."""
+        """Find the knees of a saturation study and return a plan with loads around them. Other plans are returned as
+        is.
+
+        `run` executes jobs and returns their rows.
+        """
         if not self.study.saturate:
             return self
         knees = find_knees(self.sweep, run)
@@ -80,7 +84,7 @@ class Plan:
 def plan_study(path: Path, given: Mapping[str, Any]) -> Plan:
     """Plan the study in a file, or a study of a scenario. `given` has fields of `Study` that override the file's.
 
-    Raises ValueError and ScenarioError with a sentence.
+    Raises ValueError or ScenarioError for a user's mistake.
     """
     merged = MergedStudy.of(read_study(path), given, str(path))
     study, chosen = merged.study, merged.variants()
@@ -103,7 +107,10 @@ def plan_study(path: Path, given: Mapping[str, Any]) -> Plan:
 
 
 def refuse_programs(scenarios: Iterable[Scenario]) -> None:
-    """Raise ScenarioError for a scenario with programs that names no protocol: the default would stand in for them."""
+    """Raise ScenarioError if a scenario has programs but names no protocol.
+
+    A study cannot run programs, and would otherwise simulate the default protocol without the user noticing.
+    """
     for scenario in scenarios:
         if scenario.program and "protocol" not in scenario.consensus.model_fields_set:
             text = (
@@ -114,7 +121,7 @@ def refuse_programs(scenarios: Iterable[Scenario]) -> None:
 
 
 def _cross_with_worlds(variants: Mapping[str, Scenario], design: Design, over: Sequence[str]) -> tuple[Sweep, Design]:
-    """Put every variant over fibre, relayed by satellites and in orbit."""
+    """Combine every variant with the three networks of `--worlds`: fibre, satellite relay and replicas in orbit."""
     worlds = worlds_of(next(iter(variants.values())))
     alone = len(variants) == 1
     # Variants of one world follow each other, so that they can share its network.

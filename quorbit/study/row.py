@@ -1,4 +1,4 @@
-"""One run of a study as a row: the function that every worker runs, here or on another machine."""
+"""Runs a study's jobs and stores the outcome of each as a row. Local and cluster workers both use this module."""
 
 from __future__ import annotations
 
@@ -22,25 +22,26 @@ from quorbit.world.build import World, build_world, world_for
 from quorbit.world.resource_estimate import NoMemoryError
 
 GONE: Final = "the process that ran it has ended, or was out of memory"
-"""The error of a run whose process was killed, in every release."""
+"""Error text of a run whose process was killed. Old rows are recognised by it, so it must not change."""
 
 
 class Row(msgspec.Struct, frozen=True, kw_only=True):
-    """What a study keeps of one run."""
+    """The stored summary of one run of a study."""
 
     key: str
-    """Hash of all that decides the run."""
+    """Hash of all inputs that determine the run, see `run_key`."""
     variant: str
     repetition: int
     ok: bool
     """True if every check found what the scenario expects."""
     error: str = ""
-    """Why there is no result, or the first violation."""
+    """The reason why the run has no result, or its first violation."""
     outside: bool = False
-    """True if the error came from outside the scenario, as when the process was killed: the next command repeats it."""
+    """True if the error was not caused by the scenario, such as a killed process. Resuming the study retries
+    the run."""
     warnings: Sequence[str] = ()
     never_committed: Sequence[int] = ()
-    """Replicas that have committed nothing, though others have."""
+    """Replicas that committed nothing while others did."""
     last_final_s: float = 0.0
     """When the last block became final; 0 if none did, or if an earlier release wrote the row."""
     overloaded: bool = False
@@ -50,11 +51,11 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
     digest: str = ""
     cpu_s: float = 0.0
     numbers: Mapping[str, float] = {}
-    """Every number of `result.json` by its whole key, such as `consensus.finality_ms.p50`."""
+    """Every number of `result.json` by dotted key, such as `consensus.finality_ms.p50`."""
 
 
 def _with_cause(found: dict[str, Any]) -> dict[str, Any]:
-    """A row of release 0.1.0, which did not say whether its error came from outside: only its words do."""
+    """Migrate a row of release 0.1.0 by deriving the field `outside` from its error text."""
     error = found.get("error", "")
     causes = (GONE, "MemoryError", "Unable to allocate ", " of memory, and ")
     return {**found, "outside": not found["ok"] and any(cause in error for cause in causes)}
@@ -66,11 +67,11 @@ ROW: Final = StoredFormat(
     {1: lambda found: {"warnings": [], **found}, 2: _with_cause},
     unnamed=lambda found: 2 if "warnings" in found else 1,
 )
-"""The format of a line in `runs.jsonl`. The first number is that of 18 December 2026, the second that of 0.1.0."""
+"""The format of a line in `runs.jsonl`. Version 1 is that of 18 December 2026, and version 2 that of release 0.1.0."""
 
 
 class Job(msgspec.Struct, frozen=True):
-    """A run that is to be made."""
+    """One run that a study has to execute: a variant's scenario in one repetition."""
 
     key: str
     variant: str
@@ -79,8 +80,11 @@ class Job(msgspec.Struct, frozen=True):
 
 
 def append_rows(file: Path, rows: Sequence[Row]) -> None:
-    """Write rows at the end of a file, in one piece, so that several processes can do so. Each begins a line: one that
-    was cut off when its process was killed spoils no other. Raises OSError if the disk is full."""
+    """Append rows to a file in a single write, so that several processes can share it. Raises OSError if the disk is
+    full.
+
+    Each row starts with a newline, so a row truncated by a killed process cannot corrupt the next one.
+    """
     head = {"schema": ROW.name, "quorbit": version("quorbit")}
     lines = b"".join(b"\n" + msgspec.json.encode(head | msgspec.structs.asdict(row)) for row in rows) + b"\n"
     with file.open("ab", buffering=0) as stream:
@@ -89,9 +93,9 @@ def append_rows(file: Path, rows: Sequence[Row]) -> None:
 
 
 def read_row(line: bytes, file: Path) -> Row | None:
-    """The row in a line of a file, whichever release wrote it; None if the line is empty or was cut off.
+    """Parse one line of `runs.jsonl` from any release. Returns None if the line is empty or truncated.
 
-    Raises `NewerFormatError`, and ValueError for what is no row of a study.
+    Raises `NewerFormatError`, or ValueError if the line is not a study's row.
     """
     try:
         found = msgspec.json.decode(line)
@@ -104,9 +108,9 @@ def read_row(line: bytes, file: Path) -> Row | None:
 
 
 def rows_of(jobs: Sequence[Job], file: Path | None = None) -> list[Row]:
-    """Make the runs of one repetition, one after the other. Neighbours over the same network share its world.
+    """Run jobs in order and return their rows. Consecutive jobs with the same network reuse its `World`.
 
-    Each row is in `file`, if given, as soon as its run is over.
+    If `file` is given, each row is appended to it as soon as its run ends.
     """
     world: World | None = None
     rows = []
@@ -124,12 +128,13 @@ def rows_of(jobs: Sequence[Job], file: Path | None = None) -> list[Row]:
 
 
 def failed(job: Job, why: str, *, outside: bool) -> Row:
-    """The row of a run without a result."""
+    """Return the row of a job that produced no result."""
     return Row(key=job.key, variant=job.variant, repetition=job.repetition, ok=False, error=why, outside=outside)
 
 
 def _is_outside(error: BaseException) -> bool:
-    """True if this machine had too little memory, or failed in another way: not the scenario, nor its protocol."""
+    """Return True if an error was caused by the machine, such as lack of memory, and not by the scenario or
+    protocol."""
     if isinstance(error, ProtocolError):
         return isinstance(error.__cause__, MemoryError)
     return isinstance(error, (MemoryError, NoMemoryError, OSError))
@@ -139,7 +144,7 @@ def _world(scenario: Scenario, before: World | None) -> World:
     if before is not None:
         try:
             return world_for(scenario, before)
-        except ValueError:  # another network, perhaps of the same satellites
+        except ValueError:  # a different network, which may still reuse the constellation
             pass
     return build_world(scenario, before=before)
 
@@ -149,14 +154,14 @@ def _run(job: Job, world: World) -> Row:
 
 
 def row_of(result: Result, key: str, variant: str, repetition: int) -> Row:
-    """What a study keeps of a result."""
+    """Summarise a run's result as a study row."""
     return Row(
         key=key,
         variant=variant,
         repetition=repetition,
         ok=result.ok,
         error="" if result.ok else next(iter(result.safety.violations), "a check failed"),
-        outside=result.partial,  # somebody has stopped it
+        outside=result.partial,  # the run was interrupted
         warnings=result.warnings,
         never_committed=result.consensus.never_committed,
         last_final_s=_last_final_s(result),
@@ -169,16 +174,16 @@ def row_of(result: Result, key: str, variant: str, repetition: int) -> Row:
 
 
 def _last_final_s(result: Result) -> float:
-    """When the last block became final; 0 if none did."""
+    """Return the time in seconds at which the last block became final, or 0 if none did."""
     proposed_ns, taken_ns = (result.blocks[name].to_pylist() for name in ("proposed_ns", "finality_ns"))
     final_ns = [begin + took for begin, took in zip(proposed_ns, taken_ns, strict=True) if took is not None]
     return float(max(final_ns, default=0)) / 1e9
 
 
 def _numbers(found: Mapping[str, Any], above: str = "") -> Iterator[tuple[str, float]]:
-    """All finite numbers in a tree of dictionaries, by their whole keys; the scenario is no result.
+    """Yield the dotted key and value of every finite number in a result's nested dictionaries, except the scenario.
 
-    Faults have their numbers in keys, as in a scenario: `faults.0.recovery.level_ms`.
+    Faults are keyed by their index, as in `faults.0.recovery.level_ms`.
     """
     for key, value in found.items():
         whole = f"{above}{key}"

@@ -1,4 +1,4 @@
-"""Keys of runs: results are recognised by everything that decides them, so that a study never repeats one."""
+"""Cache keys of runs. A key hashes all inputs of a run, so that a study can reuse stored results."""
 
 from __future__ import annotations
 
@@ -17,8 +17,11 @@ _DECIDE: Final = ("numpy", "scipy", "sgp4", "skyfield")
 
 
 def run_key(scenario: Scenario) -> str:
-    """A hash of 32 hex digits over the resolved scenario, the files that it names, the protocol's, Quorbit's own source
-    and the versions of what it computes with."""
+    """Return the cache key of a scenario's run, as 32 hexadecimal digits.
+
+    It hashes the resolved scenario, the files that it refers to, the protocol's files, Quorbit's source code and the
+    versions of the numerical libraries.
+    """
     files = [*scenario.files(), *files_of(scenario.consensus.protocol)]
     whole = blake2b(_source(), digest_size=16)
     for part in (scenario.toml().encode(), *(_content(file) for file in files)):

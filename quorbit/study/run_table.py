@@ -20,7 +20,7 @@ _FIELDS: Final = (
 
 
 def tabulate_runs(rows: Sequence[Row], jobs: Sequence[Job], design: Design) -> pa.Table:
-    """Make the table of these rows. `jobs` has at least their jobs."""
+    """Build the table for `runs.parquet` from a study's rows. `jobs` must include the job of every row."""
     scenarios = {job.key: job.scenario for job in jobs}
     drawn = [scenarios[row.key] for row in rows]
     columns: dict[str, Any] = {name: [getattr(row, name) for row in rows] for name in _FIELDS}
@@ -34,7 +34,7 @@ def tabulate_runs(rows: Sequence[Row], jobs: Sequence[Job], design: Design) -> p
 
 
 def tabulate_factors(design: Design, variants: Sequence[str]) -> dict[str, pa.Array]:
-    """Return a typed column for each varied key, and one of names for each set of named variants.
+    """Return the factor columns for a list of variants: typed values for each varied key, names for named variants.
 
     A key is null in named variants that do not set it. Values of mixed types, lists and tables stay TOML text.
     """
@@ -53,7 +53,7 @@ def tabulate_factors(design: Design, variants: Sequence[str]) -> dict[str, pa.Ar
 
 
 def rows_in_table(table: pa.Table, design: Design) -> list[Row]:
-    """Read the rows back from a table of any release."""
+    """Convert a `runs.parquet` table of any release back to rows."""
     varied = {key for values in design.values.values() for key in values}
     metrics = [name for name in table.column_names if name not in varied and is_metric(name)]
     return [

@@ -48,7 +48,7 @@ def check_saturable(scenarios: Sequence[Scenario], design: Design, x: str) -> No
 
 
 def cross_with_loads(sweep: Sweep, old: Design, knees: Mapping[str, Knee]) -> tuple[Sweep, Design]:
-    """Put every variant under each of `LOADS`."""
+    """Return the sweep and design in which every variant runs at each of the `LOADS`, relative to its own knee."""
     label = Label("Load", PERCENT)
     levels = [Level(label.value(share), f"{label.value(share)} of the knee", share) for share in LOADS]
     kept = [index for index, factor in enumerate(old.factors) if len(factor.levels) > 1]
@@ -70,7 +70,10 @@ def _name_load(variant: str, share: float) -> str:
 
 
 def find_knees(sweep: Sweep, run: Callable[[Sequence[Job]], Sequence[Row]]) -> dict[str, Knee]:
-    """Advance the searches of all variants in step, on the first repetition, so that their runs share the workers."""
+    """Find each variant's maximum sustainable load, using the first repetition. `run` executes jobs.
+
+    The searches advance in lockstep, so that their runs can execute in parallel.
+    """
     searches = {name: search_knee(scenario) for name, scenario in sweep.variants.items()}
     waiting = {name: next(search) for name, search in searches.items()}
     found: dict[str, Knee] = {}
@@ -85,7 +88,7 @@ def find_knees(sweep: Sweep, run: Callable[[Sequence[Job]], Sequence[Row]]) -> d
 
 
 def add_knees(findings: Findings, knees: Mapping[str, Knee], rows: Sequence[Row]) -> Findings:
-    """Make the knees the answer of a study, and mark the loads at which latency has no steady value."""
+    """Return findings whose answer states each variant's maximum throughput, with caveats on loads at or above it."""
     design = findings.design
     points = {point.name: point for point in Comparison.of(rows, THROUGHPUT, findings.over, design).points()}
     capacities = []
@@ -116,7 +119,7 @@ def add_knees(findings: Findings, knees: Mapping[str, Knee], rows: Sequence[Row]
 
 
 def _describe(design: Design, capacities: Sequence[Capacity]) -> Iterator[str]:
-    """Yield a sentence on the only knee, or on the highest and the lowest."""
+    """Yield a sentence about the maximum throughput of the only variant, or of the best and the worst variant."""
     ordered = sorted(capacities, key=lambda each: -each.transactions_per_s)
     for each in ordered[:1] + ordered[1:][-1:]:
         rate = f"{float(f'{each.transactions_per_s:.3g}'):,.10g} tx/s"

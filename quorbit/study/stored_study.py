@@ -1,6 +1,6 @@
-"""A study as it stands in its folder: `study.json` with the comparison, `runs.parquet` with its runs, its page.
+"""Reads and writes a study's folder: `study.json` (findings), `runs.parquet` (runs) and `report.html`.
 
-The three are replaced together, and the first two carry the same digest, so that files of two studies are told apart.
+The files are replaced together. The first two carry the same digest, which reveals a mix of two studies' files.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ if TYPE_CHECKING:
     from pyarrow import Table
 
 STUDY_FILE: Final = "study.json"
-"""The file in a study's folder that has its comparison."""
+"""Name of the file with a study's findings."""
 TABLE_FILE: Final = "runs.parquet"
 PAGE_FILE: Final = "report.html"
 
 
 def _with_ends(found: dict[str, Any]) -> dict[str, Any]:
-    """A comparison of 18 December 2026, whose intervals had half their width in place of their ends."""
+    """Migrate a study of 18 December 2026, which stored the half-width of each interval instead of its ends."""
     variants = []
     for variant in found["variants"]:
         mean, half = variant["mean"], variant["half"]
@@ -83,13 +83,13 @@ STUDY: Final = StoredFormat(
     {1: _with_ends, 2: lambda found: {**found, "quorbit": "0.1.0", "asked": "", "runs": ""}, 3: _with_design},
     unnamed=lambda found: 1 if any("half" in variant for variant in found["variants"]) else 2,
 )
-"""The format of `study.json`. Number 1 is that of 18 December 2026, 2 that of 0.1.0, and 3 that of 0.2.0."""
+"""The format of `study.json`. Version 1 is that of 18 December 2026, 2 that of release 0.1.0, and 3 that of 0.2.0."""
 
 
 def read_stored_study(folder: Path) -> Findings | None:
-    """The comparison of the study in a folder, whichever release wrote it; None if it has none.
+    """Read the findings of the study in a folder, from any release. Returns None if there is no `study.json`.
 
-    Raises `NewerFormatError`, and ValueError with a sentence for a file that is broken.
+    Raises `NewerFormatError`, or ValueError if the file is corrupt.
     """
     file = folder / STUDY_FILE
     if not file.is_file():
@@ -114,7 +114,10 @@ def check_replaceable(folder: Path) -> None:
 
 
 def is_of_other_runs(folder: Path, study: Findings) -> bool:
-    """True if the table of runs beside a study is broken, or another study's. Those of 0.1.0 cannot be told apart."""
+    """Return True if the folder's `runs.parquet` is corrupt or belongs to a different study than `study`.
+
+    Studies of release 0.1.0 have no digest to compare, and always give False.
+    """
     from pyarrow import ArrowException, parquet
 
     if not study.runs or not (folder / TABLE_FILE).is_file():
@@ -127,10 +130,10 @@ def is_of_other_runs(folder: Path, study: Findings) -> bool:
 
 
 def write_study(folder: Path, study: Findings, runs: Table, scenarios: Mapping[str, str]) -> Path | None:
-    """Write a study with the table of its `runs` and some `scenarios`, by the names of their files.
+    """Write a study's findings, its table of `runs`, and `scenarios`, which maps file names to TOML text.
 
-    They replace what the same study has left there before, and the page that was drawn of it. The files of another one
-    move to a folder of their own, which is returned. Raises OSError.
+    Older files of the same study are replaced, and an outdated page is deleted. If the folder holds a different study,
+    its files move to a subfolder, whose path is returned. Raises OSError.
     """
     from pyarrow import parquet
 
@@ -158,7 +161,10 @@ def _layout_keys(findings: Findings) -> dict[str, Any]:
 
 
 def _keep_earlier(folder: Path, unfinished: Path, study: Mapping[str, Any]) -> Path | None:
-    """Make room for a study: see `write_study`. A page that was drawn of the very same results may stay."""
+    """Back up a different study found in `folder`, and delete the page unless the results are unchanged.
+
+    Returns the path of the backup, or None if none was needed.
+    """
     try:
         stored = read_stored_study(folder)
         earlier = None if stored is None else stored.to_dict()
@@ -173,11 +179,11 @@ def _keep_earlier(folder: Path, unfinished: Path, study: Mapping[str, Any]) -> P
         for file in (folder / name for name in (STUDY_FILE, TABLE_FILE, PAGE_FILE)):
             if file.is_file():
                 shutil.copy2(file, unfinished / moved.name)
-    # Whoever ends this process now loses a page that can be drawn again, and keeps no page of other runs.
+    # Delete the page first: an interruption then loses a page that can be rebuilt, but never leaves a stale one.
     (folder / PAGE_FILE).unlink(missing_ok=True)
     return moved
 
 
 def digest_of(value: object) -> str:
-    """A hash of 32 hex digits over whatever fits into JSON."""
+    """Hash any JSON-serialisable value to 32 hexadecimal digits."""
     return blake2b(json.dumps(value, sort_keys=True).encode(), digest_size=16).hexdigest()

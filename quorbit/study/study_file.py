@@ -1,4 +1,4 @@
-"""A study: what is asked, of which scenario, and what varies. As `[study]` in a file, one command repeats it."""
+"""The definition of a study (question, scenario, varied keys), and reading it from the `[study]` table of a file."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from quorbit.study.variants import Varied
 
 
 class Study(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """Everything that decides a study. Most keys can be given on the command line instead."""
+    """The complete definition of a study. Most keys can also be given on the command line."""
 
     scenario: str
     """The scenario: a file, relative to the study's, or the name of an example."""
@@ -30,26 +30,25 @@ class Study(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     variants: Mapping[str, tuple[str, ...] | Mapping[str, tuple[str, ...]]] = {}
     """Named variants, each with its settings. An inner table is a set of named variants under a heading."""
     labels: Mapping[str, str] = {}
-    """Labels for varied keys, in place of their own."""
+    """Display names that override the default labels of varied keys."""
     settings: tuple[str, ...] = msgspec.field(default=(), name="set")
     """Settings that all variants share, as after `--set`."""
     repeat: Annotated[int, msgspec.Meta(ge=1)] = 10
     """Number of repetitions."""
     until: Annotated[float, msgspec.Meta(gt=0)] | None = None
-    """Go on until each interval is at most so many percent of its mean."""
+    """Add repetitions until each interval's half-width is at most this percentage of its mean."""
     metric: str = ""
-    """Key of the number to compare; when left out, finality or, for longest chains, the stale rate."""
+    """Key of the metric to compare. The default is median finality, or the stale rate for longest chains."""
     metrics: tuple[str, ...] = ()
     """Metrics to show under their own names, each as a column and a panel. The first is the default of `metric`."""
     columns: Mapping[str, str] = {}
-    """Numbers to show beside each other, by names for people: each a column of the table and a panel of the chart. When
-    left out, they show the metric."""
+    """Metrics to show, by heading. Each becomes a table column and a chart panel. The default shows only `metric`."""
     saturate: bool = False
     """Find the highest load that each variant sustains, and draw latency against throughput."""
     worlds: bool = False
-    """Try every variant over fibre, relayed by satellites, and in orbit."""
+    """Run every variant on three networks: over fibre, relayed by satellites, and in orbit."""
     over: tuple[str, ...] = ()
-    """What repetitions vary; when left out, all that the scenario leaves open."""
+    """The random inputs that repetitions vary. The default is all that apply to the scenario."""
     x: str = ""
     """The varied key for the rows and the x axis, or a metric for the x axis. The default is a numeric key."""
     x_scale: AxisScale = "auto"
@@ -64,9 +63,9 @@ class Study(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 def read_study(file: Path) -> Study:
-    """The study in a file or, by its name, one that comes with Quorbit; for a scenario, a study of that.
+    """Read a study from a file, or a bundled study by name. A scenario file gives a default study of that scenario.
 
-    Raises ValueError with a sentence.
+    Raises ValueError for a user's mistake.
     """
     if not file.exists():
         file = shipped_study(file) or file
@@ -85,7 +84,8 @@ def read_study(file: Path) -> Study:
 
 
 def unread_warnings(file: Path) -> list[str]:
-    """Warn of keys beside `[study]`, which look like settings of the scenario but are not read."""
+    """Return a warning if a study file has keys outside `[study]`, which look like scenario settings but are
+    ignored."""
     tables = _tables_in(file)
     if "study" not in tables or len(tables) == 1:
         return []
@@ -94,7 +94,7 @@ def unread_warnings(file: Path) -> list[str]:
 
 
 def _tables_in(file: Path) -> dict[str, Any]:
-    """Parse a file; empty if that fails, as reading it as a scenario then says why."""
+    """Parse a TOML file. Returns {} on failure, because loading the file as a scenario reports the error later."""
     with suppress(ValueError):
         if file.is_file() and (read := read_text(file, keep_blanks=True)).guessed_line is None:
             return parse_toml(read.text)

@@ -67,12 +67,15 @@ class MergedStudy:
         return cls(replace(study, **{**given, **merged}), [*own, *map(Setting.read, sets)], tables)
 
     def variants(self) -> list[Variant]:
-        """Return all variants. Raise ValueError with a sentence for each mistake."""
+        """Return all variants of the study. Raises ValueError that lists every mistake."""
         return variants_of(self.study.vary, self.study.named_variants)
 
     def scenario_of(self, variant: Variant) -> Scenario:
-        """Load a variant's scenario. Settings inside a table or list that is varied as a whole are applied last, unless
-        the variant has its own value for their key."""
+        """Load the scenario of a variant with the shared settings applied.
+
+        A shared setting inside a varied table or list is applied after the variant's values, unless the variant sets
+        that key itself.
+        """
         varied = [_key(key, self._tables) for key, _ in variant.values]
         before, after = list[Setting](), list[Setting]()
         for setting in self.settings:
@@ -93,7 +96,8 @@ class MergedStudy:
         return False
 
     def unused(self, given: Mapping[str, Any], over: Sequence[str]) -> Iterator[str]:
-        """Yield a sentence for each option or setting without effect, if repetitions vary what `over` names."""
+        """Yield a warning for each option or setting that has no effect. `over` lists the inputs that
+        repetitions vary."""
         variants, varied = self.variants(), _flatten(self.study.vary)
         for each in given.get("settings", ()):
             if all(self._gives(variant, _key(each, self._tables)) for variant in variants):
@@ -124,7 +128,10 @@ def _has(value: object, key: Key) -> bool:
 
 
 def _drawn_as(key: Key, *, varied: bool) -> str | None:
-    """Return the name in `--over` under which repetitions overwrite a key. A shared seed seeds the draws."""
+    """Return the `--over` name of the random input that overwrites `key` in each repetition, or None.
+
+    A seed that all variants share is not overwritten: it seeds the repetitions.
+    """
     match key:
         case ("consensus", "first_leader"):
             return "leader"
@@ -136,7 +143,8 @@ def _drawn_as(key: Key, *, varied: bool) -> str | None:
 
 
 def _tables(scenario: str, settings: Sequence[Setting]) -> Mapping[str, Any]:
-    """Load a scenario's tables, for the names in its lists; empty if only its variants are valid."""
+    """Load a scenario's resolved tables, to look up list entries by name. Returns {} if the base scenario is
+    invalid."""
     with suppress(ScenarioError):
         return load_scenario(scenario, settings).resolved()
     return {}

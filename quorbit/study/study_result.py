@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, repr=False)
 class StudyResult:
-    """A stored study. Nothing here runs a simulation."""
+    """A stored study, with methods for its tables and figures. None of them runs a simulation."""
 
     folder: Path
     _findings: Findings
@@ -94,7 +94,7 @@ class StudyResult:
 
 
 def select(folder: Path, stored: Findings, metrics: Sequence[str] = (), x: str = "") -> Findings:
-    """Return a stored study by other metrics or with another x axis. Raise ValueError with a sentence."""
+    """Reanalyse a stored study with other metrics or another x-axis. Raises ValueError for a user's mistake."""
     if not metrics and not x:
         return stored
     for metric in metrics:
@@ -125,7 +125,7 @@ def run_study(
 ) -> StudyResult:
     """Run a study file, or the variants of a scenario, as `quorbit sweep` does, and store it in `out`.
 
-    Runs that the folder already has are not made again. The study makes `repeat` repetitions, and ignores `until`.
+    Runs already stored in the folder are reused. The study runs `repeat` repetitions and ignores `until`.
     With several `workers`, a script must call this under `if __name__ == "__main__":`. Raises ValueError and
     ScenarioError for mistakes.
     """
@@ -164,7 +164,7 @@ def _in_this_process(groups: Sequence[Sequence[Job]], file: Path) -> Iterator[No
 
 
 def _as_toml(value: object) -> str:
-    """Write a value as on the command line."""
+    """Format a Python value in the syntax of `--set` and `--vary`."""
     match settings_of({"value": value}, None)[0].value:
         case Mapping() as table:
             return "{" + ",".join(f"{_as_toml(key)}={_quoted(each)}" for key, each in table.items()) + "}"

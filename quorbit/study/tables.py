@@ -16,9 +16,9 @@ from quorbit.study.units import DisplayUnit, count_decimals, format_interval
 from quorbit.study.verdict import OPEN
 
 MOST_COLUMNS: Final = 6
-"""The largest number of series that stand beside each other. With more, each variant gets a row."""
+"""Maximum number of series shown as columns. With more series, each variant gets a row."""
 DENSE: Final = 0.75
-"""The smallest share of its cells that a table of series must fill."""
+"""A table with one column per series is used only if at least this share of its cells has a value."""
 _COSTS: Final = (
     ("block_interval_ms", "Block interval", "ms"),
     ("messages_per_block", "Messages per block", ""),
@@ -27,7 +27,7 @@ _COSTS: Final = (
 
 
 class Cell(NamedTuple):
-    """A value or a name, its interval, and the marks of its caveats."""
+    """A table cell: a value or name, its confidence interval, and its footnote marks."""
 
     text: str
     interval: str = ""
@@ -44,9 +44,9 @@ class Table:
     header: list[str]
     rows: list[list[Cell]]
     title: str = ""
-    """What the numbers are, if the header does not say so."""
+    """Name of the metric in the cells, if the header does not show it."""
     names: int = 1
-    """The number of columns that name a row."""
+    """Number of leading columns that label the rows."""
 
     @property
     def texts(self) -> list[list[str]]:
@@ -55,7 +55,7 @@ class Table:
 
 
 def make_tables(findings: Findings) -> list[Table]:
-    """Lay out a study. A saturation study shows its knees; all its points are in the figure, CSV and JSON."""
+    """Build the tables of a study. For a saturation study, the table lists only each variant's maximum throughput."""
     return [_tabulate_knees(findings)] if findings.capacities else _tabulate_variants(findings)
 
 
@@ -76,7 +76,7 @@ def _tabulate_knees(findings: Findings) -> Table:
 
 
 def _tabulate_variants(findings: Findings) -> list[Table]:
-    """Lay out a study: a table for each metric with a column for each series, or one table with a row per variant."""
+    """Build either one table per metric with a column per series, or a single table with a row per variant."""
     design, shown = findings.design, findings.shown
     if findings.x is not None and all(each.metric != findings.x.metric for each in shown.values()):
         shown = {findings.x.label: findings.x, **shown}
@@ -207,4 +207,4 @@ def as_csv(findings: Findings) -> str:
 
 
 FORMATS: Final[Mapping[str, Callable[[Findings], str]]] = {"markdown": as_markdown, "latex": as_latex, "csv": as_csv}
-"""The formats in which a study can be printed for other tools, beside JSON."""
+"""Functions that format a study's tables for other tools, by format name. JSON is handled separately."""

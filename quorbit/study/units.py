@@ -1,4 +1,4 @@
-"""The unit and the digits in which a study shows a set of numbers."""
+"""Chooses the display unit and the number of digits for a study's values."""
 
 from __future__ import annotations
 
@@ -16,14 +16,15 @@ MOST_DECIMALS: Final = 6
 
 
 class DisplayUnit(NamedTuple):
-    """A unit for people. `size` is its size in the unit of the stored numbers."""
+    """A unit in which values are displayed. Stored values are divided by `size` to convert them."""
 
     size: float
     name: str
 
     @classmethod
     def of(cls, unit: str, values: Iterable[float]) -> DisplayUnit:
-        """Choose one unit for all values: percent for shares, a longer one for long times, a prefix for bytes."""
+        """Choose one display unit for all values: percent for shares, a larger unit for long times, a prefix
+        for bytes."""
         known = [value for value in values if 0 < value < math.inf]
         if unit == PERCENT:
             return cls(0.01, unit)
@@ -47,7 +48,8 @@ class DisplayUnit(NamedTuple):
 
 
 def rescale_label(label: Label, values: Sequence[float]) -> tuple[Label, float]:
-    """Return a key's label with a longer unit of time if all values suit one, and the divisor for the values."""
+    """Switch a key's label to a larger time unit if all its values are round in it. Returns the label and the
+    divisor."""
     unit = DisplayUnit.of(label.unit, values) if label.unit in _MS_PER else DisplayUnit(1.0, label.unit)
     if unit.size > 1 and all(round(value / unit.size, 1) == value / unit.size for value in values):
         return replace(label, unit=unit.name), unit.size
@@ -55,9 +57,9 @@ def rescale_label(label: Label, values: Sequence[float]) -> tuple[Label, float]:
 
 
 def count_decimals(means: Sequence[float], halves: Sequence[float] = ()) -> int:
-    """Choose the decimals of a column: three digits of a typical mean, and fewer if the intervals leave them open.
+    """Return the number of decimals for a column: about three significant digits, fewer if the intervals are wide.
 
-    The smallest mean keeps at least one digit. `halves` are half the widths of the intervals.
+    The smallest mean keeps at least one digit. `halves` are the half-widths of the intervals.
     """
     sizes = sorted(abs(mean) for mean in means if mean)
     known = [half for half in halves if 0 < half < math.inf]
@@ -71,7 +73,7 @@ def count_decimals(means: Sequence[float], halves: Sequence[float] = ()) -> int:
 
 
 def format_interval(mean: float, low: float | None, high: float | None, decimals: int) -> str:
-    """Format an interval as it follows its mean: `± 3.7`, or `(96 to 333)` if it is lopsided; "" if there is none."""
+    """Format a confidence interval as `± 3.7`, or as `(96 to 333)` if it is asymmetric. Returns "" if there is none."""
     if low is None or high is None or not math.isfinite(high - low):
         return ""
     half = (high - low) / 2

@@ -22,7 +22,7 @@ Varied = str | tuple[str, ...]
 NamedVariants = Mapping[str, Mapping[str, Sequence[str]]]
 """Sets of named variants by their headings. Each variant has settings, as after `--set`."""
 _IDENTIFIERS: Final = ("seed", "first_leader", "offset")
-"""Keys whose numbers choose something, so that their order means nothing."""
+"""Keys whose numeric values are identifiers, and are therefore treated as unordered categories."""
 
 
 class Variant(NamedTuple):
@@ -31,18 +31,18 @@ class Variant(NamedTuple):
     name: str
     """The name in JSON, CSV and `runs.parquet`."""
     values: tuple[tuple[str, str], ...]
-    """The keys that it sets, with their values in TOML."""
+    """The scenario keys that the variant sets, with their values in TOML."""
     levels: tuple[tuple[str, str], ...] = ()
-    """Each factor's key and value, or its heading and the name of the variant. Empty if each value is a factor."""
+    """The variant's level of each factor, as (key, value) or (heading, variant name). If empty, `values` is used."""
 
     @property
     def settings(self) -> tuple[Setting, ...]:
-        """Its values as settings of a scenario."""
+        """The variant's values as scenario settings."""
         return tuple(Setting.read(f"{key}={value}", "--vary") for key, value in self.values)
 
 
 def variants_of(varied: Sequence[Varied], named: NamedVariants = MappingProxyType({})) -> list[Variant]:
-    """Return every combination of the factors' levels. Raise ValueError with a sentence for each mistake."""
+    """Return a variant for every combination of the factors' levels. Raises ValueError that lists every mistake."""
     factors, mistakes = [], []
     for written in varied:
         together = (written,) if isinstance(written, str) else written
@@ -92,7 +92,7 @@ def design_of(variants: Sequence[Variant], labels: Mapping[str, str] = MappingPr
 
 
 def _make_factor(key: str, texts: Sequence[str], own_label: str | None) -> tuple[Factor, list[str]]:
-    """Make the factor of a key. Also return the values as they were written, in the order of its levels."""
+    """Build the factor of a varied key. Also returns the values as written, in the order of the factor's levels."""
     label = replace(label_of(key), text=own_label) if own_label else label_of(key)
     values = {text: parse_value(text) for text in texts}
     numbers = {text: value for text, value in values.items() if isinstance(value, int | float)}
@@ -118,7 +118,8 @@ def _read_levels(together: Sequence[str]) -> list[Variant]:
 
 
 def _name_value(key: str, value: str) -> str:
-    """Name a value for JSON and CSV: `pbft`, but `count 10`."""
+    """Return the variant name for a value in JSON and CSV: text stands alone (`pbft`), a number gets its key (`count
+    10`)."""
     return value.strip('"') if re.match(r'"?[a-zA-Z]', value) else f"{key.split('.')[-1]} {value}"
 
 

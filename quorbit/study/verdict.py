@@ -1,11 +1,11 @@
-"""The verdict on several variants: who is ahead, who ties, and by how much, as far as the repetitions can tell.
+"""Statistical comparison of variants: means, confidence intervals, ranking and ties.
 
-Repetition k draws the same for every variant, so differences are taken pair by pair. A difference is called one if a
-paired t test finds it at 5 %, corrected for the number of pairs (Holm, Scandinavian Journal of Statistics 1979), and if
-it is more than 1 %. A variant that fails more often than another is never called better.
+Repetition k uses the same random inputs in every variant, so comparisons are paired. Two variants differ if a paired t
+test is significant at 5 %, corrected for the number of pairs (Holm, Scandinavian Journal of Statistics 1979), and the
+difference exceeds 1 %. A variant that fails more often than another is never called better.
 
-Numbers that are all above 0, as times are, go by their logarithms: variants then differ by a factor, and one very slow
-repetition does not hide what all others agree on. Their means are geometric (Fleming & Wallace, CACM 1986).
+If all values are positive, as times are, their logarithms are compared. Variants then differ by a factor, one very slow
+repetition does not dominate, and means are geometric (Fleming & Wallace, CACM 1986).
 """
 
 from __future__ import annotations
@@ -23,16 +23,16 @@ from quorbit.measure.statistics import wilson
 from quorbit.network.arrays import FloatArray
 
 LEVEL: Final = 0.05
-"""The probability of calling a difference where there is none, over all pairs of a study."""
+"""Significance level: the probability of reporting any false difference among all pairs of a study."""
 NEGLIGIBLE: Final = 0.01
-"""Differences of a smaller share than this are a tie, however sure they are."""
+"""Relative differences below this value count as a tie, even if they are significant."""
 OPEN: Final = 2.0
-"""Variants are not alike if one may still have so many times the value of the other."""
+"""A tie is reported as "unsure" if the interval still allows the variants to differ by more than this factor."""
 
 
 @dataclass(frozen=True)
 class Estimate:
-    """A mean over repetitions with the ends of its 95 % interval, which is endless with fewer than two values."""
+    """A mean over repetitions and its 95 % confidence interval, which is infinite with fewer than two values."""
 
     mean: float
     low: float
@@ -48,32 +48,32 @@ class Estimate:
 
 @dataclass(frozen=True)
 class Contender:
-    """A variant beside the best one.
+    """One variant's standing relative to the best variant.
 
-    `ratio`, `low` and `high` say how many times the best's value it has, with a 95 % interval over pairs; NaN if the
-    best has 0 or they have no repetition in common.
+    `ratio` is its value divided by the best variant's, and `low` and `high` are the paired 95 % interval of that ratio.
+    All three are NaN if the best value is 0 or the two variants have no repetition in common.
     """
 
     name: str
     estimate: Estimate
     failures: int
-    """Number of repetitions in which it has no value: nothing was committed, or the run failed."""
+    """Number of repetitions without a value, because nothing was committed or the run failed."""
     ratio: float
     low: float
     high: float
     compared: bool
-    """True if it and the best have values in two repetitions or more."""
+    """True if this variant and the best one both have values in at least two repetitions."""
     ties: bool
-    """True if it was compared with the best, and the repetitions cannot tell the two apart."""
+    """True if the variant was compared with the best one and does not differ significantly."""
 
     @property
     def unsure(self) -> bool:
-        """True if it ties because there are few repetitions, not because it is like the best."""
+        """True if the variant ties with the best one only because the interval of their ratio is very wide."""
         return self.ties and (self.low < 1 / OPEN or self.high > OPEN)
 
 
 def estimate(values: FloatArray, *, geometric: bool = False) -> Estimate:
-    """The mean of independent values, float64[repetitions] with NaN where there is none, and its t interval."""
+    """Return the mean of independent values and its 95 % t interval. NaN values are ignored."""
     known = values[~np.isnan(values)]
     if not len(known):
         return Estimate(math.nan, -math.inf, math.inf, 0)
@@ -84,10 +84,10 @@ def estimate(values: FloatArray, *, geometric: bool = False) -> Estimate:
 
 
 def pooled(hits: FloatArray, of: FloatArray) -> Estimate:
-    """The share of hits among the things of all repetitions, both float64[repetitions], and Wilson's interval.
+    """Return the pooled rate sum(hits) / sum(of) and its Wilson interval. Both arguments are float64[repetitions].
 
-    Where repetitions differ by more than chance among their things, it is that of so many fewer things (Rao & Scott,
-    Biometrics 1992).
+    If the repetitions vary more than binomial sampling explains, the effective sample size is reduced accordingly (Rao
+    & Scott, Biometrics 1992).
     """
     share = hits.sum() / of.sum()
     spread = 1.0
@@ -103,10 +103,10 @@ def standings(
     higher_is_better: bool = False,
     unranked: Collection[str] = (),
 ) -> list[Contender]:
-    """The variants, the best first. `values` has one for each repetition, None where a variant has none.
+    """Rank variants, best first. `values` has each variant's value in each repetition, or None where it is missing.
 
-    The best is the one with the best mean among those that fail least. Those that are `unranked` come last, and are
-    compared with nobody; there must be others.
+    The best variant has the best mean among those with the fewest failures. Variants in `unranked` come last and are
+    not compared. At least one variant must be ranked.
     """
     arrays = {name: np.array(row, dtype=np.float64) for name, row in values.items()}
     geometric = not any((row <= 0).any() for row in arrays.values())
@@ -141,7 +141,7 @@ def find_differences(values: Mapping[str, Sequence[float | None]]) -> set[frozen
 
 
 def _told_apart(arrays: Mapping[str, FloatArray], logarithms: bool) -> set[frozenset[str]]:
-    """The pairs between which there is a difference, by Holm's step-down procedure."""
+    """Return the pairs of variants that differ significantly and by more than `NEGLIGIBLE`, using Holm's procedure."""
     chances = {}
     for one, other in combinations(arrays, 2):
         differences = _paired(arrays[one], arrays[other])
@@ -159,13 +159,13 @@ def _told_apart(arrays: Mapping[str, FloatArray], logarithms: bool) -> set[froze
 
 
 def _paired(one: FloatArray, other: FloatArray) -> FloatArray:
-    """The differences in the repetitions in which both have a value."""
+    """Return `one - other` for the repetitions in which both variants have a value."""
     differences = one - other
     return differences[~np.isnan(differences)]
 
 
 def _chance(differences: FloatArray) -> float:
-    """The p value of a two-sided t test that the mean difference is 0."""
+    """Return the p-value of a two-sided t test of the hypothesis that the mean difference is 0."""
     error = float(differences.std(ddof=1)) / math.sqrt(len(differences))
     mean = float(differences.mean())
     if error == 0:
@@ -174,8 +174,10 @@ def _chance(differences: FloatArray) -> float:
 
 
 def _factor(logarithms: FloatArray) -> tuple[float, float, float]:
-    """The geometric mean behind these logarithms, with the ends of its interval, which is endless if there is one only;
-    NaN if there are none."""
+    """Return the geometric mean and its 95 % interval, given the logarithms of the values.
+
+    The interval is infinite for a single value. Without values, all three numbers are NaN.
+    """
     if not len(logarithms):
         return math.nan, math.nan, math.nan
     middle, half = float(logarithms.mean()), _half(logarithms)
@@ -185,7 +187,8 @@ def _factor(logarithms: FloatArray) -> tuple[float, float, float]:
 
 
 def _share(differences: FloatArray, mean: float, best: float) -> tuple[float, float, float]:
-    """A mean as a share of the best one, with the interval of their paired differences; NaN of nothing."""
+    """Return `mean / best` and its interval, computed from the paired differences. NaN if `best` is 0 or has
+    no pairs."""
     if not best or not len(differences):
         return math.nan, math.nan, math.nan
     middle, half = mean / best, _half(differences) / abs(best)
@@ -193,7 +196,7 @@ def _share(differences: FloatArray, mean: float, best: float) -> tuple[float, fl
 
 
 def _half(values: FloatArray) -> float:
-    """Half the width of the 95 % t interval of a mean."""
+    """Return the half-width of the 95 % t interval of the values' mean."""
     count = len(values)
     if count < 2:
         return math.inf

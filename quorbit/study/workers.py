@@ -1,4 +1,4 @@
-"""Workers: processes that stay warm and make runs, as many at once as there are cores."""
+"""Runs a study's jobs in a pool of local worker processes, by default one per core."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from quorbit.study.row import GONE, Job, Row, append_rows, failed, rows_of
 
 
 def on_all_cores(groups: Sequence[Sequence[Job]], file: Path, workers: int | None = None) -> Iterator[None]:
-    """Make groups of runs in processes of their own, and yield every second.
+    """Run groups of jobs in worker processes, and yield about once per second so that the caller can show progress.
 
-    Each row is in `file` as soon as its run is over: a study that is killed loses only runs under way. A run that ends
-    its process, or takes more memory than there is, is made once more alone, and then a row with that error; the
-    others go on.
+    Each row is appended to `file` as soon as its run ends, so killing the study loses only the runs in progress. If a
+    worker dies, for example from lack of memory, the affected jobs are retried one by one. A job that kills its worker
+    again gets an error row.
     """
     suspects: list[Sequence[Job]] = []
     count = min(pool_size(workers), len(groups) or 1)
@@ -32,7 +32,7 @@ def on_all_cores(groups: Sequence[Sequence[Job]], file: Path, workers: int | Non
             done, waiting = wait(waiting, timeout=1)
             suspects += [groups_of[future] for future in done if _has_ended(future)]
             yield
-    for job in (job for group in suspects for job in group):  # one of them ended the process, and took others with it
+    for job in (job for group in suspects for job in group):  # retry alone to find the job that broke the pool
         with _pool(1) as pool:
             with shield_children_from_ctrl_c():
                 alone = pool.submit(rows_of, [job], file)
@@ -61,7 +61,7 @@ def _start_context() -> BaseContext:
     context.set_forkserver_preload(["quorbit.study.row"])
     with shield_children_from_ctrl_c():
         forkserver.ensure_running()
-    first = context.Process(target=int)  # does nothing; once it runs, workers start in no time, and in one piece
+    first = context.Process(target=int)  # a no-op that waits until the fork server is ready
     first.start()
     first.join()
     return context
@@ -69,18 +69,18 @@ def _start_context() -> BaseContext:
 
 @contextmanager
 def _pool(workers: int) -> Iterator[ProcessPoolExecutor]:
-    """Processes that end with what is done with them, also in the middle of a run."""
+    """Provide a process pool whose workers are terminated, even in mid-run, if the `with` block raises."""
     with ProcessPoolExecutor(workers, _start_context(), initializer=begin_worker) as pool:
         try:
             yield pool
         except BaseException:
-            for process in multiprocessing.active_children():  # the pool takes that for a crash, and ends at once
+            for process in multiprocessing.active_children():  # the pool treats this as a crash and shuts down
                 process.terminate()
             raise
 
 
 def _has_ended(made: Future[list[Row]]) -> bool:
-    """True if the process that made these runs has ended before they were over; waits for either."""
+    """Wait for a future, and return True if its worker process died before finishing."""
     try:
         made.result()
     except BrokenProcessPool:

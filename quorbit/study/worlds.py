@@ -1,4 +1,4 @@
-"""Three worlds for one committee of cities: over fibre, relayed by satellites, and in orbit above them."""
+"""The three networks that `--worlds` compares for a committee of cities: fibre, satellite relay, replicas in orbit."""
 
 from __future__ import annotations
 
@@ -15,8 +15,10 @@ from quorbit.world.plans import stations_of
 
 
 def worlds_of(scenario: Scenario) -> Mapping[str, Callable[[Scenario], Scenario]]:
-    """How to put a scenario's committee into each world, by name. Raises ValueError for a scenario that lacks what a
-    world needs."""
+    """Return, by name, the function that moves a scenario's committee to each of the three networks.
+
+    Raises ValueError if the committee is not made of stations, or the scenario has too few satellites.
+    """
     if any(block.on not in (GROUND, TERRESTRIAL) for block in scenario.committee):
         raise ValueError('--worlds needs a committee of stations: on = "ground" or "terrestrial"')
     if not scenario.shell:
@@ -30,7 +32,7 @@ def worlds_of(scenario: Scenario) -> Mapping[str, Callable[[Scenario], Scenario]
 
 
 def over_fibre(scenario: Scenario) -> Scenario:
-    """The stations speak over fibre, or over the round-trip times of a table if the scenario names one."""
+    """Return the scenario with its stations connected by fibre, or by its table of round-trip times if it has one."""
     network = scenario.network
     terrestrial = "fibre" if network.terrestrial == "none" else network.terrestrial
     return _moved(scenario, TERRESTRIAL).model_copy(
@@ -39,12 +41,12 @@ def over_fibre(scenario: Scenario) -> Scenario:
 
 
 def relayed(scenario: Scenario) -> Scenario:
-    """The stations speak through satellites."""
+    """Return the scenario with its stations connected through satellites."""
     return _moved(scenario, GROUND)
 
 
 def in_orbit(scenario: Scenario) -> Scenario:
-    """Each replica sits on the satellite that is nearest to its station at the start; no two on one."""
+    """Return the scenario with each replica moved to the free satellite nearest to its station at the start."""
     constellation = constellation_of(scenario)
     assert constellation is not None, "a scenario with three worlds has satellites"
     members, blocks, _ = choose_members(relayed(scenario), constellation)
@@ -66,7 +68,7 @@ def in_orbit(scenario: Scenario) -> Scenario:
 
 
 def _moved(scenario: Scenario, place: str) -> Scenario:
-    """The same stations, speaking another way."""
+    """Return the scenario with its committee on the same stations, attached as `place`: ground or terrestrial."""
 
     def there(name: str) -> str:
         kind = {GROUND: "gs", TERRESTRIAL: "net"}[place]
