@@ -20,7 +20,7 @@ FIBRE = [
     "committee=[{on='terrestrial'}]",
     "network={}",
     "workload.transaction_bytes=10000",
-    "workload.block_max_bytes=1000000",
+    "workload.block_max_bytes=300000",
 ]
 OCEAN = [*FIBRE, "network.terrestrial=rtt.csv"]
 RTT = "from,london,paris,rome,madrid\nlondon,0,20,20,20\nparis,20,0,20,20\nrome,20,20,0,20\nmadrid,20,20,20,0\n"
@@ -41,12 +41,12 @@ def _files(tmp_path, monkeypatch):
         ([], 100 / 0.03, "the block size"),
         # 5 ms to execute each transaction.
         (["compute.execute_us=5000"], 1 / 0.005, "the processor"),
-        # 100 transactions in three delays, and 0.8 s for 1 MB at 10 Mbit/s.
-        ([*OCEAN, "network.terrestrial_rate_gbps=0.01"], 100 / 0.83, "the link rate"),
+        # 30 transactions in three delays, and 0.24 s for 300 kB at 10 Mbit/s.
+        ([*OCEAN, "network.terrestrial_rate_gbps=0.01"], 30 / 0.27, "the link rate"),
         # 20 segments of 1,448 bytes in a round trip of 20 ms, and the votes.
         (
             [*OCEAN, "network.transport={kind='tcp',buffer_mb=0.02896}"],
-            100 / (1e6 / 28960 * 0.02 + 0.02),
+            30 / (3e5 / 28960 * 0.02 + 0.02),
             "the transport's window",
         ),
     ],
