@@ -1,7 +1,7 @@
-"""Quorbit: consensus protocols whose network is in orbit.
+"""Quorbit: a testbed for blockchain consensus on satellite networks.
 
-This folder is the laboratory: it watches, and nobody knows that it is there. It may import everything; `consensus`,
-`network` and `node` import nothing of it. A run is a pipeline:
+This package loads scenarios, runs them and measures the results. It may import `consensus`, `network` and `node`, which
+never import it. A run is a pipeline:
 
 Scenario -> World -> {Clock, Bus, Hosts} -> Trace -> {Checks, Metrics, Bounds} -> Result -> Report
 
@@ -69,7 +69,7 @@ _HOMES = {
 if not TYPE_CHECKING:  # checkers must still see a misspelt name as an error
 
     def __getattr__(name: str) -> object:
-        """Import on first use: `quorbit protocols` must not wait for numpy and pydantic."""
+        """Import public names on first use, so that quick commands do not have to load numpy and pydantic."""
         from importlib import import_module
 
         if name == "protocol":
@@ -82,5 +82,5 @@ if not TYPE_CHECKING:  # checkers must still see a misspelt name as an error
 
 
 def __dir__() -> list[str]:
-    """The names that the tab key offers."""
+    """List the public names for tab completion."""
     return [*__all__, "protocol"]

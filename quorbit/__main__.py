@@ -1,6 +1,6 @@
-"""The door of every command: of `quorbit`, and of `python -m quorbit` where scripts are not on the path.
+"""Entry point of the `quorbit` command and of `python -m quorbit`.
 
-It is open before anything else is loaded, so that Ctrl-C at the start is answered like any other.
+It installs the Ctrl-C handling before importing anything else, so that an interrupt during start-up is handled too.
 """
 
 import sys

@@ -1,7 +1,7 @@
-"""Files that take their place only when they are whole: a full disk or a killed process leaves the old ones.
+"""Atomic writes of files and folders: a full disk or a killed process leaves the old contents intact.
 
-What is written stands in a hidden folder beside its place until then. Its writer keeps that folder locked, so that
-whoever writes there next can tell what a killed writer has left, and removes it.
+Data is first written to a hidden staging folder next to its destination. The writer locks that folder, so the next
+writer can recognise and remove staging folders that killed processes left behind.
 """
 
 from __future__ import annotations
@@ -16,17 +16,16 @@ from typing import Final
 
 _PREFIX: Final = ".quorbit-unfinished-"
 _PREFIXES: Final = (_PREFIX, ".unfinished-")
-"""How such folders are called in a run's folder; the second name is that of release 0.1.0."""
+"""Name prefixes of staging folders in a run's folder. Release 0.1.0 used the second."""
 
 _SCRATCH: Final = "quorbit-scratch-"
 
 
 @contextmanager
 def whole_file(file: Path) -> Iterator[Path]:
-    """A path to write to, which becomes `file` when the block ends without an error. Raises OSError."""
+    """Yield a temporary path that atomically replaces `file` if the `with` block succeeds. Raises OSError."""
     place = file.resolve()
-    # A device or a pipe, such as /dev/stdout, whose place may be none; or a file that may be written in a folder that
-    # may not.
+    # Write directly to a device or pipe such as /dev/stdout, and to an existing file in a read-only folder.
     if file.exists() and not (place.is_file() and os.access(place.parent, os.W_OK)):
         yield file
         return
@@ -38,17 +37,16 @@ def whole_file(file: Path) -> Iterator[Path]:
 
 
 def write_whole(file: Path, content: str | bytes) -> None:
-    """Write a file, text as UTF-8, so that it is never there in part. Raises OSError."""
+    """Write a file atomically, encoding text as UTF-8. Raises OSError."""
     with whole_file(file) as unfinished:
         unfinished.write_bytes(content.encode() if isinstance(content, str) else content)
 
 
 @contextmanager
 def whole_folder(folder: Path) -> Iterator[Path]:
-    """A folder to write files to, which move to `folder` together when the block ends without an error.
+    """Yield a staging folder whose files are moved into `folder` together if the `with` block succeeds.
 
-    Of two processes that write there at once, the files of the later one replace all of the earlier one's that have
-    their names. Raises OSError.
+    If two processes write at once, the later one's files replace all files of the same names. Raises OSError.
     """
     folder.mkdir(parents=True, exist_ok=True)
     with _unfinished(folder, _PREFIXES) as unfinished:
@@ -62,18 +60,18 @@ def whole_folder(folder: Path) -> Iterator[Path]:
 
 @contextmanager
 def scratch_folder() -> Iterator[Path]:
-    """A folder of one's own, among the system's temporary ones, for what nobody needs afterwards.
-
-    It goes at the end, with those that killed processes have left. Raises OSError.
-    """
+    """Yield a private temporary folder, and delete it afterwards. Also delete those that killed processes left. Raises
+    OSError."""
     with _unfinished(Path(gettempdir()).resolve(), (_SCRATCH,)) as made:
         yield made
 
 
 @contextmanager
 def _unfinished(folder: Path, prefixes: tuple[str, ...]) -> Iterator[Path]:
-    """A folder for what is not whole yet, called by the first prefix. It goes at the end, with those of all prefixes
-    that killed writers have left."""
+    """Yield a locked staging folder inside `folder`, named with the first prefix, and delete it afterwards.
+
+    Unlocked folders with any of the prefixes were left by killed writers, and are deleted first.
+    """
     with _locked(folder):
         for left in [each for each in folder.iterdir() if each.name.startswith(prefixes) and each.is_dir()]:
             if not _is_locked(left):
@@ -90,7 +88,7 @@ def _unfinished(folder: Path, prefixes: tuple[str, ...]) -> Iterator[Path]:
 
 @contextmanager
 def _locked(folder: Path) -> Iterator[None]:
-    """Let no other process move files into a folder, nor clear it, meanwhile."""
+    """Hold an exclusive lock on a folder for the duration of the `with` block."""
     lock = _lock(folder)
     try:
         yield
@@ -100,9 +98,9 @@ def _locked(folder: Path) -> Iterator[None]:
 
 
 def _lock(folder: Path, *, wait: bool = True) -> int | None:
-    """Lock a folder until the descriptor is closed; None where the system or its disk has no such locks.
+    """Lock a folder and return the file descriptor that holds the lock, or None if the system does not support locks.
 
-    Raises BlockingIOError if somebody has it and this is not to `wait`.
+    Raises BlockingIOError if the folder is already locked and `wait` is false.
     """
     try:
         import fcntl
@@ -121,7 +119,7 @@ def _lock(folder: Path, *, wait: bool = True) -> int | None:
 
 
 def _is_locked(folder: Path) -> bool:
-    """True if a writer has this folder, or if nobody can tell."""
+    """Return True if a writer holds the lock on this folder, or if that cannot be determined."""
     with suppress(OSError):
         lock = _lock(folder, wait=False)
         if lock is not None:

@@ -1,7 +1,7 @@
-"""Ctrl-C ends every command with one sentence that says what is kept, whatever the command is doing.
+"""Ctrl-C handling, so that every command ends with one message instead of a traceback.
 
-Python raises KeyboardInterrupt wherever it is: in the middle of an import, which may then end with another error, or in
-a callback, from where no exception comes out.
+Python can raise KeyboardInterrupt anywhere. During an import it may turn into another exception, and in a callback it
+is swallowed.
 """
 
 from __future__ import annotations
@@ -18,10 +18,12 @@ if TYPE_CHECKING:
 EXIT_CODE: Final = 130
 """The exit code of a command that Ctrl-C has ended."""
 _AGAIN_S: Final = 0.01
+"""Delay before a swallowed KeyboardInterrupt is raised again."""
 
 
 def stopped(error: BaseException) -> bool:
-    """Say that nothing was written, and ignore Ctrl-C from now on, if it is behind an error; False if it is not."""
+    """Return True if Ctrl-C caused `error`. In that case, print that nothing was written, and ignore further
+    interrupts."""
     origin: BaseException | None = error
     while origin is not None and not isinstance(origin, KeyboardInterrupt):
         origin = origin.__cause__ or origin.__context__
@@ -33,12 +35,12 @@ def stopped(error: BaseException) -> bool:
 
 
 def ignore() -> None:
-    """Let a command end in peace that has nothing more to do."""
+    """Ignore Ctrl-C from now on, so that a finished command can exit cleanly."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
 
 
 def never_lose_it() -> None:
-    """Raise KeyboardInterrupt once more where it came in a callback, instead of printing a traceback and going on."""
+    """Install a hook that raises KeyboardInterrupt again in the main thread if a callback swallowed it."""
     print_it = sys.unraisablehook
 
     def hook(lost: UnraisableHookArgs) -> None:

@@ -1,7 +1,7 @@
-"""What people wrote, in the formats of other programs: a name is read back as it was, whatever signs are in it.
+"""Escapes users' text for other formats, so that any name is read back unchanged.
 
-Tables in Markdown, LaTeX and CSV, labels in GML, references in CZML, and commands to paste into a shell. Ordinary names
-look as they would without any of this. HTML, JSON, XML and TOML are written by libraries that do the same.
+This covers tables in Markdown, LaTeX and CSV, labels in GML, references in CZML, and shell commands. Ordinary names are
+not altered. HTML, JSON, XML and TOML are escaped by their libraries.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from subprocess import list2cmdline
 from typing import Final, TextIO
 
 _LINE_BREAKS: Final = re.compile(r"\s*[\r\n]\s*")
-"""Cells of Markdown and LaTeX have none; there, a space means the same."""
+"""Matches line breaks, which are replaced by a space in Markdown and LaTeX cells."""
 
 _MARKDOWN: Final = re.compile(
     r"""[\\|$]                # escapes, the ends of cells, and formulas on GitHub
@@ -26,7 +26,7 @@ _MARKDOWN: Final = re.compile(
     | &(?=\#?\w+;)            # its entities""",
     re.VERBOSE,
 )
-"""The signs that mean something in a cell of GitHub's Markdown, where they do."""
+"""Matches the characters that GitHub's Markdown would interpret as markup in a table cell."""
 
 _LATEX: Final = {
     "\\": r"\textbackslash{}",
@@ -42,10 +42,11 @@ _LATEX: Final = {
     **{sign: f"\\{sign}" for sign in "%_&$#{}"},
 }
 _LATEX_SIGNS: Final = re.compile(r"([-–](?=[-–])|'(?=')|,(?=,))|[\\~^`<>|±–Δ%_&$#{}]")
-"""Signs that mean something, and in a group those of which LaTeX would make one dash or quotation mark."""
+"""Matches LaTeX's special characters. Group 1 matches characters that would form a ligature with the next, such as
+`--`."""
 
 _FORMULA: Final = re.compile(r"(?![+-]\d+(\.\d+)?([eE][+-]?\d+)?\Z)[=+\-@\t\r\n＝＋－＠]")
-"""How a cell begins that a spreadsheet would compute; a number is one anyway."""
+"""Matches the start of a cell that a spreadsheet would evaluate as a formula. Signed numbers do not match."""
 
 
 def markdown_table(
@@ -85,7 +86,7 @@ def _latex_text(text: str) -> str:
 
 def _latex_line(cells: Sequence[str]) -> str:
     line = " & ".join(map(_latex_text, cells))
-    # After the end of a line, or a rule, a bracket or a star would belong to that.
+    # LaTeX would read a leading bracket or star as an argument of the preceding line break or rule.
     return rf"{{}}{line} \\" if line.lstrip()[:1] in ("[", "*") else rf"{line} \\"
 
 
@@ -94,8 +95,7 @@ def _latex_sign(found: re.Match[str]) -> str:
 
 
 def write_csv(stream: TextIO, rows: Iterable[Sequence[object]], line_end: str = "\r\n") -> None:
-    """Write rows of CSV. An apostrophe goes before text that a spreadsheet would take for a formula, and tells it that
-    this is text."""
+    """Write rows as CSV. Text that a spreadsheet would evaluate as a formula is prefixed with an apostrophe."""
     writer = csv.writer(stream, lineterminator=line_end)
     writer.writerows([_spreadsheet_cell(value) for value in row] for row in rows)
 
@@ -105,16 +105,16 @@ def _spreadsheet_cell(value: object) -> object:
 
 
 def gml_string(text: str) -> str:
-    """A string of the Graph Modelling Language, in its quotes: it has ASCII alone, and entities for all other signs."""
+    """Quote a string for the Graph Modelling Language (GML), encoding non-ASCII characters as entities."""
     return '"' + re.sub(r'[^ -~]|[&"]', lambda found: f"&#{ord(found[0])};", text) + '"'
 
 
 def czml_reference(identity: str, key: str) -> str:
-    """A reference to a property of another packet, by which Cesium finds it."""
+    """Format a CZML reference to the property `key` of the packet with the id `identity`."""
     return re.sub(r"[#\\]", r"\\\g<0>", identity) + f"#{key}"
 
 
 def command_line(*words: object) -> str:
-    """A program and its arguments, as they can be pasted into a shell of this system."""
+    """Join a program and its arguments into a command that is quoted for this system's shell."""
     line = [*map(str, words)]
     return list2cmdline(line) if os.name == "nt" else shlex.join(line)

@@ -1,6 +1,6 @@
-"""The examples: scenarios that come with Quorbit, and run by their names from anywhere.
+"""Finds the built-in example scenarios and studies, which can be run by name from any folder.
 
-Only the standard library is needed here, so that listing and completing them does not wait for numpy.
+This module uses only the standard library, so that listing and tab completion do not have to load numpy.
 """
 
 import tomllib
@@ -15,15 +15,15 @@ from quorbit import examples
 FOLDER = Path(examples.__file__).parent
 """The folder of the examples: `scenarios/` in a checkout, wherever `quorbit.examples` is found."""
 STUDIES = FOLDER / "studies"
-"""The studies that come with Quorbit: `quorbit sweep protocols` runs the file of that name there."""
+"""The folder of built-in studies, such as the one that `quorbit sweep protocols` runs."""
 CLAIMS = FOLDER / "claims"
-"""What is claimed of chains in orbit, mostly as studies: `quorbit sweep claims/power`."""
+"""The folder of examples that test claims about blockchains in orbit, such as `claims/power`."""
 PAPERS = FOLDER / "papers"
-"""Published experiments: scenarios, and studies that measure a published number again: `quorbit reproduce`."""
+"""The folder of scenarios and studies that reproduce published experiments, for `quorbit reproduce`."""
 _MIXED = (CLAIMS, PAPERS)
-"""Folders that have scenarios and studies beside each other."""
+"""Folders that contain both scenarios and studies."""
 _DATA = "data"
-"""The folder of every table that an example names."""
+"""Name of the folders that hold the examples' data files."""
 
 
 @dataclass(frozen=True)
@@ -43,17 +43,17 @@ class Example:
         return tomllib.loads(self.file.read_text(encoding="utf-8"))
 
     def text(self, key: str) -> str:
-        """One of the file's texts, such as its question, on one line."""
+        """Return the value of a top-level text key, such as `question`, on one line."""
         return " ".join(str(self.tables.get(key, "")).split())
 
     def files(self) -> list[Path]:
-        """The scenario file and the tables that it reads, as paths in this folder."""
+        """Return the paths of the scenario file and its data files, relative to `FOLDER`."""
         tables = {text for text in _texts(self.tables) if _DATA in PurePosixPath(text).parts[:-1]}
         here = Path(self.name).parent
         return [Path(f"{self.name}.toml"), *sorted(Path(normpath(here / table)) for table in tables)]
 
     def missing_keys(self) -> list[str]:
-        """Keys for which whoever runs it needs a file of their own, as `--set` takes them."""
+        """Return the keys for which the user must supply a file, in the syntax of `--set`."""
         shells = self.tables.get("shell")
         return [
             f"shell.{index}.file"
@@ -63,7 +63,7 @@ class Example:
 
 
 def example_names() -> list[str]:
-    """The name of every example, those in subfolders last."""
+    """Return the sorted names of all example scenarios, with those in subfolders last."""
     files = (file for file in FOLDER.rglob("*.toml") if not _is_study(file))
     names = (file.relative_to(FOLDER).with_suffix("").as_posix() for file in files)
     return sorted(names, key=lambda name: ("/" in name, name))
@@ -84,7 +84,7 @@ class ExampleStudy(Example):
         return " ".join(str(study.get(key, "") if isinstance(study, dict) else "").split())
 
     def files(self) -> list[Path]:
-        """List the study file and the files of its scenario, as paths in the folder of a copy."""
+        """Return the relative paths that a copy of the study needs: the study file, its scenario and its data files."""
         scenario = self.text("scenario")
         if scenario.endswith(".toml"):
             scenario = Path(normpath(Path(self.name).parent / scenario)).with_suffix("").as_posix()
@@ -99,13 +99,13 @@ def all_examples() -> dict[str, Example]:
 
 
 def shipped_study(name: Path) -> Path | None:
-    """The file of the study with a name such as `protocols` or `claims/power`; None if none comes with Quorbit."""
+    """Return the file of the built-in study with a name such as `protocols` or `claims/power`, or None."""
     file = next((each for each in _MIXED if each.name == name.parent.name), STUDIES) / f"{name.name}.toml"
     return file if file.is_file() and _is_study(file) else None
 
 
 def published_names() -> list[str]:
-    """The name of every published experiment that `quorbit reproduce` repeats."""
+    """Return the names of the published experiments that `quorbit reproduce` can run."""
     return sorted(file.stem for file in PAPERS.glob("*.toml") if _is_study(file))
 
 

@@ -53,7 +53,7 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
         **dict.fromkeys(("papers/cometbft_qa", "papers/tendermint_qa"), 300),
     },
 }
-"""The seconds that each example takes on one core. Most are estimates, good for the order of magnitude."""
+"""Topic -> example name -> running time in seconds on one core. Most times are order-of-magnitude estimates."""
 
 
 def group_by_topic(names: Iterable[str]) -> dict[str, dict[str, float | None]]:

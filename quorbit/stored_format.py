@@ -1,6 +1,6 @@
-"""Formats of the files that Quorbit writes: each has a number that grows, and a way from earlier numbers to today's.
+"""Version numbers of the file formats that Quorbit writes, and migration of older files to the current version.
 
-Reading is not running: what a release has stored opens in every later one, whatever a scenario may contain by then.
+A file stored by one release must open in every later release, even if its scenario is no longer valid.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 Migration = Callable[[dict[str, Any]], dict[str, Any]]
-"""Turns the content of a file into what the next number of its format would have written."""
+"""A function that converts a file's content from one format version to the next."""
 
 
 class NewerFormatError(ValueError):
@@ -34,28 +34,29 @@ class StoredFormat:
 
     kind: str
     number: int
-    """The number that is written today."""
+    """The current format version, which new files are written in."""
     migrations: Mapping[int, Migration] = field(default_factory=dict)
-    """For each earlier number, the way to the next."""
+    """For each earlier version, the function that converts it to the next version."""
     unnamed: Callable[[Mapping[str, Any]], int] = lambda _: 1
-    """The number of a file without the key `schema`, told by its content."""
+    """A function that infers the version of a file that has no `schema` key from its content."""
 
     @property
     def name(self) -> str:
-        """What stands in the files."""
+        """The value of the `schema` key in new files, such as `quorbit/result/3`."""
         return f"quorbit/{self.kind}/{self.number}"
 
     def current(self, found: dict[str, Any], place: Path) -> dict[str, Any]:
-        """The content of a file as today's number would have it; `place` is for the error.
+        """Migrate a file's content to the current format version. `place` is the file's path, for error messages.
 
-        Raises `NewerFormatError`, and ValueError for what is no file of this kind.
+        Raises `NewerFormatError` for a later version, and ValueError for a file of another kind.
         """
         for number in range(self.number_of(found, place), self.number):
             found = self.migrations[number](found)
         return {**found, "schema": self.name}
 
     def number_of(self, found: Mapping[str, Any], place: Path) -> int:
-        """The number of a file's format. Raises as `current` does."""
+        """Return a file's format version. Raises `NewerFormatError` for a later version, and ValueError for another
+        kind of file."""
         if "schema" not in found:
             return self.unnamed(found)
         named = re.fullmatch(rf"quorbit/{self.kind}/([1-9]\d{{0,5}})", str(found["schema"]))

@@ -1,6 +1,6 @@
-"""The unit in which people read a time, chosen in one place for tables, sentences, figures and the globe.
+"""Chooses readable time units and formats times for tables, messages, figures and the globe.
 
-What machines read keeps the unit that its name ends with, whatever its size.
+Machine-readable output is not affected: it always uses the unit in the key's name.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ from typing import Final, NamedTuple
 
 
 class TimeUnit(NamedTuple):
-    """A unit of time: the ms in it, and what stands behind numbers."""
+    """A unit of time: its length in ms and its symbol."""
 
     ms: float
     name: str
 
     @property
     def s(self) -> float:
-        """The seconds in it."""
+        """The unit's length in seconds."""
         return self.ms / 1e3
 
 
@@ -35,23 +35,26 @@ UNITS: Final = (
     (7_200_000.0, TimeUnit(3_600e3, "h")),
     (172_800_000.0, TimeUnit(86_400e3, "days")),
 )
-"""Each unit after the least time in ms that is told in it: 1 µs, 10 s, 10 minutes, 2 hours, 2 days."""
+"""Pairs of (threshold in ms, unit used from that threshold up). The thresholds are 1 µs, 10 s, 10 minutes, 2 hours and
+2 days."""
 
 
 MOST_IN_COLUMN: Final = 1e6
-"""No number in a column of times is as large as this, whatever its unit."""
+"""Upper limit on the numbers in a column of times; above it, a larger unit is chosen."""
 
 
 def unit_of(time_ms: float) -> TimeUnit:
-    """The unit that suits a time or, on the axis of a figure, times up to this one; ms for 0 and for never."""
+    """Choose a readable unit for a time, or for an axis that ends at that time. Zero and infinity get ms."""
     if not time_ms or not math.isfinite(time_ms):
         return MILLISECONDS
     return next(unit for least_ms, unit in reversed(UNITS) if abs(time_ms) >= least_ms)
 
 
 def column_unit(typical_ms: Iterable[float], longest_ms: float = 0.0) -> TimeUnit:
-    """The one unit for times that are to be compared: that of the middle between the shortest and the longest typical
-    one, by their ratio, so that both can be read; a longer one where any time would have more than six digits."""
+    """Choose one unit for a column of times, to suit the geometric mean of the shortest and longest typical time.
+
+    A larger unit is chosen if any time would have more than six digits.
+    """
     there = [time_ms for time_ms in typical_ms if 0 < time_ms < math.inf]
     if not there:
         return MILLISECONDS
@@ -60,13 +63,13 @@ def column_unit(typical_ms: Iterable[float], longest_ms: float = 0.0) -> TimeUni
 
 
 def length_text(length_s: float) -> str:
-    """How long a run or a part of it lasts. Up to ten minutes that is told in seconds, as scenarios have it."""
+    """Format a duration with its unit. Durations below ten minutes are given in seconds, as in scenario files."""
     unit = unit_of(1e3 * length_s)
     return f"{length_s:g} s" if unit.ms <= SECONDS.ms else f"{three_digits(1e3 * length_s / unit.ms)} {unit.name}"
 
 
 def seconds_in(text: str) -> float:
-    """The seconds that a text means, such as `2400`, `40min` or `2.5 h`. Raises ValueError for what means none."""
+    """Parse a duration such as `2400`, `40min` or `2.5 h` into seconds. Raises ValueError for invalid text."""
     number, unit = re.split(r" *(?=[a-zµ]*$)", text.strip(), maxsplit=1)
     named = {each.name: each.s for _, each in UNITS} | {"": 1.0, "day": 86_400.0}
     try:
@@ -79,17 +82,17 @@ def seconds_in(text: str) -> float:
 
 
 def clock_unit(length_s: float) -> TimeUnit:
-    """The unit of times since the start of a run that lasts so long: never less than a second."""
+    """Choose the unit for timestamps in a run of the given length: seconds or larger."""
     return max(SECONDS, unit_of(1e3 * length_s))
 
 
 def moment_texts(moments_s: Sequence[float]) -> list[str]:
-    """Times since the start of a run, one below the other in one unit, which suits what lies between them."""
+    """Format timestamps for a column, in one unit that suits the median gap between them."""
     gaps_s = [after - before for before, after in pairwise(sorted(moments_s)) if after - before >= 0.001]
     unit = clock_unit(median(gaps_s or moments_s or [0.0]))
     return [f"{moment_s / unit.s:.3f} {unit.name}" for moment_s in moments_s]
 
 
 def three_digits(value: float) -> str:
-    """A number in words, with three significant digits."""
+    """Format a number with three significant digits and thousands separators."""
     return f"{float(f'{value:.3g}'):,.10g}"

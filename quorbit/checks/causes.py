@@ -1,6 +1,7 @@
-"""Warnings that name why a run made little progress: timeouts, blocks that fit no pass, clients, or the load.
+"""Warnings that name why a run made little progress: timeouts, blocks too large for a satellite pass, clients, or the
+load.
 
-Each needs both a symptom in the run and a cause in its setup, so a run that went well gets none.
+Each warning needs both a symptom in the run and a cause in its setup, so a run that went well gets none.
 """
 
 from __future__ import annotations
@@ -32,9 +33,9 @@ if TYPE_CHECKING:
     from quorbit.world.run_settings import Setup
 
 MOST_LEADERS: Final = 100
-"""Rough number of replicas whose round trips to a quorum are computed."""
+"""Approximate number of leaders that are sampled to find the longest round trip to a quorum."""
 FEW_VIEW_CHANGES, FEW_PER_BLOCK = 2, 0.1
-"""Number of view changes, in all and per proposed block, below which they say nothing about the timeout."""
+"""Minimum number of view changes, in total and per proposed block, for a warning that the timeout is too short."""
 ENOUGH_VIEWS: Final = 10
 """Number of views after which any protocol should have a final block."""
 
@@ -47,7 +48,8 @@ def cause_warnings(
     network: NetworkMetrics,
     effects: Sequence[FaultEffect],
 ) -> Iterator[str]:
-    """Warn of what kept blocks or transactions from becoming final. The load is blamed only if nothing else is."""
+    """Yield warnings that explain why blocks or transactions did not become final. The load is blamed only if no other
+    cause is found."""
     oversized = list(_oversized_block(setup, metrics))
     timeouts = oversized or list(_slow_transport(setup, metrics))
     yield from timeouts or _short_timeout(setup, metrics, lossy=bool(network.drops))
@@ -62,7 +64,8 @@ def cause_warnings(
 
 
 def _stall(metrics: BlockMetrics) -> str | None:
-    """Describe the longest time without a final block in the second half of a run, if it is most of that half."""
+    """Describe the longest gap between final blocks in the run's second half, if it covers most of that half. Otherwise
+    return None."""
     half_ns, (_, final_ns) = metrics.duration_ns // 2, metrics.final_ns
     longest_ns = int(np.diff(np.sort(final_ns[final_ns > half_ns]), prepend=half_ns, append=metrics.duration_ns).max())
     if 2 * longest_ns <= half_ns:
@@ -71,7 +74,7 @@ def _stall(metrics: BlockMetrics) -> str | None:
 
 
 def _slow_transport(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
-    """Warn if views failed, or none led to a final block, and cold connections explain it."""
+    """Warn if views timed out or no block became final, and slow start on new connections explains it."""
     ledger = metrics.ledger
     failed = len(ledger.view_changes_ns) >= FEW_VIEW_CHANGES or metrics.finality_ms is None
     if failed and setup.facts.timeout_deltas is not None and setup.config.conditions.transport is not None:
@@ -87,7 +90,7 @@ def _short_timeout(setup: Setup, metrics: BlockMetrics, *, lossy: bool) -> Itera
     changes = 0 if lossy else sum(at_ns < calm_until_ns for at_ns in ledger.view_changes_ns.values())
     many = changes >= max(FEW_VIEW_CHANGES, FEW_PER_BLOCK * np.sum(ledger.proposed_ns < calm_until_ns))
     if consensus.timeout_ms is None and not many:
-        return  # a Δ below the delays has a warning of its own
+        return  # `short_delta` warns about a Δ below the delays
     timeout_ns = epoch_length_ns(setup.scenario, setup.facts) or view_ns_of(setup.scenario, setup.facts)
     timeout = f"the timeout of {timeout_ns / MS:g} ms that follows from consensus.delta_ms = {consensus.delta_ms:g}"
     if consensus.timeout_ms is not None:

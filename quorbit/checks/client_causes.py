@@ -1,4 +1,5 @@
-"""Why the transactions of clients did not become final: they reached no replica, or no leader took them."""
+"""Warnings that explain why clients' transactions did not become final: they reached no replica, or no leader proposed
+them."""
 
 from __future__ import annotations
 
@@ -32,7 +33,7 @@ LOSSES: Final = {
     "storage_full": "network.storage_mb was used up",
     "expired": "network.message_lifetime_s ran out before a route came",
 }
-"""Explanations of the reasons for which transactions are dropped, except a missing route."""
+"""The explanation to print for each reason for dropping a transaction. A missing route is explained separately."""
 
 
 def client_warnings(setup: Setup, lanes: Lanes, effects: Sequence[FaultEffect], until_ns: int) -> Iterator[str]:
@@ -59,7 +60,8 @@ def client_warnings(setup: Setup, lanes: Lanes, effects: Sequence[FaultEffect], 
 
 
 def _needs_hybrid(setup: Setup, client: int) -> bool:
-    """Tell whether a client is on fibre and all its replicas are on the satellite network, or the reverse."""
+    """Return True if the network is not hybrid, and a client is on fibre while all its replicas use satellites, or the
+    reverse."""
     table, endpoints = setup.scenario.client[client], setup.world.plan.endpoints
     targets = endpoints if table.replica is None else [endpoints[table.replica]]
     apart = all(target.startswith("net/") != table.at.startswith("net/") for target in targets)
@@ -67,7 +69,7 @@ def _needs_hybrid(setup: Setup, client: int) -> bool:
 
 
 def _why_no_route(setup: Setup, client: int, effects: Sequence[FaultEffect], *, late: bool) -> str:
-    """Explain why a client's transactions found no route, or were `late` on it."""
+    """Explain why a client's transactions found no route or, if `late` is true, why they are still in transit."""
     world, network, table = setup.world, setup.scenario.network, setup.scenario.client[client]
     n = setup.committee.n
     targets = slice(n) if table.replica is None else slice(table.replica, table.replica + 1)
@@ -90,8 +92,11 @@ def _why_no_route(setup: Setup, client: int, effects: Sequence[FaultEffect], *, 
 
 
 def backlog_cause(setup: Setup, lanes: Lanes, metrics: BlockMetrics, backlog: int) -> str | None:
-    """Say where most of a backlog is stuck, if it is in transit or in mempools from which nothing became final in the
-    second half of the run, although blocks did. Returns None otherwise."""
+    """Explain where most of a transaction backlog is stuck, or return None if neither of two causes applies.
+
+    The causes are transactions in transit, and mempools from which no final block took transactions in the run's second
+    half.
+    """
     in_transit = sum(len(each.submitted_ns) - each.arrived - each.lost.total() for each in lanes.clients.values())
     if 2 * in_transit > backlog:
         return f"{in_transit:,} of them have not reached a replica"

@@ -1,7 +1,7 @@
-"""The check of protocols whose leaders are elected: what Raft promises of them (figure 3 of its paper).
+"""Checks Raft's guarantees about elected leaders (figure 3 of the Raft paper).
 
-Its other two promises need no check of their own. Blocks name their parents, so two logs that share one are the same
-below it; and that no two replicas apply different blocks at one height is what the check of agreement says.
+The other two guarantees need no check here. Log Matching holds because blocks name their parents by hash. State Machine
+Safety is the agreement check.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from quorbit.consensus.types import BlockId, ReplicaId, View
 
 
 class Elections(Check):
-    """A view has one leader (Election Safety). It only adds to its log (Leader Append-Only), which holds all that
-    leaders of earlier views have made final (Leader Completeness)."""
+    """Checks that a view has one leader (Election Safety), that the leader only appends to its log (Leader
+    Append-Only), and that its log has all blocks committed by earlier leaders (Leader Completeness)."""
 
     name = "elections"
     subject = "proposals"
@@ -29,7 +29,7 @@ class Elections(Check):
         self._first: dict[View, Block] = {}
         self._last: dict[View, Block] = {}
         self._final: dict[View, Block] = {}
-        """The highest block that the leader of each view made final as such."""
+        """For each view, the highest block that its leader committed while leading it."""
 
     def entered(self, now_ns: int, replica: ReplicaId, view: View, timed_out: bool) -> None:
         self._views[replica] = view
@@ -65,7 +65,8 @@ class Elections(Check):
                 self._compare(now_ns, view, block, later)
 
     def _compare(self, now_ns: int, earlier: View, final: Block, later: View) -> None:
-        """Look for what was made final in one view in the log with which the leader of a later one began."""
+        """Check that the block `final`, committed in view `earlier`, is in the log with which the leader of view
+        `later` began."""
         if later <= earlier:
             return
         block = first = self._first[later]

@@ -1,4 +1,4 @@
-"""The check that catching up is cheap: a replica is sent the blocks that it has missed about once."""
+"""Checks that catching up is efficient: a replica receives each missed block about once."""
 
 from __future__ import annotations
 
@@ -16,16 +16,16 @@ from quorbit.node.wire import Envelope
 from quorbit.world.run_settings import Setup
 
 FACTOR: Final = 3
-"""Bytes that may be fetched for each byte that was missed."""
+"""Maximum ratio of fetched bytes to missed bytes."""
 ALLOWANCE_BYTES: Final = 1_000_000
-"""Bytes that may be fetched on top of that: a request for a few blocks may well go to several peers."""
+"""Bytes that a replica may fetch beyond `FACTOR`, because a small request may go to several peers."""
 ABSENCES: Final = ("crash", "outage", "partition")
-"""The faults under which the check applies. Under others, answers are lost, late or false."""
+"""The kinds of fault under which the check applies. Under other faults, responses may be lost, late or false."""
 
 
 @dataclass(slots=True)
 class _Account:
-    """The answers to one replica since its last start, in bytes of transactions."""
+    """Counts the transaction bytes that one replica has fetched and missed since its last restart."""
 
     fetched: int = 0
     missed: int = 0
@@ -33,10 +33,10 @@ class _Account:
 
 
 class FetchedBytes(Check):
-    """The answers to a replica have at most `FACTOR` times the bytes that it missed, and `ALLOWANCE_BYTES`.
+    """Checks that a replica fetches at most `FACTOR` times the bytes that it missed, plus `ALLOWANCE_BYTES`.
 
-    An answer is a message to one replica that has `blocks` and proposes none. Each block in answers counts as missed
-    once, unless the replica had committed its height by then. A restart begins a new account.
+    A response is a unicast message that has `blocks` and proposes none. Each block in a response counts as missed once,
+    unless the replica had already committed its height. A restart resets the counts.
     """
 
     name = "fetched bytes"
@@ -103,7 +103,8 @@ def _ratio(account: _Account) -> str:
 
 
 def _why_not_applicable(setup: Setup) -> str:
-    """Return the reason why a run's requests may have to be repeated any number of times; empty if there is none."""
+    """Return why the check does not apply, because requests may need any number of retries in this run. Return "" if it
+    applies."""
     if others := [fault.kind for fault in setup.scenario.fault if fault.kind not in ABSENCES]:
         return f"under {others[0]} faults, requests may have to be repeated"
     return "" if setup.world.network.contacts is None else "answers wait for contacts"

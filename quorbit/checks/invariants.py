@@ -1,8 +1,9 @@
-"""Checks that ride along on every run: each watches the trace, knows the rules by itself and trusts no replica.
+"""Safety and liveness checks for every run. Each observes the trace, implements its rule independently, and trusts no
+replica.
 
-The properties and their precise forms: agreement by parent links, commit order, validity, no double vote,
-certificate soundness, progress, something happened. A longest chain may replace what it has committed: instead of
-agreement and commit order it promises that blocks are deep enough when they are committed.
+The checks cover agreement, commit order, validity, double votes, certificate soundness, progress, and that messages and
+faults had an effect. A longest-chain protocol may revert commits, so it is checked for confirmation depth instead of
+agreement and commit order.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ _SHOWN = 5
 
 
 class Violation(ReportPart, frozen=True, kw_only=True):
-    """What a check found wrong, and where in the run: `quorbit trace` shows what led to it."""
+    """A violation that a check found, with its time, replicas and blocks. `quorbit trace` shows what led to it."""
 
     check: str
     """Name of the check."""
@@ -54,18 +55,18 @@ class Verdict:
     detail: str
     violations: tuple[str, ...] = ()
     first: Violation | None = None
-    """The first violation, if it has a place in the run."""
+    """The first violation, if it can be attributed to particular replicas or a particular time."""
     applies: bool = True
-    """False if the check has nothing to say about the run; `detail` then gives the reason."""
+    """False if the check does not apply to the run; `detail` then gives the reason."""
 
 
 def _not_applicable(name: str, why: str) -> Verdict:
-    """The verdict of a check that has nothing to say about the run."""
+    """Return the verdict of a check that does not apply to the run, with the reason."""
     return Verdict(name, True, f"not applicable: {why}", applies=False)
 
 
 class Check(Observer):
-    """Base of the checks: collects violations. A check that saw no data is not applicable."""
+    """Base class of checks: an observer that collects violations. A check that saw no data is not applicable."""
 
     name = ""
 
@@ -76,7 +77,7 @@ class Check(Observer):
         self.broken = 0
 
     def violate(self, sentence: str, now_ns: int, replicas: Sequence[ReplicaId], blocks: Iterable[BlockId]) -> None:
-        """Record one violation, when it happened, and what it is about; the first few are kept in words."""
+        """Record a violation with its time, replicas and blocks. Only the first few messages are kept."""
         self.broken += 1
         if len(self.violations) < _SHOWN:
             self.violations.append(sentence)
@@ -84,10 +85,11 @@ class Check(Observer):
             self.first = _violation(self.name, sentence, now_ns, replicas, blocks)
 
     def commits_alike(self, commits: int) -> None:
-        """Note that so many commits were not shown, because another replica has done the same in the same order."""
+        """Count commits that the engine does not report one by one, because they repeat another replica's commits in
+        the same order."""
 
     def verdict(self) -> Verdict:
-        """Return the result, at the end of the run."""
+        """Return the check's outcome. Call this at the end of the run."""
         if not self.seen and not self.broken:
             return _not_applicable(self.name, f"the run had no {self.subject}")
         detail = f"{self.broken:,} violations in {self.seen:,} {self.subject}" if self.broken else ""
@@ -106,12 +108,14 @@ def _violation(
 
 
 Heights = dict[int, tuple[BlockId, ReplicaId]]
-"""The block that was first committed at each height, and by whom."""
+"""For each height, the block that was committed first and the replica that committed it."""
 
 
 class Agreement(Check):
-    """No two replicas commit different blocks at one height, and each chain grows by parent links. A group of replicas
-    with a chain of its own is compared with itself, unless a third of it are `faulty`: then it promises nothing."""
+    """Checks that no two replicas commit different blocks at one height, and that each block extends the one below it.
+
+    A subgroup with its own chain is checked separately, unless a third or more of its replicas are `faulty`.
+    """
 
     name = "agreement"
     subject = "commits"
@@ -148,7 +152,8 @@ class Agreement(Check):
 
 
 class CommitOrder(Check):
-    """Each replica commits each height once, lowest first, each block on the one before."""
+    """Checks that each replica commits each height once, in ascending order, and that each block extends the previous
+    one."""
 
     name = "commit order"
     subject = "commits"
@@ -167,8 +172,11 @@ class CommitOrder(Check):
 
 
 class Confirmations(Check):
-    """Each replica of a longest chain commits a block once it has `deep` confirmations on the replica's chain, and on
-    the block that it has committed below it. A longer branch may replace what was committed."""
+    """Checks that a longest-chain replica commits a block only with `deep` confirmations, and on top of its committed
+    parent.
+
+    A longer branch may replace committed blocks.
+    """
 
     name = "confirmations"
     subject = "commits"
@@ -178,14 +186,14 @@ class Confirmations(Check):
         self._deep = deep
         self._known: dict[BlockId, Block] = {GENESIS.id: GENESIS}
         self._far: dict[BlockId, Block] = {GENESIS.id: GENESIS}
-        """An ancestor of each block, as far below it as makes any other one a few steps away (Myers, "An applicative
-        random-access stack", 1983)."""
+        """A skip pointer from each block to an ancestor, for finding any ancestor in logarithmic time (Myers, "An
+        applicative random-access stack", 1983)."""
         self._tips = [GENESIS] * n
         self._last = [GENESIS] * n
         self._confirmed: dict[BlockId, Block] = {}
         """The highest block with enough confirmations on the chain that ends with each tip."""
         self.first_reversal: Violation | None = None
-        """The first time that a replica replaced what it had committed. That is allowed, but perhaps not so often."""
+        """The first reversal of a committed block. Reversals are allowed up to `expect.reversals_at_most`."""
 
     def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
         if block.id in self._known:
@@ -215,7 +223,8 @@ class Confirmations(Check):
             self._check_reversal(now_ns, replica, last, block)
 
     def _check_reversal(self, now_ns: int, replica: ReplicaId, last: Block, block: Block) -> None:
-        """Let a block take the place of one that was committed, if they have the same parent."""
+        """Check that a block which does not extend the last commit replaces a committed block with the same parent, and
+        record the reversal."""
         replaced = self._ancestor(last, block.height)
         if block.parent != self._ancestor(last, block.height - 1).id or block.id == replaced.id:
             sentence = f"replica {replica} committed height {block.height} after height {last.height}"
@@ -226,14 +235,15 @@ class Confirmations(Check):
             self.first_reversal = _violation("reversals", sentence, now_ns, [replica], [replaced.id, block.id])
 
     def _deep_enough(self, tip: Block, block: Block) -> bool:
-        """True if the block has its confirmations on the chain that ends with `tip`, or if no tip was ever named."""
+        """Return True if the block has enough confirmations on the chain that ends at `tip`, or if the replica never
+        reported a tip."""
         confirmed = self._confirmed.get(tip.id)
         if confirmed is None:
             confirmed = self._confirmed[tip.id] = self._ancestor(tip, tip.height - self._deep + 1)
         return block.id == confirmed.id or tip is GENESIS or block.id == self._ancestor(confirmed, block.height).id
 
     def _ancestor(self, block: Block, height: int) -> Block:
-        """The ancestor at `height`; the block itself if it is not higher."""
+        """Return the block's ancestor at `height`, or the block itself if it is not above that height."""
         height = max(0, height)
         while block.height > height:
             far = self._far.get(block.id)
@@ -242,8 +252,8 @@ class Confirmations(Check):
 
 
 class Validity(Check):
-    """A committed block was proposed by the leader of its view, or by another replica that the protocol lets propose
-    then, signed by it, with payload from the workload."""
+    """Checks that each committed block was proposed and signed by an authorised proposer of its view, and has only
+    submitted transactions."""
 
     name = "validity"
     subject = "proposals and commits"
@@ -268,7 +278,7 @@ class Validity(Check):
         self._signed: set[BlockId] = set()
         self._impersonated: set[BlockId] = set()
         self._unsent: dict[ReplicaId, set[BlockId]] = {}
-        """The blocks that each replica has proposed, but perhaps only to itself."""
+        """For each replica, the blocks that it has proposed but not yet been seen to send with a signature."""
         self._known: dict[BlockId, Block] = {GENESIS.id: GENESIS}
 
     def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
@@ -328,9 +338,9 @@ class Validity(Check):
 
 
 class NoDoubleVote(Check):
-    """An honest replica votes for one block only in each phase of a view (of a height of a view in PBFT).
+    """Checks that an honest replica votes for at most one block per phase and view (and per height in PBFT).
 
-    `Message.votes` says what counts as a vote: also a vote to skip a view, and a vertex of a DAG.
+    `Message.votes` defines what counts as a vote. That includes a vote to skip a view, and a vertex of a DAG.
     """
 
     name = "no double vote"
@@ -356,8 +366,8 @@ class NoDoubleVote(Check):
 
 
 class CertificateSoundness(Check):
-    """Every certificate from an honest replica has good signatures of enough distinct members. No certificate, not even
-    from a Byzantine replica, contradicts a quorum for another block in the same phase and view.
+    """Checks that each certificate from an honest replica has valid signatures of enough distinct replicas. No
+    certificate, even from a Byzantine replica, may contradict a quorum for another block in the same phase and view.
 
     Where fewer votes than a quorum make a certificate, a quorum may be spread over several certificates. Two of them
     may then name different blocks in one phase and view, as long as neither block has a quorum.
@@ -383,7 +393,7 @@ class CertificateSoundness(Check):
         self._notary = notary
         self._checked: Cache[Certificate, None] = Cache(limit=_REMEMBERED >> 6)
         self._voters: Cache[tuple[str, View, int], dict[BlockId, int]] = Cache(limit=_REMEMBERED)
-        """One bit for each replica that a certificate names, by phase, view, height and block."""
+        """Bitmask of the signers seen in certificates, by (phase, view, height) and then by block."""
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
         for certificate in envelope.message.certificates():
@@ -403,8 +413,11 @@ class CertificateSoundness(Check):
                 self._compare(now_ns, envelope.sender, certificate, place)
 
     def _blame(self, now_ns: int, sender: ReplicaId, certificate: Certificate, sentence: str) -> None:
-        """Record a worthless certificate as a violation if an honest replica has sent it. Honest replicas do not even
-        pass one on. If another one sends it later, it is checked again."""
+        """Record an invalid certificate as a violation if its sender is honest, since honest replicas must not even
+        forward one.
+
+        If the sender is Byzantine, forget the certificate, so that it is checked again when another replica sends it.
+        """
         if sender in self._honest:
             blocks = [certificate.block] if isinstance(certificate, QuorumCertificate) else []
             self.violate(sentence, now_ns, [sender], blocks)
@@ -427,8 +440,11 @@ class CertificateSoundness(Check):
 def progress_verdict(
     commits: int, expected: bool, replicas: Iterable[int] = (), *, stopped_early: bool = False
 ) -> Verdict:
-    """The verdict that a block was committed, or none if the scenario expects none. It does not apply to a run that was
-    stopped before. `replicas` are those that could have committed."""
+    """Check that a block was committed or, if `expected` is false, that none was.
+
+    The check does not apply to a run that was stopped before an expected first commit. `replicas` are those that could
+    have committed.
+    """
     word = "commits" if commits != 1 else "commit"
     if expected and not commits and stopped_early:
         return _not_applicable("progress", "the run was stopped before anything was committed")
@@ -444,8 +460,7 @@ def progress_verdict(
 def reversals_verdict(
     reversed_blocks: int, committed: int, at_most: int | None, first: Violation | None = None
 ) -> Verdict:
-    """The verdict that a longest chain reversed at most as many committed blocks as the scenario allows; `first` is the
-    first reversal."""
+    """Check that a longest chain reversed no more than `at_most` committed blocks. `first` is the first reversal."""
     detail = f"{reversed_blocks:,} of {committed:,} committed blocks were reversed"
     if at_most is None:
         return _not_applicable("reversals", f"{detail}, and expect.reversals_at_most sets no limit")
@@ -457,9 +472,9 @@ def reversals_verdict(
 
 
 def recovery_verdict(last_commits_ns: Mapping[int, int], after_ns: int, end_ns: int) -> Verdict:
-    """The verdict that replicas went on after `after_ns`, by the time of each one's last commit, -1 if there is none.
+    """Check that every replica committed a block after `after_ns`. The check does not apply if the run ends earlier.
 
-    It does not apply to a run that ends before.
+    `last_commits_ns` has each replica's last commit time, or -1 if it never committed.
     """
     after = length_text(after_ns / 1e9)
     if after_ns >= end_ns:
@@ -476,10 +491,9 @@ def recovery_verdict(last_commits_ns: Mapping[int, int], after_ns: int, end_ns: 
 def something_happened_verdict(
     n: int, deliveries: int, faults: Iterable[tuple[str, str]], *, stopped_early: bool = False
 ) -> Verdict:
-    """The verdict that messages arrived, unless the run was stopped before, and that every fault of the scenario can
-    have an effect.
+    """Check that some message was delivered, unless the run was stopped early, and that every fault can have an effect.
 
-    `faults` are their names, each with what is wrong with it, or an empty text.
+    `faults` are pairs of a fault's name and the reason why it cannot have an effect, which is "" for a valid fault.
     """
     faults = list(faults)
     violations = [f"fault {name} changed nothing: {mistake}" for name, mistake in faults if mistake]
@@ -492,7 +506,7 @@ def something_happened_verdict(
 
 
 def conservation_verdict(copies: CopyCounts) -> Verdict:
-    """The verdict that each copy of a message was delivered, dropped with a reason, or under way at the end."""
+    """Check that each sent copy of a message was delivered, dropped with a reason, or still in flight at the end."""
     missing = copies.sent - copies.delivered - copies.dropped - copies.under_way
     if not copies.sent and not missing:
         return _not_applicable("conservation", "no message was sent")
@@ -502,7 +516,9 @@ def conservation_verdict(copies: CopyCounts) -> Verdict:
 
 
 def bound_verdict(ok: bool | None, check: str) -> Verdict:
-    """The verdict that no block was faster than the zero-load bound. `ok` is None if that does not apply; `check` is
-    the outcome in words."""
+    """Wrap the result of the check that no block beat the zero-load lower bound in a `Verdict`.
+
+    `ok` is None if the bound does not apply. `check` describes the outcome.
+    """
     violations = (check.removeprefix("FAILED: "),) if ok is False else ()
     return Verdict("zero-load bound", ok is not False, check, violations, applies=ok is not None)

@@ -1,4 +1,4 @@
-"""The observers of a run, the same whichever engine runs it."""
+"""Creates the observers and checks that all engines attach to a run, and the warnings about a run's setup."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ from quorbit.world.run_settings import Setup, protocol_parameters
 from quorbit.world.stakes import committee_with, in_stakes
 
 AMPLE: Final = 3.0
-"""Replicas wait long for a leader that is down if Δ is so many times the slowest route."""
+"""Ratio of the default Δ to the slowest route's delay above which a warning suggests a smaller Δ."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -47,17 +47,17 @@ class Watch:
     recorder: Recorder
     checks: list[Check]
     in_one_order: bool = False
-    """True if replicas agree on the order of blocks that were proposed side by side."""
+    """True for a DAG protocol, whose replicas agree on a total order of blocks that were proposed in parallel."""
 
     def observers(self) -> list[Observer]:
-        """The observers that every run has, in the order in which they observe."""
+        """Return the observers in the order in which they must receive events."""
         if self.in_one_order:
             return [self.digest, OneOrder(self.ledger, [self.recorder, *self.checks])]
         return [self.digest, self.ledger, self.recorder, *self.checks]
 
 
 def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
-    """The observers for a run; the checks verify signatures with `notary`."""
+    """Create the ledger, digest, recorder and checks for a run. The checks verify signatures with `notary`."""
     facts, committee, honest = setup.facts, setup.committee, setup.honest
     n = committee.n
     order: list[Check] = [Agreement(setup.config.faulty), CommitOrder(n)]
@@ -67,7 +67,7 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
     if mined:
         parameters = protocol_parameters(setup.scenario, setup.protocol)
         order = [Confirmations(n, getattr(parameters, "confirmations", 1))]
-    # Where messages do not know their arrivals when they leave, the recorder notes these itself.
+    # If arrival times are not known when a message is sent, the recorder must record each arrival.
     recorder = Recorder if setup.messaging.arrivals_known else ListeningRecorder
     return Watch(
         ledger=ledger,
@@ -86,7 +86,7 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
 
 
 def setup_warnings(setup: Setup) -> Iterator[str]:
-    """A sentence for each thing in a run's setup that a reader of its result must not overlook."""
+    """Yield warnings about a run's configuration that affect how its result should be read."""
     yield from setup.world.warnings
     if setup.scenario.program:
         yield (
@@ -103,7 +103,7 @@ def setup_warnings(setup: Setup) -> Iterator[str]:
 
 
 def _verification_warning(setup: Setup) -> Iterator[str]:
-    """Warn of a kind of verification that none of the protocol's messages can use."""
+    """Warn if `compute.verification` names a method that none of the protocol's messages can use."""
     verification, messages, name = setup.scenario.compute.verification, setup.protocol.messages, setup.facts.name
     if verification == "aggregate" and not can_aggregate(messages):
         yield f'compute.verification = "aggregate" only makes signatures longer: {name} sends no certificates'
@@ -159,7 +159,8 @@ def _too_few_warning(setup: Setup) -> Iterator[str]:
 
 
 def _ample_delta_warning(setup: Setup) -> Iterator[str]:
-    """Timeouts are multiples of Δ. One that nobody has chosen decides how protocols compare where leaders are down."""
+    """Warn if a run with faults uses the default Δ and that is far above the delays. Timeouts then dominate when
+    leaders are down."""
     scenario, consensus = setup.scenario, setup.scenario.consensus
     chosen = consensus.model_fields_set & {"delta_ms", "timeout_ms"} or setup.facts.timeout_deltas is None
     if chosen or not scenario.fault or not scenario.shell:
@@ -174,7 +175,7 @@ def _ample_delta_warning(setup: Setup) -> Iterator[str]:
 
 
 def _cut_off_for_good(setup: Setup) -> set[int]:
-    """The replicas at places that an outage takes away and never gives back. They do not even hear each other."""
+    """Return the replicas at endpoints with a permanent outage. They cannot even reach each other."""
     return {
         replica
         for fault, episodes in zip(setup.scenario.fault, setup.world.episodes, strict=True)

@@ -1,4 +1,4 @@
-"""The replicas that may propose a block: the protocol's own rule, applied to all that is proposed in a run."""
+"""Determines which replicas may propose each block, for the validity check."""
 
 from __future__ import annotations
 
@@ -10,20 +10,20 @@ from quorbit.consensus.types import BlockId, ReplicaId
 from quorbit.world.run_settings import Setup
 
 Entitled = Callable[[Block, Message], Collection[ReplicaId]]
-"""`entitled(block, message)`: the replicas that may propose this block, which this message proposes. It is asked about
-every such message, in their order."""
+"""A function `(block, proposing message)` that returns the replicas allowed to propose the block. It must be called for
+every proposal, in order."""
 
 
 def entitled_in(setup: Setup) -> Entitled:
-    """The rule of one run."""
+    """Return the function that says which replicas may propose a block in this run."""
     elect = setup.config.elect
     return (lambda block, _: setup.proposers(block.view)) if elect is None else Successors(elect, setup.proposers)
 
 
 class Successors:
-    """The rule where leaders are drawn from recent voters.
+    """Tracks the allowed proposers when leaders are drawn from recent voters.
 
-    A leader that shows different certificates under one block entitles several replicas to the next view.
+    A leader that proposes one block with different certificates makes several replicas valid leaders of the next view.
     """
 
     def __init__(self, elect: Elect, in_turn: Callable[[int], Collection[ReplicaId]]) -> None:

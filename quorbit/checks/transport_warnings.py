@@ -30,12 +30,15 @@ _SENT_OTHERWISE: Final = (
 )
 """Features with which a block does not cross a connection in one piece."""
 _DRAWS: Final = 5
-"""Number of transfers whose median stands for a lossy path."""
+"""Number of simulated transfers whose median estimates the transfer time on a lossy path."""
 
 
 def missing_transport(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
-    """Warn if there is no transport, and a kind of message that is sent for most final blocks exceeds the initial
-    window on average. Mined blocks are left out: the time between them decides their finality."""
+    """Warn if the run has no transport model although a frequent message type exceeds TCP's initial window on average.
+
+    A type is frequent if it is sent for most final blocks. Mining protocols are exempt, because the block interval
+    dominates their finality.
+    """
     if Feature.TRANSPORT in setup.features or isinstance(setup.facts.shape, Lottery):
         return
     if any(feature in setup.features for feature in _SENT_OTHERWISE):
@@ -47,8 +50,8 @@ def missing_transport(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
 
 
 def slow_transport(setup: Setup, ledger: Ledger, round_trip_ns: int) -> Iterator[str]:
-    """Warn if the largest block needs longer than Δ over a new connection with this round trip. The caller has seen
-    views fail."""
+    """Warn if the largest block takes longer than Δ over a new connection with this round-trip time. Call this only if
+    views failed."""
     network, delta_ms = setup.scenario.network, setup.scenario.consensus.delta_ms
     rules = network.transport.rules
     if rules is None or not round_trip_ns or network.loss == 1:

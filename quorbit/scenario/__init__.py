@@ -1,7 +1,7 @@
-"""The scenario: everything a run depends on, said in one TOML file.
+"""Scenario files: one TOML file describes everything that a run depends on.
 
-This package turns a file into a frozen `Scenario`, or into one sentence per mistake. It knows what keys mean; it must
-not build networks, run protocols or print.
+This package parses a file into a frozen `Scenario`, or reports one error message per mistake. It must not build
+networks, run protocols or print.
 """
 
 from quorbit.scenario.compute import Compute

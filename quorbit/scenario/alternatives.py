@@ -1,6 +1,6 @@
-"""Keys that take the place of others: `duration_blocks` of `duration_s`, and `workload.block_bytes` of a load.
+"""Mutually exclusive scenario keys, such as `duration_blocks` and `duration_s`.
 
-A file can have only one of each pair. A key that is set from outside the file replaces its alternative in the file.
+A file can have only one key of each pair. An override of one key removes the other key from the file's tables.
 """
 
 from collections.abc import Iterator, Sequence
@@ -19,13 +19,14 @@ _ALTERNATIVES: Final[tuple[tuple[KeyPath, str, str], ...]] = (
     (("workload",), "block_bytes", "transactions_per_s"),
     (("workload",), "block_bytes", "block_max_bytes"),
 )
-"""The table, and two of its keys that exclude each other."""
+"""Pairs of mutually exclusive keys, as (path of their table, one key, the other key)."""
 _INTERVAL_UNITS_S: Final = {"block_interval_s": 1.0, "block_interval_ms": 1e-3, "round_interval_ms": 1e-3}
 """The protocol parameters that set the time between blocks, with their units in seconds."""
 
 
 def drop_replaced_keys(tables: dict[str, object], overridden: Sequence[KeyPath]) -> None:
-    """Remove each key of the file whose alternative was set from outside. Of two durations set so, the last holds."""
+    """Remove each key of the file whose alternative was overridden. If both duration keys were overridden, keep the
+    later override."""
     for (earlier,) in [path for path in overridden if path in ((_BLOCKS,), ("duration_s",))][:-1]:
         del tables[str(earlier)]
     for path, *pair in _ALTERNATIVES:
@@ -36,7 +37,7 @@ def drop_replaced_keys(tables: dict[str, object], overridden: Sequence[KeyPath])
 
 
 def fill_in_block_size(tables: dict[str, object]) -> None:
-    """Replace the defaults of the load and of the size limit where blocks have an exact size."""
+    """If `workload.block_bytes` is set, default to no transaction rate and to a block size limit of that size."""
     workload = tables.get("workload")
     if isinstance(workload, dict) and "block_bytes" in workload:
         workload.setdefault("transactions_per_s", None)
@@ -45,9 +46,9 @@ def fill_in_block_size(tables: dict[str, object]) -> None:
 
 
 def convert_duration(tables: dict[str, object], protocol: type[Replica] | None) -> Iterator[Mistake]:
-    """Replace `duration_blocks` by `duration_s`, or yield the reason why that is impossible.
+    """Replace `duration_blocks` by the equivalent `duration_s`, or yield the mistake that prevents the conversion.
 
-    An invalid number or protocol parameter stays in place: other checks report it.
+    An invalid number or protocol parameter is left in place for other checks to report.
     """
     blocks, consensus = tables.get(_BLOCKS), tables.get("consensus")
     if isinstance(blocks, bool) or not isinstance(blocks, int | float) or not 1 <= blocks <= 1e12 or blocks % 1:

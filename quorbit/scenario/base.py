@@ -1,4 +1,4 @@
-"""The base of all tables of a scenario, and tables made from what the network's menus declare."""
+"""The base class of all scenario tables, and functions that generate table classes from declared options."""
 
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Annotated
@@ -13,21 +13,24 @@ from quorbit.scenario.quantities import VALUES
 
 
 class UnreadableError(AttributeError):
-    """A key of a draft was touched whose value could not be read; its own mistake is already known."""
+    """Raised on access to a scenario key whose value failed validation. That failure has already been reported."""
 
 
 class Table(BaseModel):
-    """A TOML table: frozen, and a key that is not named here is a mistake.
+    """Base class of a TOML table in a scenario. Instances are frozen, and unknown keys are errors.
 
-    The docstring under each key is the reference: `quorbit schema scenario` prints it.
+    The docstring of each key is its reference text, which `quorbit schema scenario` prints.
     """
 
-    # A table is built as part of the scenario that it stands in, and by itself only if somebody reads it alone.
+    # Build a table's validator only when it is first needed, which keeps imports fast.
     model_config = ConfigDict(frozen=True, extra="forbid", defer_build=True)
 
     @classmethod
     def __get_pydantic_json_schema__(cls, schema: CoreSchema, handler: GetJsonSchemaHandler) -> JsonSchemaValue:
-        """Describe each key. Pydantic can do so by itself, but then reads the source of every table for every run."""
+        """Add each key's docstring to the JSON Schema as its description.
+
+        Pydantic has an option for this, but it reads the source of every table on every run.
+        """
         found = handler(schema)
         entries = handler.resolve_ref_schema(found)["properties"]
         for name, key in cls.model_fields.items():
@@ -44,13 +47,14 @@ class Table(BaseModel):
 
 
 Fields = dict[str, tuple[object, object]]
-"""Keys of a table by name: the type of each, and its default with its description."""
+"""Field definitions for pydantic's `create_model`: key name -> (type, default with description)."""
 
 
 def key_fields(declared: Mapping[str, Iterable[Key]], choice: str = "") -> Fields:
-    """The keys of everything on a menu. `choice` is the key by which one chooses, such as `kind`.
+    """Build field definitions from the keys that each option (such as each kind of fault) declares.
 
-    A key that several things have is one key, which says what it means to each of them.
+    `choice` is the key that selects the option, such as `kind`. If several options declare the same key, its
+    description lists the meaning for each option.
     """
     found: dict[str, Key] = {}
     meanings: dict[str, list[str]] = {}
@@ -68,6 +72,6 @@ def _field(key: Key, meaning: str) -> tuple[object, object]:
 
 
 def with_fields(base: type[Table], fields: Fields, name: str, module: str, does: str) -> type[Table]:
-    """A table with the keys of `base` and more."""
+    """Create a subclass of `base` with additional fields. `does` becomes its docstring."""
     table: type[Table] = create_model(name, __base__=base, __module__=module, __doc__=does, **fields)  # type: ignore[call-overload]
     return table

@@ -1,5 +1,5 @@
-"""Details of how broadcasts spread: `[network.gossip]` and the like, made from what each way declares, and
-`[network.compact]`."""
+"""Scenario tables for broadcasts: `[network.compact]`, and one generated table per dissemination method, such as
+`[network.gossip]`."""
 
 from typing import Annotated, Final
 
@@ -10,7 +10,7 @@ from quorbit.scenario.labels import Label
 from quorbit.scenario.quantities import Flag, Name, Share, Shares, WholeOrZero
 
 WHOLE: Final = "whole"
-"""The `receiver` of committees that have no part in compact blocks."""
+"""The value of `committee.receiver` for replicas that send and receive only full blocks."""
 
 
 RULES_TABLES: Final = {
@@ -24,11 +24,11 @@ RULES_TABLES: Final = {
     for name, way in DISSEMINATIONS.items()
     if way.rules is not None
 }
-"""The tables of `[network]` that are made from what ways to spread declare, by the key under which they stand."""
+"""The generated table class of each dissemination method that has settings, by its key in `[network]`."""
 
 
 def __getattr__(name: str) -> object:
-    """The class of a table that was made here, by its name, as pickle asks for it."""
+    """Look up a generated table class by name, so that pickle can find it."""
     for table in RULES_TABLES.values():
         if table.__name__ == name:
             return table
@@ -36,28 +36,28 @@ def __getattr__(name: str) -> object:
 
 
 class Receiver(Table):
-    """A kind of replica that lacks more or less of a compact block than others."""
+    """A type of replica with its own probability of lacking transactions of a compact block."""
 
     name: Annotated[Name, Label("Receiver type")]
-    """Name by which committees choose this kind."""
+    """Name by which `committee.receiver` selects this type."""
     misses: Annotated[Share, Label("Blocks with missing transactions", "%")] = 0.0
     """Share of compact blocks of which such a replica lacks some transactions."""
     missing: Annotated[Shares, Label("Missing share of a block", "%")] = (0.1,)
-    """Share of the block's bytes that it then lacks. Out of a list, one share is drawn each time."""
+    """Share of the block's bytes that the replica then lacks. Given a list, one entry is drawn at random each time."""
 
 
 class CompactTable(Table):
     """Blocks carry references in place of transactions, and receivers request the transactions that they lack."""
 
     enabled: Annotated[Flag, Label("Compact blocks")] = False
-    """If true, blocks travel compactly; this needs dissemination = "unicast" or "gossip"."""
+    """If true, blocks are sent as compact blocks. This needs dissemination = "unicast" or "gossip"."""
     reference_bytes: Annotated[WholeOrZero, Label("Reference size")] = 6
     """Size in bytes of the reference to one transaction."""
     misses: Annotated[Share, Label("Receivers with missing transactions", "%")] = 0.0
     """Share of receivers that lack some transactions of a block."""
     missing: Annotated[Shares, Label("Missing share of a block", "%")] = (0.1,)
-    """Share of the block's bytes that such a receiver lacks. Out of a list, one share is drawn each time."""
+    """Share of the block's bytes that such a receiver lacks. Given a list, one entry is drawn at random each time."""
     request_bytes: Annotated[WholeOrZero, Label("Request size")] = 64
     """Size in bytes of a request for missing transactions."""
     receiver: tuple[Receiver, ...] = ()
-    """Kinds of replicas that have a `misses` and a `missing` of their own."""
+    """Types of replicas that have their own values of `misses` and `missing`."""

@@ -1,4 +1,4 @@
-"""Mistakes in clients: places that do not exist, nobody to submit to, nothing to submit."""
+"""Validation of `[[client]]` and `[workload]`: locations, target replicas, transaction sources and batches."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -20,7 +20,7 @@ _OF_CLIENTS = ("mempool_max_bytes", "share", "share_interval_ms")
 
 
 def check_client(places: Places, client: Client, path: KeyPath) -> Iterator[Mistake]:
-    """One client, against the network and the committee."""
+    """Check one client's location, target replica and source of transactions."""
     for check in (_place, _target, _stream):
         try:
             yield from check(places, client, path)
@@ -29,7 +29,7 @@ def check_client(places: Places, client: Client, path: KeyPath) -> Iterator[Mist
 
 
 def check_workload(places: Places) -> Iterator[Mistake]:
-    """With clients there is no other source of transactions; without them there is no mempool to speak of."""
+    """Check that `[workload]` has no transaction rate if there are clients, and no mempool keys if there are none."""
     workload = places.draft.workload
     if workload.block_bytes is not None:
         yield from _exact_size(workload, has_clients=bool(places.draft.client))
@@ -49,7 +49,7 @@ def check_workload(places: Places) -> Iterator[Mistake]:
 
 
 def _exact_size(workload: Workload, has_clients: bool) -> Iterator[Mistake]:
-    """Check that nothing but `block_bytes` decides what blocks hold."""
+    """Check that `block_bytes` is not combined with clients, a transaction rate or a different size limit."""
     path, size = ("workload", "block_bytes"), workload.block_bytes
     if has_clients:
         yield Mistake(path, "leaves no room for the transactions of a [[client]]; use block_max_bytes", size)

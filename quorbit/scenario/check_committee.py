@@ -1,4 +1,4 @@
-"""Mistakes in the committee: members where there is no place for them."""
+"""Validation of `[[committee]]` tables: the location, selection and number of replicas."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -18,7 +18,7 @@ _SELECTIONS = ("all", "spread", "random", "first")
 
 
 def check_block(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
-    """A committee table's place exists, fits the network, and has the members that are asked for."""
+    """Check that a committee table's location exists, suits the network model, and has enough endpoints."""
     for check in (_place, _network, _select, _offset, _count, _region, _receiver):
         yield from readable(check(places, block, path))
 
@@ -165,7 +165,7 @@ def _whole_size(places: Places, block: CommitteeTable, population: int) -> int:
 
 
 def check_matrix_size(places: Places) -> Iterator[Mistake]:
-    """A delay matrix has a row for each laboratory replica."""
+    """Check that the delay matrix has a row for each laboratory replica."""
     network = places.draft.network
     if network.model != "matrix" or network.file is None:
         return

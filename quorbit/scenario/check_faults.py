@@ -1,4 +1,4 @@
-"""Mistakes in faults: targets that match nothing, windows outside the run, keys of another kind, twins' schedules."""
+"""Validation of `[[fault]]` tables: keys, targets, time windows, conditions and Twins schedules."""
 
 from collections.abc import Iterator
 
@@ -19,14 +19,14 @@ _BYZANTINE = Misbehaviour.name
 _SCHEDULE = ("leaders", "partitions", "votes_reach")
 _OF_BEHAVIOURS = ("victims", "delay_ms", "habits", *_SCHEDULE)
 _KINDS: dict[str, list[str]] = {key: [_BYZANTINE] for key in ("behaviour", "victims", "habits", *_SCHEDULE)}
-"""By key: the kinds of fault that have it."""
+"""For each optional fault key, the kinds of fault that accept it."""
 for _kind in FAULTS.values():
     for _key in _kind.keys:
         _KINDS.setdefault(_key.name, []).append(_kind.name)
 
 
 def check_fault(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
-    """One fault, against its kind, the run and the places of the scenario."""
+    """Check one fault against its kind, the run's duration and the scenario's endpoints."""
     yield from readable(_keys(fault, path))
     yield from readable(_behaviour(places, fault, path))
     yield from readable(_targets(places, fault, path))
@@ -49,7 +49,7 @@ def _keys(fault: Fault, path: KeyPath) -> Iterator[Mistake]:
 
 
 def _behaviour(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
-    """Check that the behaviour is on the menu, means something in this protocol, and takes the keys that are given."""
+    """Check that the Byzantine behaviour exists, applies to the protocol, and accepts the given keys."""
     name = fault.behaviour
     if fault.kind != _BYZANTINE or name is None:
         return
@@ -79,7 +79,7 @@ def _behaviour(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]
 
 
 def _habits(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
-    """Each habit can be read, and tells a message that the protocol has."""
+    """Check that each entry of `fault.habits` parses and names a message type of the protocol."""
     if facts_of(places.draft.consensus.protocol) is None:
         return
     for index, text in enumerate(fault.habits or ()):
@@ -122,7 +122,7 @@ def _window(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
 
 
 def _during(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
-    """A fault that follows the orbit has satellites to follow, and its keys belong to it."""
+    """Check that a fault with a `during` condition has satellites to affect, and only the keys of that condition."""
     owners = {key.name: name for name, kind in CONDITIONS.items() for key in keys_of(kind)}
     if fault.during is None:
         for key in (*owners, "after_s"):
@@ -147,7 +147,7 @@ def _during(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
 
 
 def _drawn_crashes(fault: Fault, path: KeyPath) -> Iterator[Mistake]:
-    """Only crashes are drawn, anywhere or where radiation is."""
+    """Check that `crashes_per_day` and `reboot_s` appear only on crash faults, with no condition or during = "belt"."""
     if fault.crashes_per_day is None:
         if fault.reboot_s is not None:
             yield Mistake((*path, "reboot_s"), "means nothing without crashes_per_day", fault.reboot_s)
@@ -164,7 +164,7 @@ def _needed_for(owner: str | None) -> str:
 
 
 def _schedule(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
-    """A schedule is about this committee, and there is only one."""
+    """Check that a Twins schedule is complete, fits the committee, and is the only one in the scenario."""
     if fault.leaders is None and fault.partitions is None and fault.votes_reach is None:
         return
     for key, other in (("leaders", "partitions"), ("partitions", "leaders")):

@@ -1,5 +1,4 @@
-"""Mistakes in programs for `quorbit emulate`: no members to run at, names that no log can have, values that no line
-has."""
+"""Validation of `[[program]]` tables for `quorbit emulate`: locations, names, placeholders and log formulas."""
 
 import re
 from collections.abc import Iterator
@@ -12,7 +11,7 @@ from quorbit.scenario.programs import OF_ONE, Program, names_file
 
 
 def check_program(places: Places, program: Program, path: KeyPath) -> Iterator[Mistake]:
-    """One program, against the places and the programs before it."""
+    """Check one program's locations, placeholders and log events, and that its name is valid and unique."""
     for target in program.targets:
         if target.startswith("link/"):
             yield Mistake((*path, "at"), "programs run at members, not on links", target)
@@ -28,7 +27,7 @@ def check_program(places: Places, program: Program, path: KeyPath) -> Iterator[M
 
 
 def _check_members(places: Places, program: Program, path: KeyPath) -> Iterator[Mistake]:
-    """The members whose numbers stand in placeholders."""
+    """Check that the replica numbers in placeholders such as {address:3} exist."""
     words = [((*path, "command", place), word) for place, word in enumerate(program.command)]
     variables = [((*path, "environment", name), value) for name, value in program.environment.items()]
     for place, text in words + variables:
@@ -38,7 +37,7 @@ def _check_members(places: Places, program: Program, path: KeyPath) -> Iterator[
 
 
 def _check_events(program: Program, path: KeyPath) -> Iterator[Mistake]:
-    """The names in formulas."""
+    """Check that the formulas of log events use only the pattern's named groups, `start` and `printed`."""
     for place, event in enumerate(program.event):
         known = [*re.compile(event.pattern).groupindex, "start", "printed"]
         for key, text in (("key", event.key), ("time_s", event.time_s)):

@@ -1,9 +1,9 @@
-"""Mistakes in `[consensus]`: a protocol that does not exist, parameters it does not have, an impossible quorum.
+"""Loading and validation of `[consensus]`: the protocol's name, its parameters and the quorum size.
 
-Python looks for the module of "package.module:Class" where it always does, then in the scenario's own folder, then
-where the command runs. If the folder has the module, it is written down in the scenario, so that a resolved one runs
-from anywhere; should Python find another module of that name first, that is a mistake, because nobody could tell which
-of the two was meant.
+The module of "package.module:Class" is searched on Python's path, then in the scenario's folder, then in the working
+directory. If the scenario's folder has the module, that folder is recorded in the scenario, so that the resolved
+scenario runs from anywhere. If Python finds another module of that name first, the name is ambiguous and is reported as
+a mistake.
 """
 
 import inspect
@@ -39,7 +39,7 @@ def remember_folder(tables: dict[str, object], folder: Path) -> None:
 
 
 def make_whole(tables: dict[str, object], protocol: type[Replica] | None) -> None:
-    """Take 4.0 for 4 in `consensus.parameters`, where the protocol wants a whole number."""
+    """Convert floats such as 4.0 to integers in `consensus.parameters`, where the protocol expects an integer."""
     consensus = tables.get("consensus")
     parameters = consensus.get("parameters") if isinstance(consensus, dict) else None
     if protocol is None or not isinstance(parameters, dict):
@@ -51,7 +51,7 @@ def make_whole(tables: dict[str, object], protocol: type[Replica] | None) -> Non
 
 
 def protocol_in(tables: Mapping[str, object], folder: Path) -> type[Replica] | None:
-    """The protocol that a scenario names; None if there is none of that name, which has a check of its own."""
+    """Load the protocol class that the raw tables name. Return None if that fails; `check_protocol` reports why."""
     consensus = tables.get("consensus")
     if not isinstance(consensus, dict) or not isinstance(name := consensus.get("protocol"), str):
         return None
@@ -64,9 +64,9 @@ def protocol_in(tables: Mapping[str, object], folder: Path) -> type[Replica] | N
 
 
 def load_scenario_protocol(scenario: Scenario) -> type[Replica]:
-    """Load a scenario's protocol from where the scenario says, as a process must before it refers to it by name.
+    """Load a scenario's protocol class, using the scenario's `protocol_folder`. Raises ScenarioError.
 
-    Raises ScenarioError.
+    A process must call this before it looks up the protocol by name alone.
     """
     try:
         return protocol_of(scenario.consensus.protocol, scenario.consensus.protocol_folder)
@@ -75,7 +75,7 @@ def load_scenario_protocol(scenario: Scenario) -> type[Replica]:
 
 
 def check_protocol(places: Places) -> Iterator[Mistake]:
-    """The protocol exists and takes its parameters."""
+    """Check that the protocol can be loaded and accepts the given parameters."""
     consensus = places.draft.consensus
     name = consensus.protocol
     why = _name_mistake(name, consensus.protocol_folder)
@@ -91,7 +91,7 @@ def check_protocol(places: Places) -> Iterator[Mistake]:
 
 
 def _name_mistake(name: str, folder: Path | None) -> str | None:
-    # Ours first: to read all entry points takes longer than the rest of the checks.
+    # Try built-in protocols first: reading all entry points takes longer than all other checks.
     if name in PROTOCOLS or re.fullmatch(r"[\w.]+:\w+", name) or name in (menu := tuple(protocol_names(folder))):
         return None
     names = ", ".join(f'"{known}"' for known in menu)
@@ -101,7 +101,7 @@ def _name_mistake(name: str, folder: Path | None) -> str | None:
 def _check_parameters(
     protocol: str, model: type[msgspec.Struct], parameters: Mapping[str, object]
 ) -> Iterator[Mistake]:
-    """Key by key, so that all mistakes are found; then together, for what the protocol asks of them jointly."""
+    """Validate each protocol parameter on its own, to find all mistakes, then validate the valid ones together."""
     fields = {field.name: field for field in msgspec.structs.fields(model)}
     right = {}
     for key, value in parameters.items():
@@ -126,9 +126,9 @@ def _check_parameters(
 
 
 def _most_of(model: type[msgspec.Struct], key: str) -> float | None:
-    """Return the largest value of a parameter that Quorbit's protocols declare, also in a user's subclass.
+    """Return the upper limit of a built-in protocol's time parameter, which matches that of scenario keys of that unit.
 
-    It is that of the scenario's own keys with the same unit. A user's own parameters have none.
+    Return None for other parameters, including those that a user's protocol adds.
     """
     owner = next(each for each in model.__mro__ if key in inspect.get_annotations(each))
     if not owner.__module__.startswith("quorbit.consensus."):
@@ -137,7 +137,7 @@ def _most_of(model: type[msgspec.Struct], key: str) -> float | None:
 
 
 def _refusal(value: object, kind: object) -> str | None:
-    """A sentence that says why a parameter cannot be of this kind; None if it can."""
+    """Return an error message if `value` cannot be converted to the type `kind`, else None."""
     try:
         msgspec.convert(value, kind)
     except msgspec.ValidationError as error:
@@ -158,7 +158,7 @@ def _in_words(types: str) -> str:
 
 
 def check_quorum(places: Places) -> Iterator[Mistake]:
-    """A quorum is not larger than the committee, and belongs to a protocol that counts votes."""
+    """Check that `consensus.quorum` does not exceed the committee size, and that the protocol uses quorums."""
     name, quorum = places.draft.consensus.protocol, places.draft.consensus.quorum
     if quorum is None:
         return
@@ -177,7 +177,7 @@ def check_quorum(places: Places) -> Iterator[Mistake]:
 
 
 def check_leaders(places: Places) -> Iterator[Mistake]:
-    """Only some protocols can draw their leaders, and none does where a schedule names them."""
+    """Check that the protocol supports the chosen leader rotation, and that no Twins schedule fixes the leaders."""
     consensus = places.draft.consensus
     facts = facts_of(consensus.protocol)
     if consensus.leaders == "in_turn" or facts is None:
@@ -191,20 +191,20 @@ def check_leaders(places: Places) -> Iterator[Mistake]:
 
 
 def check_reversals(places: Places) -> Iterator[Mistake]:
-    """Only a longest chain may reverse what it has committed."""
+    """Check that `expect.reversals_at_most` is set only for a longest-chain protocol."""
     name, most = places.draft.consensus.protocol, places.draft.expect.reversals_at_most
     if most is not None and facts_of(name) is not None and not is_lottery(name):
         yield Mistake(("expect", "reversals_at_most"), f"is for longest chains; {name} may never reverse a block", most)
 
 
 def is_lottery(name: str) -> bool:
-    """True if blocks of this protocol are mined."""
+    """Return True if the named protocol mines its blocks."""
     facts = facts_of(name)
     return facts is not None and isinstance(facts.shape, Lottery)
 
 
 def parameters_of(name: str) -> tuple[str, ...]:
-    """Names of the protocol's own parameters; none if there is no such protocol, which has its own check."""
+    """Return the names of a protocol's parameters, or an empty tuple for an unknown protocol."""
     try:
         return load_protocol(name).Parameters.__struct_fields__
     except LookupError:
@@ -212,7 +212,7 @@ def parameters_of(name: str) -> tuple[str, ...]:
 
 
 def facts_of(name: str) -> ProtocolFacts | None:
-    """The protocol's facts; None if there is no such protocol, which has its own check."""
+    """Return the `ProtocolFacts` of the named protocol, or None for an unknown protocol."""
     try:
         return load_protocol(name).facts
     except LookupError:

@@ -18,7 +18,7 @@ ALL_CITIES: Final = "cities"
 
 @cache
 def cities() -> Mapping[str, Mapping[str, float]]:
-    """Read the coordinates of each city, as the keys of a ground station."""
+    """Read the built-in table of cities: name -> coordinates, with the keys of a `[[ground_station]]` table."""
     with (FOLDER / "data" / "cities.csv").open(encoding="utf-8", newline="") as file:
         rows = list(csv.DictReader(file))
     return {row["name"]: {key: float(value) for key, value in row.items() if key != "name"} for row in rows}
@@ -30,7 +30,10 @@ def find_city(name: str) -> Mapping[str, float] | None:
 
 
 def suggest_city(name: str) -> str:
-    """Return `, did you mean …?` with all cities that a partial name fits, or the most similar one; else nothing."""
+    """Return the hint `, did you mean …?` for an unknown city name, or "" if no city is similar.
+
+    The hint lists all cities that the name is a part of, or else the most similar city.
+    """
     key = city_key(name)
     partial = [f'"{city}"' for city in cities() if len(key) > 1 and (city.startswith(key) or key in city.split("-"))]
     return f", did you mean {' or '.join(partial)}?" if partial else did_you_mean(key, tuple(cities()))
@@ -68,7 +71,7 @@ def expand_cities(tables: dict[str, object], folder: Path) -> Iterator[Mistake]:
 
 
 def cities_among(endpoints: Iterable[object], stations: Iterable[str]) -> list[dict[str, object]]:
-    """Make a station for each endpoint gs/NAME or net/NAME that names a city and none of these stations."""
+    """Return a new station table for each endpoint gs/NAME or net/NAME that is a known city but not in `stations`."""
     known = set(map(city_key, stations))
     added: list[dict[str, object]] = []
     for endpoint in endpoints:

@@ -11,14 +11,15 @@ from quorbit.scenario.quantities import Choice, MicrosecondsOrZero
 
 
 class Compute(Table):
-    """Processor time, charged in virtual time: each replica's CPU takes one message at a time."""
+    """Processing time of replicas, in virtual time. Each replica's CPU handles one message at a time."""
 
     signatures: Annotated[
         Literal["ed25519", "modelled"], Choice(), Label("Signatures", values={"ed25519": "Ed25519"})
     ] = "ed25519"
-    """Kind of signatures. ed25519: real ones are made and verified. modelled: only their size and time are real."""
+    """Kind of signatures. ed25519: real signatures are made and verified. modelled: only their size and processing time
+    are simulated."""
     preset: Annotated[Annotated[Literal["server", "radiation_hardened"], Choice()] | None, Label("Processor")] = None
-    """Machine from which all keys below take their values when left out. The times are for Ed25519, and for BLS12-381
+    """Processor that supplies the defaults of all keys below. The times are for Ed25519, and for BLS12-381
     where verification is aggregate. The times of a server are measured. The times of a radiation-hardened processor are
     scaled from published figures."""
     sign_us: Annotated[MicrosecondsOrZero, Label("Signing time")] = 50.0
@@ -28,9 +29,9 @@ class Compute(Table):
     verification: Annotated[
         Literal["single", "batch", "aggregate", "published"], Choice(), Label("Verification method")
     ] = "single"
-    """Way to verify several signatures in one message. single: one by one. batch: all in one batch. aggregate: each
-    certificate as one signature, and it is sent as one: 96 bytes, and a bit for each replica. published: the one of
-    these three that the protocol's authors use, at the times of a preset. Signatures that were verified lately take no
+    """Method for verifying several signatures in one message. single: one by one. batch: all in one batch. aggregate:
+    each certificate is verified and sent as one signature, of 96 bytes plus one bit per replica. published: the method
+    that the protocol's authors use, with the times of a preset. Recently verified signatures are cached and take no
     time. When left out, it is aggregate for a protocol whose authors aggregate certificates (alpenglow, monadbft)."""
     batch_base_us: Annotated[MicrosecondsOrZero | None, Label("Time per batch")] = None
     """verification = "batch": Fixed time in µs for each batch of two signatures or more."""
@@ -56,7 +57,7 @@ VERIFICATION_KEYS: Final[Mapping[str, tuple[str, ...]]] = MappingProxyType(
         "aggregate": ("aggregate_base_us", "aggregate_us"),
     }
 )
-"""The keys that belong to one way of verifying, which needs them all; `fill_in` has values for some."""
+"""The `[compute]` keys that each verification method requires. `fill_in` supplies defaults for some of them."""
 
 _SERVER: Final = {"hash_us_per_mb": 1_300.0, "execute_us": 0.4}
 _ED25519: Final = {"sign_us": 24.0, "verify_us": 64.0}
@@ -66,20 +67,21 @@ _SERVERS: Final = {
     "batch": _SERVER | _ED25519 | {"batch_base_us": 0.0, "batch_us": 31.0},
     "aggregate": _SERVER | _BLS | {"aggregate_base_us": 1_400.0, "aggregate_us": 1.4},
 }
-"""One core of a cloud server (AMD EPYC), the best of several runs of `python -m benchmarks.compute`, rounded: Ed25519
-by libsodium, BLS12-381 by chia-rs, BLAKE2b, and a transfer of 250 bytes. libsodium has no batches: in one of 64 a
-signature takes 0.49 of the time of one alone (134,000 and 273,364 cycles: ed25519.cr.yp.to)."""
+"""Processing times by verification method, for one core of a cloud server (AMD EPYC). They are the best of several runs
+of `python -m benchmarks.compute`, rounded: Ed25519 by libsodium, BLS12-381 by chia-rs, BLAKE2b, and a transfer of 250
+bytes. libsodium has no batches: in one of 64 a signature takes 0.49 of the time of one alone (134,000 and 273,364
+cycles: ed25519.cr.yp.to)."""
 
 _FOR_EACH_SIGNER: Final = 0.001
-"""The part of a signature's time that one more signer of an aggregate takes: 1.4 of 1,400 µs."""
+"""Time per additional signer of an aggregate signature, as a fraction of one verification: 1.4 of 1,400 µs."""
 _SCALE: Final = 180
-"""Ratio of a radiation-hardened core's times to that server's: a scaling, not a measurement.
+"""Factor by which a radiation-hardened core is slower than the server preset. It is estimated, not measured.
 
 The core is a GR740's, a LEON4FT of 250 MHz and 32 bits with 2.1 CoreMark/MHz (its vendor's figure). Compiled for 32
 bits by gcc, ed25519-donna verifies a signature in 1,693,000 cycles of a Core 2 (its README, E5200), which has 3.6
 CoreMark/MHz a core (github.com/fm4dd/sbc-benchmarks, T7200, over its two cores). Scaled by CoreMark these are 2.9
-million cycles, or 11.6 ms: 181 times the server's 64 µs. The same sum says 171 for signing and 159 for a batch. One
-factor serves for everything, because for the rest there is nothing to scale from."""
+million cycles, or 11.6 ms: 181 times the server's 64 µs. The same calculation gives 171 for signing and 159 for a
+batch. One factor is used for all operations, because there are no published figures for the others."""
 
 
 def _scaled(times: Mapping[str, float]) -> dict[str, float]:
@@ -93,10 +95,10 @@ _PRESETS: Final[Mapping[str, Mapping[str, Mapping[str, float]]]] = {
 
 
 def fill_in(tables: dict[str, object], facts: ProtocolFacts | None) -> None:
-    """Give the keys of `[compute]` that the file leaves out the values of its preset and of its way of verifying.
+    """Fill in the missing keys of `[compute]` from its preset and verification method.
 
-    That is "aggregate" for a protocol that aggregates, if the file names none. "published" is replaced by what it
-    stands for. `facts` is None if the protocol is not known.
+    The method defaults to "aggregate" for a protocol that aggregates signatures. "published" is replaced by the
+    protocol's published method. `facts` is None for an unknown protocol.
     """
     aggregates = facts is not None and facts.aggregates
     compute = tables.setdefault("compute", {}) if aggregates else tables.get("compute")

@@ -1,7 +1,8 @@
 """Named constellations: `constellation = "kuiper"` stands for the `[[shell]]` tables of that system.
 
-Altitudes, inclinations and the numbers of planes and satellites come from the sources below. Most are what an operator
-filed, not what flies. The phasing, the spacing of planes unless it is given, and all links are assumptions.
+Altitudes, inclinations and the numbers of planes and satellites come from the sources below. Most are from operators'
+filings and differ from the deployed systems. The phasing, the spacing of planes unless it is given, and all links are
+assumptions.
 """
 
 from collections.abc import Mapping
@@ -24,11 +25,11 @@ class NamedConstellation:
 
     source: str
     shells: tuple[tuple[float, float, int, int], ...] = ()
-    """The values of `_GEOMETRY` for each shell."""
+    """For each shell: (altitude in km, inclination in degrees, planes, satellites per plane)."""
     keys: Mapping[str, object] | None = None
-    """Further keys of each shell."""
+    """Additional `[[shell]]` keys that apply to every shell."""
     example: str | None = None
-    """The example whose shells and `[network]` keys to take instead."""
+    """Name of an example scenario that supplies the shells and `[network]` keys, in place of `shells`."""
 
     def shell_tables(self) -> list[ShellTable]:
         """Make the `[[shell]]` tables, named s1, s2 and so on. Each later shell links to the first."""
@@ -140,7 +141,7 @@ def _merge_shell(shells: list[ShellTable], written: ShellTable, position: int) -
 
 
 def _renamed(shells: list[ShellTable], names: list[object]) -> list[ShellTable]:
-    """Copy shells, giving the first ones these names, also where other shells link to them."""
+    """Copy shell tables, rename the first shells to `names`, and update `links_to` to match."""
     new = {shell["name"]: name for shell, name in zip(shells, names, strict=False)}
     copies = deepcopy(shells)
     for shell in copies:

@@ -8,19 +8,19 @@ _PART: Final = r"\d+(?:[.,]\d+)?"
 _SECONDS: Final = rf"(?:({_PART}) ?(?:[\"”″]|''|’’|′′)? ?)?"
 _MINUTES: Final = rf"(?:({_PART}) ?['’′´]? ?{_SECONDS})?"
 _COORDINATE: Final = re.compile(rf"([NSEWO])? ?({_PART}) ?(?:[°º˚]|deg)? ?{_MINUTES}([NSEWO])?")
-"""Degrees, minutes and seconds, with the side of the Earth before or after them."""
+"""Matches degrees, minutes and seconds, with a hemisphere letter before or after them."""
 _SIGNS: Final[Mapping[str, Mapping[str, int]]] = {"latitude_deg": {"N": 1, "S": -1}, "longitude_deg": {"E": 1, "W": -1}}
 SIDES: Final = {
     "latitude_deg": "a number, or degrees with N or S",
     "longitude_deg": "a number, or degrees with E or W; O is east in German and west in French",
 }
-"""What stands in the columns for coordinates."""
+"""For each coordinate column, the description of valid values that error messages use."""
 
 
 def signs_in(column: str, cells: Iterable[str]) -> Mapping[str, int]:
-    """The sign that each letter gives to the degrees in a column of `SIDES`.
+    """Return the sign (+1 or -1) of each hemisphere letter for a latitude or longitude column.
 
-    O is east in German and west in French. Beside W it can only be east, and beside E only west.
+    O means east in German and west in French. It is read as east if the column also has W, and as west if it has E.
     """
     signs = dict(_SIGNS[column])
     letters = signs.keys() & {found[1] or found[5] for found in map(_COORDINATE.fullmatch, cells) if found}
@@ -30,9 +30,9 @@ def signs_in(column: str, cells: Iterable[str]) -> Mapping[str, int]:
 
 
 def degrees(cell: str, signs: Mapping[str, int]) -> float | None:
-    """Degrees north or east in a cell that names the side of the Earth; None for any other cell.
+    """Parse a coordinate with a hemisphere letter into degrees north or east. Return None for any other cell.
 
-    Raises KeyError for a letter without a sign.
+    Raises KeyError if the letter is not in `signs`.
     """
     found = _COORDINATE.fullmatch(cell)
     if found is None or (found[1] is None) == (found[5] is None):

@@ -1,7 +1,7 @@
-"""Mistakes that lie between keys: each is fine alone, together they are impossible.
+"""Validation across scenario keys: values that are valid alone but not in combination.
 
-Every check is a generator over one block of a draft. It stops, without a word, at the first key that could not be
-read: `UnreadableError` says that its mistake is known already.
+Each check is a generator of mistakes in a draft (a partly validated scenario). A check stops silently on
+`UnreadableError`, because the invalid key has already been reported.
 """
 
 from collections import Counter
@@ -36,7 +36,7 @@ from quorbit.scenario.tables import read_peers, read_regions, read_rtts
 
 
 def cross_check(draft: Scenario) -> Iterator[Mistake]:
-    """Every mistake between the readable keys of a draft."""
+    """Run all checks across keys on a partly validated scenario, and yield their mistakes."""
     places = Places(draft)
     whole: tuple[Callable[[Places], Iterator[Mistake]], ...] = (
         check_names,
@@ -87,7 +87,7 @@ def _blocks(draft: Scenario, key: str) -> Sequence[object]:
 
 
 def check_names(places: Places) -> Iterator[Mistake]:
-    """Shells and stations each have a name of their own."""
+    """Check that the names of shells and of ground stations are unique, and that no shell has a reserved name."""
     for key in ("shell", "ground_station"):
         blocks = _blocks(places.draft, key)
         names = [getattr(block, "name", None) for block in blocks]
@@ -100,7 +100,7 @@ def check_names(places: Places) -> Iterator[Mistake]:
 
 
 def check_same_places(places: Places) -> Iterator[Mistake]:
-    """No station is there twice, with its name in two spellings."""
+    """Check that no ground station is listed twice under two spellings of its name."""
     first: dict[tuple[str, float, float], str] = {}
     for index, station in enumerate(places.draft.ground_station):
         there = place_key(station.name), round(station.latitude_deg, 2), round(station.longitude_deg, 2)
@@ -110,7 +110,7 @@ def check_same_places(places: Places) -> Iterator[Mistake]:
 
 
 def check_walker(places: Places, shell: Shell, path: KeyPath) -> Iterator[Mistake]:
-    """Phasing and cross-plane shift within the shell, and its epoch near the start."""
+    """Check a Walker shell's phasing, cross-plane shift, epoch, orbits and strides."""
     if not isinstance(shell, Walker):
         return
     if shell.phasing >= shell.planes:
@@ -128,7 +128,7 @@ def check_walker(places: Places, shell: Shell, path: KeyPath) -> Iterator[Mistak
 
 
 def check_orbits(shell: Walker, path: KeyPath) -> Iterator[Mistake]:
-    """Planes that turn with the Sun can do so, and have one first node and room for all nodes."""
+    """Check that a sun-synchronous shell is low enough, and that the keys for the ascending nodes are consistent."""
     highest_km = max(shell.altitudes_km)
     if isinstance(shell.inclination_deg, str) and highest_km > HIGHEST_SUN_SYNCHRONOUS_KM:
         text = f"no orbit above {HIGHEST_SUN_SYNCHRONOUS_KM:,.0f} km is, and this shell has one at {highest_km:,g} km"
@@ -141,7 +141,7 @@ def check_orbits(shell: Walker, path: KeyPath) -> Iterator[Mistake]:
 
 
 def check_strides(shell: Walker, path: KeyPath) -> Iterator[Mistake]:
-    """Strides belong to their policy, and lead to planes and altitudes that there are."""
+    """Check that stride keys appear only with isl = "strides", and fit the shell's planes and altitudes."""
     if shell.isl != STRIDES:
         for key in ("in_plane_stride", "cross_plane_strides", "altitude_strides"):
             if (value := getattr(shell, key)) != type(shell).model_fields[key].default:
@@ -166,7 +166,7 @@ def _shown(value: object) -> object:
 
 
 def check_links_to(places: Places, shell: Shell, path: KeyPath) -> Iterator[Mistake]:
-    """Links lead to other shells."""
+    """Check that `links_to` names existing shells with a compatible `isl` policy."""
     names = tuple(getattr(other, "name", "") for other in places.draft.shell)
     for name in shell.links_to:
         if name == shell.name and shell.isl != STRIDES:
@@ -178,7 +178,7 @@ def check_links_to(places: Places, shell: Shell, path: KeyPath) -> Iterator[Mist
 
 
 def check_elements(_: Places, shell: Shell, path: KeyPath) -> Iterator[Mistake]:
-    """The element sets can be read, line by line, and are not asked for planes."""
+    """Check that a shell's file of element sets can be parsed, and that the shell has no `polar_cutoff_deg`."""
     if not isinstance(shell, Elements):
         return
     if shell.polar_cutoff_deg is not None:
@@ -192,7 +192,7 @@ def check_elements(_: Places, shell: Shell, path: KeyPath) -> Iterator[Mistake]:
 
 
 def check_laboratory_keys(places: Places) -> Iterator[Mistake]:
-    """Each network model has its own keys, needs all of them, and no other model has them."""
+    """Check that `[network]` has all keys that its model requires, and no keys of another model."""
     network = places.draft.network
     needed = MODELS[network.model].needed
     owners: dict[str, str] = {}
@@ -210,7 +210,7 @@ def check_laboratory_keys(places: Places) -> Iterator[Mistake]:
 
 
 def check_uniform(places: Places) -> Iterator[Mistake]:
-    """The least delay is not more than the greatest."""
+    """Check that `delay_low_ms` does not exceed `delay_high_ms`."""
     if "delay_low_ms" not in MODELS[places.draft.network.model].needed:
         return
     low, high = places.draft.network.values_ms
@@ -219,7 +219,7 @@ def check_uniform(places: Places) -> Iterator[Mistake]:
 
 
 def check_grid(places: Places) -> Iterator[Mistake]:
-    """The first reconfiguration comes within the first interval."""
+    """Check that `reconfiguration_offset_s` is less than the reconfiguration interval, which must be finite."""
     offset_s, interval_s = (
         places.draft.network.reconfiguration_offset_s,
         places.draft.network.reconfiguration_interval_s,
@@ -232,7 +232,7 @@ def check_grid(places: Places) -> Iterator[Mistake]:
 
 
 def check_other_traffic(places: Places) -> Iterator[Mistake]:
-    """There are lasers that can be busy, and nobody waits at one for longer than `processing_us_per_hop` allows."""
+    """Check that `isl_busy` is used with satellites, and causes a mean wait of at most 1 s per link."""
     network, shells = places.draft.network, places.draft.shell
     if network.isl_busy and not shells:
         yield Mistake(
@@ -248,19 +248,20 @@ def check_other_traffic(places: Places) -> Iterator[Mistake]:
 
 
 def check_delay_matrix(places: Places) -> Iterator[Mistake]:
-    """The delay matrix can be read."""
+    """Check that the delay table in `network.file` can be parsed."""
     if places.draft.network.file is not None:
         yield from _table(places.draft.network.matrix_reader, places.draft.network.file, ("network", "file"))
 
 
 def check_regions(places: Places) -> Iterator[Mistake]:
-    """The table of regions can be read."""
+    """Check that the table in `network.regions_file` can be parsed."""
     if places.draft.network.regions_file is not None:
         yield from _table(read_regions, places.draft.network.regions_file, ("network", "regions_file"))
 
 
 def check_terrestrial(places: Places) -> Iterator[Mistake]:
-    """Fibre has ends, and a CSV of round-trip times knows every station."""
+    """Check that a hybrid network has stations and terrestrial links, and that a table of round-trip times is valid and
+    labelled."""
     network = places.draft.network
     terrestrial = network.terrestrial
     if network.hybrid and terrestrial == "none":
@@ -276,7 +277,8 @@ def check_terrestrial(places: Places) -> Iterator[Mistake]:
 
 
 def check_storing(places: Places) -> Iterator[Mistake]:
-    """Messages can only wait for links that follow from orbits, and nothing but those keeps them waiting."""
+    """Check that `store_and_forward` is used with satellites, the latency model and no access jitter, and that its keys
+    are not set without it."""
     network, path = places.draft.network, ("network", "store_and_forward")
     if not network.store_and_forward:
         for key in ("storage_mb", "message_lifetime_s"):
@@ -302,7 +304,8 @@ def check_storing(places: Places) -> Iterator[Mistake]:
 
 
 def check_dissemination(places: Places) -> Iterator[Mistake]:
-    """Check that the way to spread broadcasts suits the network, and that the table of peers can be read."""
+    """Check that the dissemination method suits the network model, and validate the gossip and compact block
+    settings."""
     network = places.draft.network
     how = network.dissemination
     way = DISSEMINATIONS[how]
@@ -322,7 +325,7 @@ def check_dissemination(places: Places) -> Iterator[Mistake]:
 
 
 def check_transport(places: Places) -> Iterator[Mistake]:
-    """Check that messages go from member to member over a route, as connections need."""
+    """Check that a TCP or QUIC transport is not combined with store-and-forward or link-level dissemination."""
     network, path = places.draft.network, ("network", "transport", "kind")
     kind = network.transport.kind
     if kind == "none":
@@ -336,7 +339,10 @@ def check_transport(places: Places) -> Iterator[Mistake]:
 
 
 def check_references(places: Places) -> Iterator[Mistake]:
-    """References are shorter than transactions, or no block is ever compact; a trace may have sizes of its own."""
+    """Check that a transaction reference in a compact block is smaller than a transaction.
+
+    The check is skipped if a client reads its transactions, with their own sizes, from a file.
+    """
     compact, draft = places.draft.network.compact, places.draft
     size_bytes = draft.workload.transaction_bytes
     traced = any(getattr(client, "trace", None) is not None for client in draft.client)
@@ -346,7 +352,7 @@ def check_references(places: Places) -> Iterator[Mistake]:
 
 
 def check_verification(places: Places) -> Iterator[Mistake]:
-    """Each way of verifying has its own keys, needs all of them, and no other has them."""
+    """Check that `[compute]` has all keys of its verification method, and no keys of another method."""
     compute = places.draft.compute
     if compute.verification == "published":
         text = 'needs the times of a preset, which differ between kinds of signatures; add preset = "server"'
@@ -363,14 +369,14 @@ def check_verification(places: Places) -> Iterator[Mistake]:
 
 
 def check_mqtt(places: Places) -> Iterator[Mistake]:
-    """A broker has a URL, or is one of those that can be started."""
+    """Check that `mqtt.broker` is a valid URL or the name of a broker that Quorbit can start."""
     broker = places.draft.mqtt.broker
     if broker is None:
         return
     try:
         check_broker(broker)
     except ValueError as error:
-        # What may hold a password is not shown.
+        # Do not print a URL that may contain a password.
         yield Mistake(("mqtt", "broker"), str(error), ABSENT if "@" in broker else broker)
 
 

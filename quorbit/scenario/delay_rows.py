@@ -1,4 +1,4 @@
-"""Delays out of a table that has a row for each pair of places: one way, in ns, by the names of the two."""
+"""Parser for delay tables with one row per (source, target) pair. It returns one-way delays in ns."""
 
 import math
 import re
@@ -15,7 +15,8 @@ from quorbit.scenario.place_names import first_spellings
 from quorbit.scenario.quantities import ETERNITY_S
 
 _SPREADS: Final = {"std": None, "p90": math.log(10), "p95": math.log(20), "p99": math.log(100)}
-"""Columns that say how far delays spread, and the percentile of an exponential distribution of mean 1 in each."""
+"""Supported columns for the spread of delays. Each percentile maps to its value in an exponential distribution with
+mean 1; the standard deviation maps to None."""
 _ALSO: Final = {"std": ("stddev", "stdev")}
 _DELAY_COLUMNS: Final = (
     SOURCE,
@@ -44,41 +45,43 @@ _PING_COLUMNS: Final = (
     Column("timestamp", needed=True),
 )
 _WINDOW: Final = re.compile(r"(start|begin|end|stop|until)(time)?(m?s)?")
-"""The `name_key` of a column that says when a link exists."""
+"""Matches the normalised name of a column with the start or end time of a link."""
 _PING_LAYOUT: Final = Layout(("source", "target", "timestamp", "min", "avg", "max", "mdev"), words=("timestamp",))
-"""What `ping` says of each pair of servers every hour, as WonderNetwork publishes it."""
+"""The columns of WonderNetwork's data set of hourly pings between servers."""
 NS_PER_MS = 1_000_000
 MAX_DELAY_MS: Final = ETERNITY_S * 1000
 
 _CLOSE, _LONG_ENOUGH = 0.8, 5
-"""Likeness of two places' names from which one may be a slip for the other, and the letters that this takes."""
+"""Minimum similarity and minimum length at which a location's name is suspected to be a typo of another name."""
 _SLIPS: Final = 5
-"""More places than these that stand on one line alone are how the table is."""
+"""Limit on typo warnings: if more names than this occur only once, the table is assumed to be sparse on purpose."""
 
 Pairs: TypeAlias = dict[tuple[str, str], tuple[int, int]]
-"""The least delay and the mean jitter in ns, by source and target."""
+"""(source, target) -> (minimum delay, mean jitter), both in ns."""
 
 
 @dataclass(frozen=True)
 class TabledDelays:
-    """The delays of a table, and its places in their order: numbers from 0 where it has no labels."""
+    """The delays parsed from a table, and its location names in file order. Without labels, the names are numbers from
+    0."""
 
     places: list[str]
     pairs: Pairs
     labelled: bool = True
     round_trips: bool = False
-    """True for a matrix of round trips, in which a pair given one way holds both ways."""
+    """True if the table was a matrix of round-trip times, so a pair given in one direction applies to both."""
 
 
 def delays_in_rows(table: TableFile) -> TabledDelays | None:
-    """All delays of such a table; None if it is of another kind. Raises TableError."""
+    """Parse a table with one row per pair of locations. Return None if the table has another layout. Raises
+    TableError."""
     header = table.find(_PING_COLUMNS, [_PING_LAYOUT]) or table.find(_DELAY_COLUMNS)
     return None if header is None else _long(table, header)
 
 
 @dataclass
 class _Measured:
-    """What a long table says of one pair."""
+    """Sums of the measurements for one (source, target) pair, and the line on which the pair first appears."""
 
     line: int
     count: int = 0
@@ -86,7 +89,7 @@ class _Measured:
     jitter_ns: int = 0
 
     def add(self, count: int, least_ns: int, jitter_ns: int) -> None:
-        """Take in what was measured `count` times and adds up to this."""
+        """Add `count` measurements, given the sums of their minimum delays and jitters."""
         self.count += count
         self.least_ns += least_ns
         self.jitter_ns += jitter_ns
@@ -123,7 +126,10 @@ def _given_twice(table: TableFile, line: int, pair: tuple[str, str]) -> TableErr
 
 
 def _united(table: TableFile, found: dict[tuple[str, str], _Measured], repeated: bool) -> TabledDelays:
-    """The delays, in which names that mean the same place are one, unless there is a way between them."""
+    """Merge different spellings of a location's name and average repeated measurements.
+
+    Spellings stay separate if the table gives a nonzero delay between two of them.
+    """
     names = list(dict.fromkeys(chain((source for source, _ in found), (target for _, target in found))))
     spelled = first_spellings(names)
     if any(one != other and spelled[one] == spelled[other] and each.least_ns for (one, other), each in found.items()):
@@ -146,7 +152,7 @@ def _united(table: TableFile, found: dict[tuple[str, str], _Measured], repeated:
 
 
 def _slips(table: TableFile, places: list[str], united: Mapping[tuple[str, str], _Measured]) -> Iterator[str]:
-    """A warning for each place that stands on one line alone, and whose name is close to that of another."""
+    """Yield a warning for each likely typo: a name that occurs on only one line and resembles another name."""
     times = Counter(chain.from_iterable(united))
     alone = [place for place in places if times[place] == 1 and len(place) >= _LONG_ENOUGH]
     for place in alone if len(alone) <= _SLIPS else ():
@@ -159,26 +165,28 @@ def _slips(table: TableFile, places: list[str], united: Mapping[tuple[str, str],
 
 @dataclass(frozen=True)
 class _DelayColumns:
-    """The columns of a long table that say how long messages take, and how to read them.
+    """The positions and meaning of the delay columns in a table with one row per pair.
 
-    What a message takes beyond the least delay is exponentially distributed. Counted in means of that, its median is
-    ln 2 and the value that a share p does not exceed -ln(1 - p).
+    A delay is modelled as a minimum plus exponentially distributed jitter. In multiples of the jitter's mean, its
+    median is ln 2 and its p-quantile is -ln(1 - p).
     """
 
     names: tuple[str, ...]
     centre: int
     above_least: float
-    """The mean or median of the jitter, in means."""
+    """Jitter included in the central delay column, in multiples of the mean jitter: 1 for a mean, ln 2 for a median."""
     spread: int | None
     percentile: float | None
-    """The percentile of the jitter that `spread` gives, in means; None for standard deviations, which equal the mean.
-    """
+    """Jitter included in the `spread` column, in multiples of the mean jitter. None if that column is a standard
+    deviation, which equals the mean jitter."""
     scale: float
-    """Nanoseconds of one-way delay in a millisecond of the table."""
+    """Factor from the table's milliseconds to nanoseconds of one-way delay; round-trip times are halved by it."""
 
     def delay(self, table: TableFile, line: int, cells: Sequence[str]) -> tuple[int, int]:
-        """The least one-way delay and the mean jitter that a row describes, in ns. Where the jitter is so wide that the
-        least delay would be below 0, it is 0, and the mean or median stays."""
+        """Return a row's minimum one-way delay and mean jitter in ns.
+
+        If the minimum would be negative, the jitter is reduced so that the minimum is 0 and the mean or median is kept.
+        """
         centre_ns = nanoseconds(table, line, cells[self.centre], self.scale)
         if self.spread is None or not cells[self.spread]:
             return centre_ns, 0
@@ -211,7 +219,7 @@ def _delay_columns(table: TableFile, header: Header) -> _DelayColumns:
 
 
 def _check_units(table: TableFile, header: Header, names: Sequence[str]) -> None:
-    """Refuse a column without a unit beside one that is not in ms: it may be in either."""
+    """Raise TableError if one delay column has no unit while another has a unit other than ms, which is ambiguous."""
     matches = [header.matches[name][0] for name in names]
     bare = [header.names[place] for place, unit in matches if not unit]
     other = [header.names[place] for place, unit in matches if MILLISECONDS.get(unit, 1) != 1]
@@ -220,7 +228,8 @@ def _check_units(table: TableFile, header: Header, names: Sequence[str]) -> None
 
 
 def _first_instant(table: TableFile, header: Header) -> Iterator[Row]:
-    """Yield the rows of the first `at_s`, and warn of the others; all rows where there is no such column."""
+    """Yield the rows with the first value of the `at_s` column, and warn about the rest. Without that column, yield all
+    rows."""
     if "at_s" not in header.places:
         yield from table.below(header)
         return
@@ -243,7 +252,7 @@ def _first_instant(table: TableFile, header: Header) -> Iterator[Row]:
 
 
 def nanoseconds(table: TableFile, line: int, cell: str, scale: float) -> int:
-    """Convert the delay in a cell to ns; `scale` is how many a millisecond of the table has. Raises TableError."""
+    """Parse the delay in a cell, and convert it from ms to ns by multiplying by `scale`. Raises TableError."""
     try:
         milliseconds = table.quantity(cell, MILLISECONDS)
     except ValueError:

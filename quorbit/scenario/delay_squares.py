@@ -1,4 +1,4 @@
-"""Delays out of a square of numbers, with the names of the places around it, over it, or nowhere."""
+"""Parser for delay matrices, with labels on rows and columns, on columns only, or with no labels."""
 
 import re
 from collections import Counter
@@ -16,17 +16,18 @@ _ROUND_TRIP: Final = re.compile(r"\b(rtts?|rtd|round ?trips?|pings?|(two|2) ?way
 _HALVED: Final = re.compile(r"\bhal(f|ved)\b|½|\b1/2\b|[/÷] ?2\b|\b0[.,]5 ?[x×*·]|[x×*·] ?0[.,]5\b")
 _OTHER_QUANTITY: Final = re.compile(r"[(\[] ?(km|mi|miles|m|min|h|hops|%|[kmg]bps) ?[)\]]|\b(km|miles)\b")
 _NO_UNIT: Final = re.compile(r"\bUS\b|(?i:\bus[ _](east|west|central)|\b(?!time|delay|rtt|ping|latency)[a-z]+\(s\))")
-"""What only looks like a unit: "Latency in the US", "us west" and "Region(s)", but not "Time(s)"."""
+"""Matches text that resembles a time unit but is not one: "Latency in the US", "us west", "Region(s)". It does not
+match "Time(s)"."""
 _DELAY: Final = re.compile(r"\b(latenc|latenz|delay|time|rtt|round|ping|one ?way|owd)")
 _BLANK_DIAGONAL: Final = frozenset({"-", "--", "\u2013", "\u2014", "x", "n/a", "na"})
-"""What people write for the delay from an endpoint to itself."""
+"""Placeholders that are accepted on the diagonal, for the delay from a location to itself."""
 
 
 def delays_in_square(table: TableFile, round_trips: bool) -> TabledDelays:
-    """Read all delays of such a table. Raises TableError.
+    """Parse a delay matrix. Raises TableError.
 
-    Round trips are halved, and a label may then lack its row or its column. A corner label that names the kind of
-    delay counts more than `round_trips`, as the name of a column does in a table with a row for each pair.
+    Round-trip times are halved, and in such a matrix a label may lack its row or its column. A corner label such as
+    "RTT (ms)" overrides the `round_trips` argument.
     """
     titles, rows = _without_surroundings(table, list(table.rows()))
     if len(rows) < 2:
@@ -79,7 +80,7 @@ def _kind_and_unit(table: TableFile, corner: tuple[int, str], titles: list[Row],
 
 
 def _stated(label: str) -> tuple[bool | None, str]:
-    """Return whether a label names round trips, None if it names no kind of delay, and the unit that it states."""
+    """Parse a label such as "RTT (ms)" into (is a round-trip time, unit). The parts are None and "" if not stated."""
     text = re.sub(r"[-_\s]+", " ", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", label)).casefold()
     kind = False if _ONE_WAY.search(text) else not _HALVED.search(text) if _ROUND_TRIP.search(text) else None
     unit = _unit_in(label)
@@ -109,7 +110,7 @@ def _pairs(
 
 
 def _without_surroundings(table: TableFile, rows: list[Row]) -> tuple[list[Row], list[Row]]:
-    """Return the titles above a matrix, and its rows with their labels in front and without columns of remarks."""
+    """Split a matrix's rows into title rows and data rows. Move labels to the front, and drop remarks and totals."""
     width, top = max((len(cells) for _, cells in rows), default=0), 0
     while len(rows) - top > 2 and _is_title(table, rows[top][1], rows[top + 1][1], width):
         top += 1
@@ -133,27 +134,30 @@ def _without_surroundings(table: TableFile, rows: list[Row]) -> tuple[list[Row],
 
 
 def _is_title(table: TableFile, cells: Sequence[str], below: Sequence[str], width: int) -> bool:
-    """True if a row stands above the labels: it has one cell, or gaps over a row of words without any."""
+    """Return True if a row is a title above the column labels: it has a single cell, or has gaps while the next row is
+    all text."""
     one = sum(map(bool, cells)) < 2 < width
     return one or (not all(cells[1:]) and all(below[1:]) and _holds_words(table, below[1:]))
 
 
 def _holds_words(table: TableFile, cells: Sequence[str]) -> bool:
-    """True if something stands in these cells, and nowhere a number."""
+    """Return True if the cells contain some text and no number."""
     return any(cells) and not any(table.is_quantity(cell, MILLISECONDS) for cell in cells)
 
 
 def _is_foreign(table: TableFile, column: Sequence[str], labels: Sequence[str]) -> bool:
-    """True if a column is empty, or holds remarks or totals under a name that labels no row."""
+    """Return True if a column is not part of the matrix: it is empty, or has remarks or totals."""
     if column[0] in labels[1:]:
         return not any(column)
     return not any(column) or place_key(column[0]) in SUMMARY_LABELS or _holds_words(table, column[1:])
 
 
 def _with_labels(table: TableFile, rows: list[Row]) -> tuple[int, list[str], list[Row], bool]:
-    """The line of the labels over the columns, these labels, rows that begin with theirs, and whether the file has any.
+    """Return the header's line number, the column labels, the rows with their labels first, and whether the file has
+    labels.
 
-    A square of numbers has none. Labels over the columns alone are those of the rows too.
+    A matrix of only numbers gets the labels 0, 1 and so on. If only the columns have labels, the rows get the same
+    ones.
     """
     (head, first), *below = rows
     numbers = [all(not cell or table.is_number(cell) for cell in cells) for _, cells in rows]
@@ -168,7 +172,7 @@ def _with_labels(table: TableFile, rows: list[Row]) -> tuple[int, list[str], lis
         and first[1:] != counted
         and not any(cells[place : place + 1] != [""] for place, (_, cells) in enumerate(rows))
     ):
-        # A square without names may have no diagonal either.
+        # This may instead be an unlabelled matrix with an empty diagonal.
         table.warnings.append(
             f"{table.file}:{head}: the first row and column are read as names, though they are numbers"
         )

@@ -1,7 +1,7 @@
-"""Reads tables into models key by key, so that one bad key does not hide the next.
+"""Key-by-key validation of a scenario's tables, so that one invalid key does not hide the next.
 
-The result is a draft: a model built without validation that lacks the keys that could not be read. Touching one of
-those raises `UnreadableError`, which is how cross-checks know to keep quiet about what is already a mistake.
+The result is a draft: a model that lacks the keys that failed validation. Access to such a key raises
+`UnreadableError`, so later checks do not report the same mistake again.
 """
 
 from collections.abc import Mapping
@@ -39,11 +39,11 @@ MISSING = {
 
 @dataclass
 class Reader:
-    """Collects the mistakes of one scenario. `folder` is where its relative paths begin; what is `to_run` needs a
-    committee.
+    """Validates a scenario's tables and collects all mistakes.
 
-    A `stored` scenario is that of a run which was made, and has no mistakes: a value that no scenario may have any more
-    stays as it is written, and a key that is unknown by now is left out.
+    `folder` is the base of relative paths. If `to_run` is true, the scenario needs a committee. If `stored` is true,
+    the scenario belongs to a finished run and is read leniently: values that are no longer valid are kept, and unknown
+    keys are dropped.
     """
 
     folder: Path
@@ -52,11 +52,11 @@ class Reader:
     mistakes: list[Mistake] = field(default_factory=list)
 
     def scenario(self, tables: Mapping[str, object]) -> Scenario:
-        """A draft of the whole scenario."""
+        """Validate all tables, and return a scenario that lacks the invalid keys."""
         return self.table(Scenario, tables, ())
 
     def table(self, model: type[AnyTable], keys: Mapping[str, object], path: KeyPath) -> AnyTable:
-        """A draft of one table."""
+        """Validate one table, and return an instance of `model` that lacks the invalid keys."""
         self._unknown_keys(model, keys, path)
         values: dict[str, object] = {}
         unreadable: list[str] = []
@@ -77,7 +77,7 @@ class Reader:
         return draft
 
     def _value(self, hint: object, value: object, path: KeyPath) -> object:
-        """The value as its model has it, or ABSENT."""
+        """Validate and convert one value. Record a mistake and return ABSENT if it is invalid."""
         if (item := _table_in_array(hint)) is not None:
             return self._array(item, value, path)
         if (table := _single_table(hint)) is not None:
@@ -97,7 +97,7 @@ class Reader:
 
     def _array(self, item: object, value: object, path: KeyPath) -> object:
         name = path[-1]
-        if not isinstance(value, list | tuple):  # Python's callers may have either
+        if not isinstance(value, list | tuple):  # Python callers may pass a tuple
             return self._fail(path, f"must be an array of tables, written as [[{name}]]", value)
         drafts = tuple(self._item(item, keys, (*path, index)) for index, keys in enumerate(value))
         if name == "committee" and self.to_run and not drafts and not self.stored:
@@ -115,7 +115,7 @@ class Reader:
         return self.table(SHELL_KINDS[pattern], keys, path)
 
     def _shell_of_no_pattern(self, keys: Mapping[str, object], path: KeyPath) -> Table:
-        """The other keys of a shell with a wrong pattern, read as the kind of shell that it looks like."""
+        """Report a shell's unknown `pattern`, and validate its other keys as the most likely type of shell."""
         menu = ", ".join(f'"{name}"' for name in PATTERNS)
         hint = did_you_mean(str(keys["pattern"]), PATTERNS)
         self._fail((*path, "pattern"), f"must be one of {menu}{hint}", keys["pattern"])
@@ -154,7 +154,7 @@ def _adapter(hint: Any) -> TypeAdapter[object]:
 
 
 def _table_in_array(hint: object) -> object:
-    """X for `tuple[X, ...]` where X is a table or a union of tables, else None."""
+    """Return X if the type hint is `tuple[X, ...]` and X is a table class or a union of them, else None."""
     while get_origin(hint) is Annotated:
         hint = get_args(hint)[0]
     if get_origin(hint) is not tuple:
@@ -164,7 +164,7 @@ def _table_in_array(hint: object) -> object:
 
 
 def _single_table(hint: object) -> type[Table] | None:
-    """X where the hint is a table X or `X | None`, else None."""
+    """Return X if the type hint is a table class X or `X | None`, else None."""
     kinds = [kind for kind in get_args(hint) or (hint,) if kind is not NoneType]
     return kinds[0] if len(kinds) == 1 and isinstance(kinds[0], type) and issubclass(kinds[0], Table) else None
 
@@ -178,7 +178,7 @@ def _is_table(hint: object) -> bool:
 
 
 def _parameter(key: str, model: type[Table], keys: Mapping[str, object]) -> str:
-    """Say so if a key of `[consensus]` is one of the protocol's own."""
+    """Return a hint if an unknown key in `[consensus]` belongs in `consensus.parameters`, else ""."""
     protocol = keys.get("protocol", Consensus.model_fields["protocol"].default)
     if model is not Consensus or not isinstance(protocol, str) or key not in parameters_of(protocol):
         return ""
@@ -186,7 +186,7 @@ def _parameter(key: str, model: type[Table], keys: Mapping[str, object]) -> str:
 
 
 def _where_known(key: str, model: type[Table]) -> str:
-    """Name the table, or the kind of shell, to which a misplaced key belongs."""
+    """Return a hint that names the table or shell pattern to which a misplaced key belongs, or ""."""
     patterns = [f'"{name}"' for name, kind in SHELL_KINDS.items() if key in kind.model_fields]
     if patterns and model in SHELL_KINDS.values():
         return f"; it belongs to pattern = {' or '.join(patterns)}"

@@ -1,11 +1,11 @@
-"""The menu of `fault.kind`: the network's faults, which stand where they happen, and those of nodes and places."""
+"""Registry of the values of `fault.kind`: crash, outage, byzantine, and the faults that the network package defines."""
 
 from quorbit.network.delivery.faults import NETWORK_FAULTS, FaultKind
 from quorbit.network.menu import Key
 
 
 class Crash(FaultKind):
-    """Nodes are down; see `node.host.Host`."""
+    """The fault that stops replicas and restarts them later; see `node.host.Host`."""
 
     name = "crash"
     does = "replicas stop and restart from their store"
@@ -18,7 +18,7 @@ class Crash(FaultKind):
 
 
 class OutageFault(FaultKind):
-    """Parts of the network carry nothing; see `network.delay_map.Outage`."""
+    """The fault that takes satellites, stations or links out of the network; see `network.delay_map.Outage`."""
 
     name = "outage"
     does = "satellites, stations or links carry nothing"
@@ -26,13 +26,13 @@ class OutageFault(FaultKind):
     on_links = True
     counted = "pairs of replicas cut or detoured"
     counted_waiting = "one-way contacts missed or cut short"
-    """The unit where messages wait for contacts."""
+    """Unit of the fault's effect count under store-and-forward, in place of `counted`."""
     vain_because = "no satellites have that laser while it lasts"
     drawn = "never"
 
 
 class Misbehaviour(FaultKind):
-    """Replicas do something else than their protocol says; see `consensus.byzantine`."""
+    """The Byzantine fault: replicas deviate from their protocol; see `consensus.byzantine`."""
 
     name = "byzantine"
     does = "replicas do what they should not"

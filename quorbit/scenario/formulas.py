@@ -1,4 +1,4 @@
-"""Formulas: arithmetic on what a line of a log says, such as `epoch * 8 + slot`."""
+"""Arithmetic formulas over values extracted from a log line, such as `epoch * 8 + slot`."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ _SIGNS: Final[Mapping[type[ast.operator], Callable[[float, float], float]]] = {
 
 
 class Formula:
-    """Names, numbers, + - * / // % and brackets."""
+    """A parsed arithmetic expression of names, numbers, + - * / // % and brackets."""
 
     def __init__(self, text: str) -> None:
-        """Raises ValueError with a sentence for what is none."""
+        """Parse `text`. Raises ValueError with a message for the user if it is not a valid formula."""
         try:
             self._tree = ast.parse(text.strip(), mode="eval").body
             self.names = frozenset(_names(self._tree))
@@ -29,9 +29,9 @@ class Formula:
             raise ValueError('must be names and numbers with + - * / // % and brackets, as "slot * 12"') from None
 
     def value(self, known: Mapping[str, str | float]) -> str | float:
-        """Compute its value from the values of its names. A formula that is a name alone may give text.
+        """Evaluate the formula with the variables in `known`. A formula that is a single name may return text.
 
-        Raises ValueError for text in arithmetic, and ArithmeticError for what has no value.
+        Raises ValueError if text is used in arithmetic, and ArithmeticError on division by zero or overflow.
         """
         if isinstance(self._tree, ast.Name):
             return known[self._tree.id]

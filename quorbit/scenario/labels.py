@@ -37,7 +37,7 @@ UNITS: Final = {
     "_m": "m",
     "_s": "s",
 }
-"""Units by the end of a name; the first match counts."""
+"""Unit symbols by the suffix of a key's name. The first matching suffix is used."""
 PERCENT: Final = "%"
 """The unit of a share, which scenarios give from 0 to 1."""
 _PREFIXES: Final = ((1e12, "T"), (1e9, "G"), (1e6, "M"), (1e3, "k"))
@@ -55,8 +55,8 @@ class Label:
     counts: str = ""
     """The plural noun that follows a number without a unit in a sentence: "replicas"."""
     values: Mapping[str, str] = field(default_factory=dict, hash=False)
-    """Names of values that need more than a space for each underscore: `{"pbft": "PBFT"}`. They must make sense without
-    the label. A flag has the entries "true" and "false"."""
+    """Display names of values, such as `{"pbft": "PBFT"}`. They must make sense without the label. A boolean key uses
+    the entries "true" and "false". Other values are shown with spaces for underscores."""
 
     @property
     def heading(self) -> str:
@@ -122,7 +122,7 @@ def _digits(value: float) -> str:
 
 
 def unit_of_name(name: str) -> str:
-    """Return the unit in which a name ends, or ""."""
+    """Return the unit symbol for a key's suffix, such as "ms" for `delta_ms`, or "" if it has none."""
     return next((unit for ending, unit in UNITS.items() if f"_{name}".endswith(ending)), "")
 
 
@@ -139,7 +139,8 @@ def label_of_key(key: Key) -> Label:
 
 
 def declared_labels(table: type[BaseModel], prefix: str = "") -> Iterator[tuple[str, Label | None]]:
-    """Yield each key of a table that holds a value, dotted, with its label; None if it declares none."""
+    """Yield (dotted key, label) for every value key of a table and its nested tables. The label is None if none is
+    declared."""
     for name, key in table.model_fields.items():
         if inner := list(tables_in(key.annotation)):
             for each in inner:

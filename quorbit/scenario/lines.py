@@ -1,7 +1,6 @@
-"""The line of a TOML text on which each key stands.
+"""A scanner that finds the line number of each key in a TOML text, for error messages.
 
-`tomllib` keeps no positions. This reads a text that `tomllib` has accepted, so it only has to know where things begin
-and end, never whether they are right.
+`tomllib` keeps no positions. The scanner assumes that `tomllib` has accepted the text, and does not validate it.
 """
 
 import re
@@ -9,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import TypeAlias
 
 KeyPath: TypeAlias = tuple[str | int, ...]
-"""The place of a value in the document: `("shell", 0, "planes")`."""
+"""The path of a value in a TOML document, such as `("shell", 0, "planes")`."""
 
 _BLANK = re.compile(r"(?:[ \t\r\n]|#[^\n]*)*")
 _SPACE = re.compile(r"[ \t]*")
@@ -22,14 +21,14 @@ _PLAIN = re.compile(r"[^,\]}\n#]*")
 
 
 def index_lines(text: str) -> dict[KeyPath, int]:
-    """The line, from 1, of every key, array item and table header in a valid TOML text."""
+    """Return the 1-based line number of every key, array item and table header in a valid TOML text."""
     scanner = _Scanner(text)
     scanner.read_document()
     return scanner.lines
 
 
 def line_of(path: KeyPath, lines: dict[KeyPath, int]) -> int | None:
-    """The line of a path, or of the nearest thing around it; None if nothing around it has a line."""
+    """Return the line number of a key path or of its nearest enclosing table or array, or None if there is none."""
     while path not in lines:
         if not path:
             return None
@@ -119,7 +118,8 @@ class _Scanner:
         self.at += 1
 
     def descend(self, table: KeyPath, keys: list[str], begin: int) -> KeyPath:
-        """Follow dotted keys; through an array of tables they lead to its latest table."""
+        """Return the path that dotted `keys` reach from `table`. An array of tables resolves to its most
+        recent table."""
         for key in keys:
             table = self.latest((*table, key))
             self.note(table, begin)

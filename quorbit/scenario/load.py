@@ -1,4 +1,4 @@
-"""From a TOML file to a `Scenario`, or to all the mistakes in it at once."""
+"""Loading of a `Scenario` from a TOML file or from dictionaries. All mistakes are reported together."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -30,9 +30,9 @@ from quorbit.scenario.space import GroundStationTable
 from quorbit.scenario.tables import read_stations
 
 _ELEMENT_SET = re.compile(r"^1 [0-9A-Z ]{5}[A-Z ] .{60}$", re.MULTILINE)
-"""The first line of one, as TLE writes it."""
+"""Matches the first line of a two-line element set (TLE)."""
 _WITH_ENDPOINTS = {"committee": ("select",), "client": ("at",), "fault": ("target", "victims"), "program": ("at",)}
-"""Keys in which endpoints are named."""
+"""For each array of tables, the keys whose values can name endpoints."""
 _ARRAYS = frozenset({"committee", "shell", "ground_station", "client", "fault", "program"})
 
 
@@ -44,13 +44,13 @@ def load_scenario(
     seed: int | None = None,
     set: Mapping[str, object] | None = None,  # noqa: A002 - as the option is called
 ) -> Scenario:
-    """Read a scenario file, or the example of that name.
+    """Load a scenario from a file, or a built-in example by name. Raises ScenarioError with every mistake.
 
-    `set={"consensus.delta_ms": 250}` gives keys other values, and `seed` that one; overrides do the same as text, which
-    is `key=value` as after `--set`.
+    `set={"consensus.delta_ms": 250}` overrides keys, and `seed` overrides the seed. `overrides` does the same with
+    `key=value` strings, as `--set` does.
 
-    `"smoke"` is the file `smoke`, else `smoke.toml`, else the example that comes with Quorbit. Relative paths in the
-    file are taken from its folder. Only what is `to_run` needs a committee. Raises ScenarioError with every mistake.
+    The path `"smoke"` means the file `smoke`, else `smoke.toml`, else the built-in example. Relative paths in the file
+    start from its folder. With `to_run=False` the scenario needs no committee.
     """
     path = _find(Path(path))
     text = _read_text(path)
@@ -67,10 +67,9 @@ def load_scenario(
 
 
 def stored_scenario(path: Path) -> Scenario:
-    """The scenario of a run that was made, from the file beside its results.
+    """Load the scenario that was saved with a finished run, without applying today's limits.
 
-    It is read as it stands: what it asks of a machine, the files that it names and its protocol may be out of reach by
-    now. Raises ScenarioError for a file that is none.
+    Its data files and its protocol need not be available any more. Raises ScenarioError if the file is not valid TOML.
     """
     try:
         tables = parse_toml(_read_text(path))
@@ -88,10 +87,9 @@ def make_scenario(
     seed: int | None = None,
     set: Mapping[str, object] | None = None,  # noqa: A002 - as the option is called
 ) -> Scenario:
-    """The scenario of tables that are already in memory, in the layout of the TOML file.
+    """Build a scenario from dictionaries with the layout of the TOML file. Raises ScenarioError with every mistake.
 
-    Relative paths are taken from `folder`; the other arguments are as in `load_scenario`. Raises ScenarioError with
-    every mistake.
+    Relative paths start from `folder`. The other arguments are as in `load_scenario`.
     """
     return _build(
         deepcopy(dict(tables)), Path(folder), [*overrides, *settings_of(set or {}, seed)], Sources("scenario")
@@ -127,7 +125,7 @@ def _build(
     reader = Reader(folder, to_run)
     draft = reader.scenario(tables)
     if "ground_stations" in tables:
-        # They could not be read, which is a mistake already: nobody knows which stations there are.
+        # The station file was invalid and has been reported, so skip the checks that need the list of stations.
         draft.__dict__.pop("ground_station", None)
     # Likewise for the keys that should have been expanded.
     for key, expanded in (("constellation", "shell"), ("duration_blocks", "duration_s")):
@@ -144,7 +142,7 @@ def _build(
 def _apply_settings(
     tables: dict[str, object], overrides: Sequence[str | Setting], lines: Mapping[KeyPath, int]
 ) -> tuple[Mapping[KeyPath, int], dict[KeyPath, str], list[str]]:
-    """Apply the overrides; return the line numbers that hold afterwards, and what `apply_overrides` returns.
+    """Apply overrides to the tables. Return the updated line numbers, the overridden key paths, and error messages.
 
     The constellation is expanded and shells are named first, because other overrides may refer to shell.s1.
     """
@@ -168,12 +166,12 @@ def with_cities(scenario: Scenario, names: Sequence[str]) -> Scenario:
 
 
 def station_warnings(scenario: Scenario) -> tuple[str, ...]:
-    """What had to be guessed in the table of ground stations, which is not read again."""
+    """Return the warnings that were collected while loading the scenario's file of ground stations."""
     return scenario._sources.warnings
 
 
 def _fill_in_rates(tables: dict[str, object]) -> None:
-    """Remove the default load where clients have rates of their own, or blocks an exact size."""
+    """Remove the default transaction rate if clients have their own rates or blocks have an exact size."""
     fill_in_block_size(tables)
     if tables.get("client"):
         workload = tables.setdefault("workload", {})
@@ -182,7 +180,7 @@ def _fill_in_rates(tables: dict[str, object]) -> None:
 
 
 def _name_shells(tables: dict[str, object]) -> list[dict[str, object]]:
-    """Call shells without a name s1, s2, … in order; all shells that are tables."""
+    """Give unnamed shells the names s1, s2, … by position, and return all shell tables."""
     shells = _tables(tables, "shell")
     for number, shell in enumerate(shells, start=1):
         shell.setdefault("name", f"s{number}")
@@ -192,20 +190,20 @@ def _name_shells(tables: dict[str, object]) -> list[dict[str, object]]:
 def _read_station_table(
     tables: dict[str, object], folder: Path
 ) -> tuple[dict[KeyPath, tuple[Path, int]], tuple[str, ...], list[Mistake]]:
-    """Append the stations of a `ground_stations` table to `ground_station`, and leave the key if it cannot be read.
+    """Append the stations in the `ground_stations` file to `ground_station`. Keep the key if the file is invalid.
 
-    Returns where each came from, warnings, and mistakes.
+    Return each station's file and line, the warnings, and the mistakes.
     """
     file = tables.get("ground_stations")
     stations = tables.get("ground_station", [])
     if not isinstance(file, str) or not isinstance(stations, list):
-        return {}, (), []  # its own type is a mistake that the reader finds
+        return {}, (), []  # `Reader` reports the wrong type
     try:
         read = read_stations(existing_file(Path(file), {"folder": folder}))
     except TableError as error:
         return {}, (), [Mistake(("ground_stations",), f"line {error.line} {error.text}", file)]
     except ValueError:
-        return {}, (), []  # likewise: no such file
+        return {}, (), []  # `Reader` reports the missing file
     del tables["ground_stations"]
     lines: dict[KeyPath, tuple[Path, int]] = {
         ("ground_station", len(stations) + index): (folder / file, line) for index, (line, _) in enumerate(read.tables)
@@ -235,7 +233,7 @@ def _is_list(value: object) -> TypeGuard[Sequence[object]]:
 
 
 def _spell_stations(tables: dict[str, object]) -> None:
-    """Write the names of stations everywhere as they are written at the stations: elsewhere people say "new-york"."""
+    """Rewrite references such as gs/new-york to the spelling that the station's own table uses."""
     names = PlaceNames(str(table.get("name")) for table in _tables(tables, "ground_station"))
 
     def each(value: object) -> object:
@@ -249,13 +247,13 @@ def _spell_stations(tables: dict[str, object]) -> None:
 
 
 def _tables(tables: dict[str, object], array: str) -> list[dict[str, object]]:
-    """What is a table in an array of tables; the rest is a mistake that the reader finds."""
+    """Return the dictionaries in the named array of tables. Other entries are skipped; `Reader` reports them."""
     written = tables.get(array, [])
     return [table for table in written if isinstance(table, dict)] if isinstance(written, list) else []
 
 
 def _find(path: Path) -> Path:
-    """The file that a path or a name means; the path itself if there is none."""
+    """Resolve a path or an example's name to a scenario file. Return the path unchanged if nothing matches."""
     if path.is_file() or path.suffix == ".toml" or not path.name:
         return path
     written = path.with_name(f"{path.name}.toml")
@@ -271,14 +269,14 @@ def _no_such_file(path: Path) -> str:
     names = tuple(example_names())
     name = path.as_posix().removesuffix(".toml")
     hint = did_you_mean(name, names) or did_you_mean(path.stem, names)
-    if not hint and path.suffix != ".toml":  # somebody meant an example
+    if not hint and path.suffix != ".toml":  # probably meant as an example's name
         hint = "; quorbit scenarios lists the examples"
     return f"{path}: no such file{hint}"
 
 
 def _read_text(path: Path) -> str:
     try:
-        read = read_text(path, keep_blanks=True)  # texts in quotes stay as they are
+        read = read_text(path, keep_blanks=True)  # do not alter quoted strings
     except FileNotFoundError:
         raise ScenarioError([_no_such_file(path)]) from None
     except IsADirectoryError:
@@ -287,13 +285,13 @@ def _read_text(path: Path) -> str:
         raise ScenarioError([f"{path}: cannot be read: {error.strerror}"]) from None
     except ValueError as error:
         raise ScenarioError([f"{path}: not TOML: it {error}"]) from None
-    if read.guessed_line is not None:  # whoever saves TOML in a code page has to say in which
+    if read.guessed_line is not None:  # TOML must be UTF-8, so a guessed encoding is refused
         raise ScenarioError([f"{path}:{read.guessed_line}: not TOML: it is not UTF-8 text; save the file as UTF-8"])
     return read.text
 
 
 def _not_toml(path: Path, text: str, error: ValueError) -> str:
-    """The sentence about a text that is not TOML. Python 3.11 tells the position only in the words of its error."""
+    """Format the error message for a TOML syntax error. Python 3.11 gives the position only in the exception's text."""
     if _ELEMENT_SET.search(text):
         how = f'[[shell]] with pattern = "elements" and file = "{path.name}"'
         return f"{path}: holds element sets, not a scenario; a scenario can name them: {how}"

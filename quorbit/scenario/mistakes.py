@@ -1,4 +1,4 @@
-"""Mistakes in a scenario: where they stand, and one sentence each."""
+"""Scenario errors: each mistake is one message with its file, line, key and value."""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
@@ -12,12 +12,14 @@ from quorbit.scenario.lines import KeyPath, line_of
 
 _ENDLESS: Final = re.compile(r"(\S{300})\S{100,}")
 ABSENT: Final = object()
-"""The value of a mistake that is about no particular value."""
+"""Sentinel for "no value", such as in a mistake about a missing key."""
 
 
 class ScenarioError(Exception):
-    """A scenario cannot be used. `problems` has one sentence for each mistake, in the order of the file, and `keys` the
-    keys that they are about."""
+    """Raised for an invalid scenario.
+
+    `problems` has one message per mistake, in file order. `keys` has the paths of the keys concerned.
+    """
 
     def __init__(self, problems: Iterable[str], keys: Iterable[KeyPath] = ()) -> None:
         self.problems = tuple(map(printable_text, problems))
@@ -35,14 +37,14 @@ class Mistake:
 
     @property
     def subject(self) -> str:
-        """The key as a person writes it, with its value if it is short enough to show."""
+        """The key and its shortened value, as they appear in the message: `shell[0].planes = 0`."""
         key = key_text(self.path)
         shown = "" if self.value is ABSENT else value_text(self.value)
         return " = ".join(filter(None, (key, shown)))
 
 
 def readable(mistakes: Iterable[Mistake]) -> Iterator[Mistake]:
-    """The mistakes that a check finds before it touches a key that could not be read."""
+    """Yield a check's mistakes, and stop silently if the check accesses a key that failed validation."""
     try:
         yield from mistakes
     except UnreadableError:
@@ -51,8 +53,10 @@ def readable(mistakes: Iterable[Mistake]) -> Iterator[Mistake]:
 
 @dataclass(frozen=True)
 class Sources:
-    """The places where the parts of a scenario were written: in a file, on the command line, in a table beside the
-    file. `warnings` are about that table."""
+    """Records where each scenario key came from: a line of the file, an override, or a row of the station file.
+
+    `warnings` are those from reading the station file.
+    """
 
     name: str
     lines: Mapping[KeyPath, int] = field(default_factory=dict)
@@ -61,12 +65,13 @@ class Sources:
     warnings: tuple[str, ...] = ()
 
     def error(self, mistakes: Iterable[Mistake], sentences: Iterable[str] = ()) -> ScenarioError:
-        """All these mistakes in the order of the file, then what is already a sentence."""
+        """Build a ScenarioError from the mistakes in file order, followed by the ready-made messages in `sentences`."""
         ordered = sorted(mistakes, key=self.order)
         return ScenarioError([*map(self.sentence, ordered), *sentences], [mistake.path for mistake in ordered])
 
     def sentence(self, mistake: Mistake) -> str:
-        """`scenarios/x.toml:12: shell[0].inclination_deg = 190: must be between 0 and 180 degrees`."""
+        """Format a mistake with its origin: `x.toml:12: shell[0].inclination_deg = 190: must be between 0 and 180
+        degrees`."""
         override = self._override(mistake.path)
         if override is not None:
             path, written = override
@@ -77,7 +82,7 @@ class Sources:
         return f"{place}: {mistake.subject}: {mistake.text}" if mistake.subject else f"{place}: {mistake.text}"
 
     def order(self, mistake: Mistake) -> tuple[bool, bool, int]:
-        """Sorts mistakes as they stand in the file, then those of tables beside it, then overrides."""
+        """Return a mistake's sort key: first the scenario file by line, then data files, then overrides."""
         overridden = self._override(mistake.path) is not None
         file, line = self._place(mistake.path)
         return overridden, file != self.name, line or 0
@@ -97,8 +102,7 @@ class Sources:
 
 
 def printable_text(text: str) -> str:
-    """Text on one line in which whatever a terminal would obey instead of showing it is escaped, and endless words are
-    cut."""
+    """Make text safe to print on one terminal line: escape control characters and truncate very long words."""
     text = _ENDLESS.sub(r"\1…", text)
     if text.isprintable():
         return text
@@ -106,7 +110,7 @@ def printable_text(text: str) -> str:
 
 
 def key_text(path: KeyPath) -> str:
-    """`shell[0].planes` for `("shell", 0, "planes")`."""
+    """Format a key path for messages: `("shell", 0, "planes")` becomes `shell[0].planes`."""
     text = ""
     for part in path:
         text += f"[{part}]" if isinstance(part, int) else f".{part}" if text else part
@@ -114,7 +118,7 @@ def key_text(path: KeyPath) -> str:
 
 
 def value_text(value: object) -> str:
-    """A value as TOML writes it; nothing for tables, and long ones cut."""
+    """Format a value in TOML syntax for messages. Tables are abbreviated, and the text is cut to 60 characters."""
     text = _toml(value)
     return text if len(text) <= 60 else f"{text[:57]}..."
 

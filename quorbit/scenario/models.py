@@ -1,7 +1,7 @@
-"""A scenario: everything a run depends on, as written down by a person.
+"""The `Scenario` model and its tables for consensus, committees, faults, expectations and MQTT.
 
-Keys keep the names they have in the file, so `scenario.shell[0].planes` is `shell[0].planes` in a mistake. Relations
-between keys (a committee larger than its shell) are not checked here but in `crosscheck`; `load_scenario` does both.
+Attributes have the names of the keys in the file. These models validate single keys. `crosscheck` validates relations
+between keys, such as a committee larger than its shell. `load_scenario` does both.
 """
 
 import math
@@ -47,10 +47,10 @@ from quorbit.scenario.space import GroundStationTable, Network, Shell
 from quorbit.scenario.workload import Client, Workload
 
 DEFAULT_START: Final = datetime(2026, 1, 1, tzinfo=UTC)
-"""The start of a scenario that has no element sets and names none."""
+"""The default of `start` for a scenario without element sets."""
 
 
-# A file may break its lines anywhere.
+# Text in which line breaks are replaced by spaces.
 Sentences = Annotated[Text, AfterValidator(lambda text: " ".join(text.split()))]
 Names = Annotated[
     Text | tuple[Text, ...],
@@ -93,18 +93,18 @@ class Consensus(Table):
     delta_ms: Annotated[Patience, Label("Assumed delay bound Δ")] = 500.0
     """Δ, the longest message delay in ms that the protocol assumes."""
     timeout_ms: Annotated[Patience | None, Label("View timeout")] = None
-    """Time in ms after which the first view is given up. When left out, it is the protocol's own multiple of Δ."""
+    """Timeout of the first view in ms. When left out, it is the protocol's own multiple of Δ."""
     first_leader: Annotated[WholeOrZero, Label("First leader")] = 0
-    """Number of replicas by which the order of leaders is moved on: with 3, replica 3 leads where replica 0 would."""
+    """Offset of the leader rotation: with 3, replica 3 leads where replica 0 would."""
     leaders: Annotated[
         Literal["in_turn", "recent_voters"], Choice(), Label("Leader rotation", values={"in_turn": "round robin"})
     ] = "in_turn"
-    """Order of leaders. in_turn: replicas take turns. recent_voters: each leader is drawn from the replicas whose votes
+    """Order of leaders. in_turn: round robin. recent_voters: each leader is drawn from the replicas whose votes
     are in the newest certificate, except those that made the last blocks. So a replica that is down does not lead.
-    `quorbit protocols NAME` says whether a protocol can do that."""
+    `quorbit protocols NAME` says whether a protocol supports recent_voters."""
     quorum: Annotated[Count | None, Label("Quorum", counts="votes")] = None
-    """Number of votes that make a quorum. When left out, it is the smallest that is safe; other sizes serve to repeat
-    published results."""
+    """Number of votes that make a quorum. When left out, it is the smallest safe quorum. Other sizes are for
+    reproducing published results."""
     parameters: Annotated[
         dict[str, object],
         Allowed("", kind="a table, such as { block_interval_ms = 100 }"),
@@ -118,27 +118,26 @@ class CommitteeTable(Table):
     of their endpoints."""
 
     on: Annotated[Names, Label("Replica location", values=_LOCATIONS)]
-    """Place of the replicas: the name of a shell, "ground" for stations that speak through satellites, "terrestrial"
-    for stations that speak over fibre, or "laboratory" for a network without geometry. A list of shells, such as ["s1",
-    "s2"], counts as one place, with the satellites of the first before those of the next. "orbit" is the list of all
-    shells."""
+    """Location of the replicas: the name of a shell, "ground" for stations that connect through satellites,
+    "terrestrial" for stations that connect over fibre, or "laboratory" for a network without geometry. A list of
+    shells, such as ["s1", "s2"], is one pool of satellites in that order. "orbit" means all shells."""
     select: Annotated[Names, Label("Replica placement")] = "spread"
-    """Endpoints at that place that get a replica. all: every one. spread: `count` of them at equal distances in their
-    order. random: `count` drawn from the seed. first: the first `count`. plane:N: all of orbital plane N. Or a list of
-    endpoints."""
+    """Endpoints at that location that get a replica. all: every endpoint. spread: `count` endpoints, evenly spaced in
+    their order. random: `count` random endpoints. first: the first `count`. plane:N: all satellites of orbital plane N.
+    Or a list of endpoints."""
     count: Annotated[Count | None, Label("Committee size", counts="replicas")] = None
-    """Number of replicas. When left out, every endpoint at the place has one; a laboratory needs the number."""
+    """Number of replicas. When left out, every endpoint at the location gets one. It is required for "laboratory"."""
     offset: Annotated[WholeOrZero | None, Label("Placement offset")] = None
-    """select = "spread": Number of endpoints by which all places are moved on in their order, past the last to the
-    first. select = "random": Seed of the draw, instead of the scenario's."""
+    """select = "spread": Number of endpoints by which the selection is shifted, wrapping around at the end. select =
+    "random": Seed of the selection, instead of the scenario's seed."""
     weight: Annotated[Positive, Label("Stake")] = 1.0
     """Stake of each replica of the group, in any unit: its number of votes, and its share of the views to lead. Under
     longest_chain it is hash power, relative to that of the others."""
     region: Annotated[Text | None, Label("Region")] = None
     """model = "internet": Region of the replicas, one of those in `network.regions_file`."""
     receiver: Annotated[Text | None, Label("Receiver type")] = None
-    """Kind of these replicas as receivers of compact blocks: a name from `network.compact.receiver`, or "whole" for
-    replicas that neither send nor take compact blocks. When left out, the shares in `network.compact` itself hold."""
+    """Type of these replicas as receivers of compact blocks: a name from `network.compact.receiver`, or "whole" for
+    replicas that send and receive only full blocks. When left out, the shares in `network.compact` apply."""
 
 
 _Number = Annotated[int, Strict(), WHOLE]
@@ -168,36 +167,36 @@ class FaultChoice(Table):
 
     kind: Annotated[str, Choice(tuple(FAULTS), instead=_INSTEAD), Label("Fault")] = Field(
         description=f"Kind of fault. {described({name: kind.does for name, kind in FAULTS.items()})}"
-        f" These also affect clients at the target's places: {_ON_CLIENTS}."
+        f" These also affect clients at the target's endpoints: {_ON_CLIENTS}."
     )
     target: Annotated[Names, Label("Fault target")]
     """Target of the fault: replica/3, an endpoint such as gs/tokyo, plane/s1/4, shell/s1, operator/NAME, link/A~B,
-    ground for all ground stations, all, or a list of these. Each end of a link is an endpoint, or a plane for all links
-    that lead there."""
+    ground for all ground stations, all, or a list of these. Each end of a link is an endpoint or a plane. A plane
+    stands for all of its satellites."""
     count: Annotated[Count | None, Label("Faulty replicas", counts="faulty replicas")] = None
-    """Number of replicas that the fault strikes, drawn from those of its target. When left out, it strikes them all."""
+    """Number of affected replicas, chosen at random from the target. When left out, all are affected."""
     window_s: Annotated[Window, Label("Fault window")] = (0.0,)
     """Begin and end of the fault in seconds after the start. [begin] alone lasts until the end of the run."""
     during: Annotated[
         Annotated[str, Choice(tuple(CONDITIONS))] | None, Label("Fault condition", values=_CONDITIONS)
     ] = Field(
         default=None,
-        description="Condition under which the fault strikes a satellite of its target. The fault begins and ends with"
+        description="Condition under which the fault affects a satellite of its target. The fault begins and ends with"
         " the condition, each time inside `window_s`."
         f" {described({name: condition.does for name, condition in CONDITIONS.items()})}",
     )
     after_s: Annotated[Instant | None, Label("Time until failure")] = None
-    """Time in seconds that the condition has to hold before the fault strikes: what a battery lasts in the dark."""
+    """Time in seconds for which the condition must hold before the fault begins, such as the battery life in
+    eclipse."""
     crashes_per_day: Annotated[Positive | None, Label("Crashes per day", counts="crashes per day")] = None
-    """kind = "crash": Mean number of crashes of each replica of the target in a day. They are drawn from the seed for
-    each replica. Without this key, a replica crashes once, for the whole of `window_s`. during = "belt": Mean number
-    for a satellite's computer on a sun-synchronous orbit at 680 km; crashes are drawn in proportion to the radiation
-    where each satellite is."""
+    """kind = "crash": Mean number of random crashes per day of each replica of the target. Without this key, a replica
+    is down for all of `window_s`. With during = "belt", this is the rate on a sun-synchronous orbit at 680 km, and each
+    satellite's rate is proportional to the radiation at its position."""
     reboot_s: Annotated[Duration | None, Label("Reboot time")] = None
-    """Time in seconds from such a crash until the replica is back. When left out, it is 60."""
+    """Time in seconds from a random crash until the replica restarts. When left out, it is 60."""
 
 
-if TYPE_CHECKING:  # what kinds and conditions declare is read through `values` and `condition`
+if TYPE_CHECKING:  # the generated keys are read through `values` and `condition`
     _WithDeclared = FaultChoice
 else:
     _WithDeclared = with_fields(
@@ -213,54 +212,55 @@ else:
 
 
 class Fault(_WithDeclared):
-    """A fault or an attack, and whom it strikes."""
+    """A fault or an attack, and its target."""
 
     behaviour: Annotated[Text | None, Label("Byzantine behaviour")] = None
     """kind = "byzantine": Behaviour of the target; `quorbit protocols --adversaries` lists them all."""
     victims: Annotated[Names | None, Label("Victims")] = None
-    """kind = "byzantine": Replicas at which the behaviour is aimed, named as targets are. When left out, some
-    behaviours choose for themselves. behaviour = "censor": Places of clients, such as gs/tokyo."""
+    """kind = "byzantine": Replicas that the behaviour attacks, in the syntax of `target`. When left out, some
+    behaviours choose their own victims. behaviour = "censor": Endpoints of clients, such as gs/tokyo."""
     habits: Annotated[Habits | None, Label("Message rules")] = None
-    """behaviour = "assembler": Habits, as `quorbit fuzz` writes them: a type of the protocol's messages, then how the
-    replica sends it, such as "Timeout to=leader late=0.5 copies=100". When left out, one or two are drawn."""
+    """behaviour = "assembler": Rules for sending messages, as `quorbit fuzz` writes them. Each rule names a message
+    type of the protocol and how the replica sends it, such as "Timeout to=leader late=0.5 copies=100". When left out,
+    one or two random rules are used."""
     leaders: Annotated[Replicas | None, Label("Twins leaders")] = None
     """behaviour = "twins": Leaders of rounds 1, 2 and so on of a schedule, as replica numbers. A round is a view; in
     tendermint it is height plus round. In pbft, whose views outlast blocks, it is view plus height, and these are the
     leaders of views 0, 1 and so on."""
     partitions: Annotated[Partitions | None, Label("Twins partitions")] = None
     """behaviour = "twins": For each of these rounds, the groups of nodes that can reach each other. Nodes 0 to n-1 are
-    the replicas, and node n is the second copy of the target. After the last round everybody reaches everybody."""
+    the replicas, and node n is the second copy of the target. After the last round all nodes are connected."""
     votes_reach: Annotated[Partitions | None, Label("Twins vote partitions")] = None
-    """behaviour = "twins": For each of these rounds, the groups of nodes that can hear each other's votes, or [] if
-    they are those of `partitions`. The first group hears all votes, so that it may see a certificate that nobody else
-    has."""
+    """behaviour = "twins": For each of these rounds, the groups of nodes that receive each other's votes, or [] to use
+    `partitions`. The first group receives all votes, so it may form a certificate that no other node has."""
 
     @property
     def values(self) -> dict[str, float]:
-        """The keys that its kind declares and the file gives."""
+        """The values of the keys specific to this kind of fault, without those that are not set."""
         given = {key.name: getattr(self, key.name) for key in FAULTS[self.kind].keys}
         return {name: value for name, value in given.items() if value is not None}
 
     @property
     def condition(self) -> Condition | None:
-        """The condition under which it strikes, with the values that the file gives."""
+        """The orbital condition that `during` names, built with this fault's settings; None without `during`."""
         if self.during is None:
             return None
         return rules_from(CONDITIONS[self.during], lambda name: getattr(self, name))
 
     @property
     def recurs(self) -> bool:
-        """True if the orbit or chance says when it strikes inside its window, and how often: perhaps never."""
+        """True if an orbital condition or a random process triggers the fault, so it may occur any number of times, or
+        never."""
         return self.during is not None or self.crashes_per_day is not None
 
     @property
     def targets(self) -> tuple[str, ...]:
-        """The target as a list, also when there is one."""
+        """The fault's targets as a tuple, even if the file gives a single name."""
         return _listed(self.target)
 
     @property
     def victim_names(self) -> tuple[str, ...] | None:
-        """The victims as a list, if any are named."""
+        """The victims as a tuple, or None if the file names none."""
         return None if self.victims is None else _listed(self.victims)
 
     @property
@@ -284,29 +284,29 @@ class Expect(Table):
     safety: Annotated[Flag, Label("Expected safety")] = True
     """If true, all safety checks must pass; if false, at least one must fail."""
     reversals_at_most: Annotated[WholeOrZero | None, Label("Reversals allowed")] = None
-    """protocol = "longest_chain": Number of blocks that may be reversed after somebody has committed them. When left
+    """protocol = "longest_chain": Number of blocks that may be reversed after a replica has committed them. When left
     out, there is no limit, because such a chain only promises that reversals get rarer with depth."""
 
 
 class Mqtt(Table):
-    """Settings for real processes that speak over a broker: `quorbit run --bus mqtt`."""
+    """Settings for node processes that communicate through an MQTT broker: `quorbit run --bus mqtt`."""
 
     broker: Annotated[Text | None, Label("Broker")] = None
     """Broker to use: a URL such as "mqtt://localhost:1883" or "mqtts://user@host", or "mosquitto", "nats" or "amqtt" to
     start one. When left out, the first of these three that is installed is started. Passwords come from the
     environment, never from here."""
     time_scale: Annotated[TimeScale, Label("Time scale")] = 1.0
-    """Wall seconds for each emulated second. More than 1 keeps runs with many replicas valid on small machines."""
+    """Wall-clock seconds per emulated second. More than 1 keeps runs with many replicas valid on small machines."""
     lateness_budget_ms: Annotated[Milliseconds, Label("Lateness limit")] = 5.0
-    """Lateness in emulated ms that 99 % of the messages must not exceed; otherwise the run is invalid. It holds for the
-    packets of `quorbit emulate` as well."""
+    """Limit in emulated ms on the 99th percentile of how late messages are delivered. A run that exceeds it is invalid.
+    It also applies to the packets of `quorbit emulate`."""
 
 
 _WHERE_THEY_ARE: Final[Mapping[Path, str]] = MappingProxyType({})
 
 
 class Scenario(Table):
-    """A whole scenario file."""
+    """A complete scenario: everything that a run depends on."""
 
     title: Annotated[Text, Label("Title")] = ""
     """Title that is printed above the results."""
@@ -318,7 +318,8 @@ class Scenario(Table):
     """Seed of all random numbers: the same scenario with the same seed gives the same run."""
     start: Annotated[DateTime | None, Label("Start date")] = None
     """Start of the run, as a TOML date-time without quotes such as 2026-11-22T00:00:00Z; without an offset it is UTC.
-    When left out, it is the median epoch of the element sets or, without any, 2026-01-01."""
+    When left out, it is the median epoch of the element sets or, without any, 2026-01-01. In a Walker shell without an
+    `epoch`, changing `start` only turns the Earth and the Sun. It does not move satellites along their orbits."""
     duration_s: Annotated[Duration, Label("Run length")] = 60.0
     """Virtual time in seconds from start to end."""
     duration_blocks: Annotated[Count | None, Label("Run length in blocks")] = None
@@ -326,16 +327,16 @@ class Scenario(Table):
     interval. Loading turns this key into `duration_s` and leaves it empty."""
     times_from: Annotated[Literal["start", "ready"], Choice(), Label("Time origin")] = "start"
     """Moment from which `duration_s` and the windows of faults count. start: the start of the run. ready: the moment at
-    which all programs of `quorbit emulate` are ready; until then satellites stand still and no fault strikes. Nothing
-    has to get ready in virtual time."""
+    which all programs of `quorbit emulate` are ready; until then satellites do not move and no fault begins. In a
+    simulation both are the same."""
     consensus: Consensus = Field(default_factory=Consensus.model_construct)
     """The protocol and its parameters."""
     committee: tuple[CommitteeTable, ...]
     """The replicas, in one `[[committee]]` table or more; only `quorbit sky` needs none."""
     constellation: Annotated[ConstellationName | None, Label("Constellation", values=CONSTELLATION_TITLES)] = None
     """A known satellite system, whose shells are called s1, s2 and so on. A `[[shell]]` table changes the shell of its
-    name or position, or adds one. Set from outside a file that names no constellation, it replaces the file's shells.
-    Loading turns this key into `shell` and leaves it empty."""
+    name or position, or adds one. If the file names no constellation, `--set constellation=NAME` replaces the file's
+    shells. Loading turns this key into `shell` and leaves it empty."""
     shell: tuple[Shell, ...] = ()
     """The satellites, one table for each shell."""
     ground_station: tuple[GroundStationTable, ...] = ()
@@ -350,8 +351,8 @@ class Scenario(Table):
     workload: Workload = Field(default_factory=Workload.model_construct)
     """Transactions that the replicas are to order."""
     client: tuple[Client, ...] = ()
-    """Clients that submit transactions from their own places; without any, every replica knows each transaction as it
-    arrives."""
+    """Clients that submit transactions from their own endpoints. Without clients, every replica knows each transaction
+    as soon as it is created."""
     compute: Compute = Field(default_factory=Compute.model_construct)
     """Time that the replicas' processors take."""
     fault: tuple[Fault, ...] = ()
@@ -361,31 +362,31 @@ class Scenario(Table):
     mqtt: Mqtt = Field(default_factory=Mqtt.model_construct)
     """Settings for real processes."""
     program: tuple[Program, ...] = ()
-    """Programs that `quorbit emulate` runs at the replicas' places, instead of replicas. Other commands ignore them."""
+    """Programs that `quorbit emulate` runs at the committee's endpoints, instead of replicas. Other commands ignore
+    them."""
 
     _sources: Sources = PrivateAttr(default_factory=lambda: Sources("scenario"))
 
     def error(self, mistakes: Iterable[Mistake]) -> ScenarioError:
-        """The exception for mistakes that only show later; it says where in the file each key stands."""
+        """Build a ScenarioError for mistakes found after loading, with the file and line of each key."""
         return self._sources.error(mistakes)
 
     def __eq__(self, other: object) -> bool:
-        """Scenarios are equal when their keys are, wherever they were written."""
+        """Compare the values of all keys, ignoring which file or override they came from."""
         return isinstance(other, Scenario) and self.__dict__ == other.__dict__
 
     __hash__ = None  # type: ignore[assignment]  # parameters are a table
 
     def resolved(self) -> dict[str, Any]:
-        """Every key with its value, defaults filled in, in human units and fit for JSON.
+        """Return all keys and values as a JSON-compatible dictionary, with defaults filled in and in the file's units.
 
-        Keys without a value (a laboratory delay in an orbital network) are left out. Files are absolute paths,
-        an infinite rate is the text "inf".
+        Keys without a value are left out. Files are absolute paths, and infinity is the text "inf".
         """
         tables = self.model_dump(mode="json", exclude_none=True)
         return {key: _each(value, _finite) for key, value in tables.items()}
 
     def files(self) -> list[Path]:
-        """The files that it names, such as element sets, each once."""
+        """Return the existing data files that the scenario refers to, such as element sets, without duplicates."""
         found: dict[Path, None] = {}
 
         def note(leaf: object) -> object:
@@ -397,9 +398,9 @@ class Scenario(Table):
         return list(found)
 
     def toml(self, names: Mapping[Path, str] = _WHERE_THEY_ARE) -> str:
-        """The resolved scenario as a file that loads back to an equal one from anywhere.
+        """Serialise the scenario as TOML that loads back to an equal scenario from any folder.
 
-        `names` says what files are called there, if they move with it.
+        `names` maps the paths of data files to new names, for files that are copied along with the scenario.
         """
 
         def writable(leaf: object) -> object:

@@ -1,8 +1,8 @@
-"""`--set key=value`: one key of a scenario, said on the command line.
+"""`--set key=value`: overriding scenario keys from the command line or from Python.
 
 Keys are dotted and reach into arrays by index or by name: `consensus.delta_ms`, `shell.0.planes`, `shell[0].planes`,
 `shell.s1.planes`; the only entry of an array needs neither: `committee.count`. Values are TOML; a bare word is text. A
-file that exists where the command runs is taken from there.
+file name is resolved against the working directory if the file exists there.
 """
 
 from __future__ import annotations
@@ -18,36 +18,39 @@ from quorbit.scenario.lines import KeyPath
 from quorbit.scenario.mistakes import key_text
 
 _DIGITS = 10
-"""Digits that no index has."""
+"""A number with this many digits or more is not treated as an array index."""
 _BARE_WORD = re.compile(r"[^\s\"'\[\]{}=,#]+")
 FILE_KEYS = frozenset({"file", "isl", "terrestrial", "ground_stations", "trace", "regions_file", "peers_file"})
 """Keys that can name a file."""
 
 
 class Setting(NamedTuple):
-    """A key of a scenario with a value from outside its file, and the words in which somebody has said so."""
+    """An override of one scenario key. `said` is the override as the user wrote it, for error messages."""
 
     key: str
     value: object
-    """The value or, as long as it `is_text`, what stands for it in TOML."""
+    """The new value. If `is_text` is true, it is TOML text that has yet to be parsed."""
     said: str
     is_text: bool = False
 
     @classmethod
     def read(cls, written: str, option: str = "--set") -> Setting:
-        """What stands after an option: `key=value`. Without a value it is a mistake, which `apply_overrides` tells."""
+        """Parse the `key=value` argument of an option. Without "=", the key is empty, which `apply_overrides`
+        reports."""
         key, equals, value = written.partition("=")
         return cls(key.strip() if equals else "", value.strip(), f"{option} {written}", is_text=True)
 
 
 def settings_of(values: Mapping[str, object], seed: int | None) -> list[Setting]:
-    """Values as Python has them, by their keys, and the seed last, so that it wins."""
+    """Convert a dictionary of Python values and an optional seed into overrides. The seed comes last, so it takes
+    precedence."""
     found = [Setting(key, _plain(value), f"set {key} = {_plain(value)!r}") for key, value in values.items()]
     return found if seed is None else [*found, Setting("seed", _plain(seed), f"seed={seed!r}")]
 
 
 def _plain(value: Any) -> object:
-    """A value as a TOML file would give it: paths are texts, numbers of numpy's are Python's."""
+    """Convert a value to the types that TOML parsing yields: paths to strings, tuples to lists, numpy scalars to
+    Python's."""
     if isinstance(value, Mapping):
         return {key: _plain(entry) for key, entry in value.items()}
     if isinstance(value, (list, tuple)):
@@ -60,8 +63,8 @@ def _plain(value: Any) -> object:
 def apply_overrides(
     tables: dict[str, object], overrides: Iterable[str | Setting], arrays: frozenset[str]
 ) -> tuple[dict[KeyPath, str], list[str]]:
-    """Write each override into `tables`. Returns where each went, in the words in which it was said, and a sentence for
-    each that is no override.
+    """Write each override into `tables`. Return the overrides' texts by key path, and an error message for each invalid
+    one.
 
     `arrays` names the top-level keys that are arrays of tables; setting their next index appends a table.
     """
@@ -106,7 +109,7 @@ def _apply(tables: dict[str, object], setting: Setting, arrays: frozenset[str]) 
 
 
 def _part(holder: object, name: str, path: KeyPath) -> str | int:
-    """One step into a table (its key) or an array (an index, or the `name` of the table there)."""
+    """Resolve one part of a dotted key to a table key or an array index. An array entry may be given by its `name`."""
     if isinstance(holder, dict):
         return name
     if not isinstance(holder, list):
@@ -121,7 +124,7 @@ def _part(holder: object, name: str, path: KeyPath) -> str | int:
 
 
 def _is_key(tables: list[object], name: str) -> bool:
-    """True for what is neither an index nor the name of one of the tables."""
+    """Return True if `name` is neither an array index nor the name of one of the tables."""
     return not name.isdecimal() and _index_named(tables, name) < 0
 
 
@@ -133,7 +136,7 @@ def _index_named(holder: list[object], name: str) -> int:
 
 
 def parse_value(written: str) -> object:
-    """Parse a value in TOML, where a bare word is text. Raise ValueError with a sentence."""
+    """Parse a TOML value, accepting a bare word as a string. Raises ValueError with a message for the user."""
     try:
         value = parse_toml(f"value = {written}")
     except ValueError as error:
@@ -146,5 +149,5 @@ def parse_value(written: str) -> object:
 
 
 def _is_file(value: object, key: str | int) -> bool:
-    """True if a key can name a file and that is there where the command runs."""
+    """Return True if `key` can name a file and `value` is an existing file, relative to the working directory."""
     return key in FILE_KEYS and isinstance(value, str) and os.path.isfile(value)

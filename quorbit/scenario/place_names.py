@@ -1,4 +1,4 @@
-"""Names of places, which people write in more than one way: "New York", "new-york" and "NEW_YORK" are one place."""
+"""Matching of location names in different spellings: "New York", "new-york" and "NEW_YORK" are the same location."""
 
 import re
 from collections.abc import Iterable
@@ -10,11 +10,11 @@ SUMMARY_LABELS: Final = frozenset({"total", "grand-total", "sum", "average", "av
 """The `place_key` of labels that spreadsheets give to a row or column that summarises the others."""
 _FORMER_NAMES: Final = {"bangalore": "bengaluru", "bombay": "mumbai", "kiev": "kyiv", "peking": "beijing"}
 _STATION: Final = re.compile(r"(?:(?<=^)|(?<=^link/)|(?<=~))(gs|net)/([^~]+)")
-"""A station in the name of an endpoint or of a link."""
+"""Matches gs/NAME or net/NAME within the name of an endpoint or a link."""
 
 
 def place_key(name: str) -> str:
-    """What counts in a name: letter case does not, nor what divides words, nor how an accent is stored."""
+    """Normalise a location's name for comparison, ignoring letter case, word separators and Unicode normal form."""
     folded = normalize("NFKC", normalize("NFKC", name).casefold())
     return re.sub(r"[\s_/-]+", "-", folded.strip())
 
@@ -26,20 +26,20 @@ def city_key(name: str) -> str:
 
 
 def first_spellings(names: Iterable[str]) -> dict[str, str]:
-    """For each name the first one that means the same place."""
+    """Map each name to the first name in the list that differs from it only in spelling."""
     first: dict[str, str] = {}
     return {name: first.setdefault(place_key(name), name) for name in names}
 
 
 class PlaceNames:
-    """Finds places by their names, as they are written or as people write them."""
+    """A set of location names with a lookup that ignores letter case and word separators."""
 
     def __init__(self, names: Iterable[str]) -> None:
         self._names = frozenset(names)
 
     @cached_property
     def _alike(self) -> dict[str, str | None]:
-        """The place by what counts in its name; None where several are called so."""
+        """The original name for each normalised name; None where several names normalise alike."""
         alike: dict[str, str | None] = {}
         for name in self._names:
             key = place_key(name)
@@ -47,11 +47,11 @@ class PlaceNames:
         return alike
 
     def find(self, name: str) -> str | None:
-        """The place that is written so, else the only one that is called so."""
+        """Return the exact match for `name`, else the only match in another spelling, else None."""
         return name if name in self._names else self._alike.get(place_key(name))
 
     def spell(self, endpoint: str) -> str:
-        """An endpoint, or a link between two, with the names of its stations as they are written."""
+        """Return an endpoint or link name with each station name replaced by its declared spelling."""
         return _STATION.sub(lambda found: f"{found[1]}/{self.find(found[2]) or self._find_city(found[2])}", endpoint)
 
     def _find_city(self, name: str) -> str:

@@ -1,6 +1,6 @@
-"""Things that a scenario can name: shells, planes, endpoints, replicas, links, and lists of these.
+"""Lookup and validation of the names in a scenario: shells, planes, endpoints, replicas and links.
 
-Answers from a draft. Whatever depends on a key that could not be read raises `UnreadableError`.
+The lookups work on a partly validated scenario. They raise `UnreadableError` if they need a key that is invalid.
 """
 
 from collections.abc import Sequence
@@ -31,42 +31,46 @@ _PARTS_WITH_PLANE: Final = 4
 
 
 def place_of(endpoint: str) -> str:
-    """The class of an endpoint's place: orbit, ground, terrestrial or laboratory."""
+    """Return an endpoint's type of location: orbit, ground, terrestrial or laboratory."""
     return _PLACE_OF[endpoint.split("/")[0]]
 
 
 def plane_of(endpoint: str) -> str | None:
-    """The plane of a Walker shell's satellite, such as s1/03; None for all others, whose names say nothing of it."""
+    """Return the orbital plane in a Walker satellite's endpoint name, such as s1/03. Return None for other
+    endpoints."""
     parts = endpoint.split("/")
     return "/".join(parts[1:3]) if len(parts) == _PARTS_WITH_PLANE and parts[0] == "sat" else None
 
 
 def group_of(endpoint: str) -> str:
-    """The endpoint's plane; without one, its shell or the class of its place."""
+    """Return the name under which an endpoint is grouped: its orbital plane, else its shell, else its type of
+    location."""
     place = place_of(endpoint)
     return plane_of(endpoint) or (endpoint.split("/")[1] if place == ORBIT else place)
 
 
 def shells_of(block: CommitteeTable) -> tuple[str, ...]:
-    """Names of the shells on which a committee table's replicas are; none on the ground and in a laboratory."""
+    """Return the names of the shells that host a committee table's replicas; empty for ground or laboratory
+    replicas."""
     if isinstance(block.on, str):
         return () if block.on in PLACES else (block.on,)
     return block.on
 
 
 def called(shells: Sequence[str]) -> str:
-    """`shell "s1"`, or `shells "s1", "s2"`."""
+    """Format shell names for a message: `shell "s1"` or `shells "s1", "s2"`."""
     return f"shell{'s' * (len(shells) > 1)} " + ", ".join(f'"{name}"' for name in shells)
 
 
 class Places:
-    """The places of one scenario and how many replicas each has."""
+    """Answers queries about a scenario's shells, stations, endpoints and committee size during validation."""
 
     def __init__(self, draft: Scenario) -> None:
         self.draft = draft
 
     def shell(self, name: str) -> Shell | None:
-        """The shell of that name. Raises UnreadableError if it may be one whose name could not be read."""
+        """Return the shell with this name, or None. Raises UnreadableError if none matches and a shell's name is
+        invalid."""
         names = [getattr(shell, "name", None) for shell in self.draft.shell]
         if name in names:
             return self.draft.shell[names.index(name)]
@@ -81,17 +85,17 @@ class Places:
 
     @cached_property
     def station_ids(self) -> dict[str, str | None]:
-        """The other name of each station, if it has one, by its name."""
+        """Each ground station's `id` (or None), by station name."""
         return {station.name: station.id for station in self.draft.ground_station}
 
     def labels_in(self, matrix: DelayMatrix) -> dict[str, str]:
-        """The labels that stations have in a table of round-trip times, by name; without those that are not there."""
+        """Map station names to their labels in a delay matrix, leaving out stations that the matrix lacks."""
         found = {name: matrix.label_of(name, number) for name, number in self.station_ids.items()}
         return {name: label for name, label in found.items() if label is not None}
 
     @cached_property
     def operators(self) -> tuple[str, ...]:
-        """Everybody who runs a shell or a station."""
+        """The names of all operators of shells and ground stations."""
         tables = (*self.draft.shell, *self.draft.ground_station)
         return tuple(dict.fromkeys(table.operator for table in tables if table.operator is not None))
 
@@ -106,17 +110,19 @@ class Places:
 
     @cached_property
     def _catalogue(self) -> dict[str, tuple[str, ...]]:
-        """Catalogue numbers by element-set shell, as endpoints have them."""
+        """The satellites' catalogue numbers as used in endpoint names, for each shell built from element sets."""
         return {shell.name: _numbers(shell) for shell in self.draft.shell if isinstance(shell, Elements)}
 
     def satellites(self, shell: Shell) -> int:
-        """Number of satellites of a shell; for element sets before any are dropped."""
+        """Return the number of satellites in a shell. For element sets, this includes satellites that are dropped
+        later."""
         if isinstance(shell, Elements):
             return len(self._catalogue[shell.name])
         return shell.all_planes * shell.satellites_per_plane
 
     def plane_sizes(self, shell: Elements) -> tuple[int, ...]:
-        """Number of satellites in each plane that is recognised in element sets at the start."""
+        """Return the number of satellites in each orbital plane detected in a shell's element sets at the
+        start time."""
         from quorbit.network.space.element_fleet import fleet_at  # brings Skyfield, which takes long to load
 
         files = [other.file for other in self.draft.shell if isinstance(other, Elements)]
@@ -127,27 +133,28 @@ class Places:
         return tuple(np.bincount(plane_of[plane_of != NO_PLANE]).tolist())
 
     def first_satellite(self, shell: Shell) -> str:
-        """The endpoint of a shell's first satellite, as an example."""
+        """Return the endpoint name of a shell's first satellite, for use as an example in messages."""
         return f"sat/{shell.name}/{self._catalogue[shell.name][0] if isinstance(shell, Elements) else '00/00'}"
 
     def meant(self, name: str) -> str | None:
-        """`, did you mean "gs/Tokyo"?` if a station or a known city is called so; else None."""
+        """Return a hint such as `, did you mean "gs/Tokyo"?` if `name` is a station or a known city, else None."""
         station = PlaceNames(self.station_names).find(name)
         station = name if station is None and find_city(name) else station
         return None if station is None else f', did you mean "{"gs" if self.draft.shell else "net"}/{station}"?'
 
     @property
     def kinds(self) -> str:
-        """Endpoints of all kinds, as examples."""
+        """Examples of satellite, ground and terrestrial endpoint names, for error messages."""
         satellites = [self.first_satellite(shell) for shell in self.draft.shell] or ["sat/SHELL/PLANE/INDEX"]
         return f"{satellites[0]}, gs/NAME, net/NAME"
 
     def planes(self, shell: Shell) -> int:
-        """Number of planes of a shell."""
+        """Return the number of orbital planes of a shell."""
         return shell.all_planes if isinstance(shell, Walker) else len(self.plane_sizes(shell))
 
     def population(self, block: CommitteeTable) -> int | None:
-        """Number of endpoints that a committee table can choose from; None where it is up to the table."""
+        """Return the number of endpoints that a committee table can choose from, or None for a laboratory, which has no
+        limit."""
         if block.on == LABORATORY:
             return None
         if block.on in (GROUND, TERRESTRIAL):
@@ -161,7 +168,8 @@ class Places:
         return shell
 
     def members(self, block: CommitteeTable) -> int:
-        """Number of replicas of a committee table. Raises UnreadableError if that is a mistake of its own."""
+        """Return the number of replicas in a committee table. Raises UnreadableError if its `select` or `count` is
+        invalid."""
         if isinstance(block.select, tuple):
             return len(block.select)
         if block.select.startswith(PLANE):
@@ -192,7 +200,7 @@ class Places:
         return sum(self.members(block) for block in self.draft.committee if block.on == LABORATORY)
 
     def target_mistake(self, target: str) -> str | None:
-        """A sentence that says why a fault's target matches nothing; None if it matches something."""
+        """Return an error message if a fault target matches nothing in the scenario, else None."""
         kind, _, rest = target.partition("/")
         match kind:
             case "all" if not rest:
@@ -213,7 +221,7 @@ class Places:
                 return self.endpoint_mistake(target)
 
     def endpoint_mistake(self, endpoint: str) -> str | None:
-        """A sentence that says why no endpoint has this name; None if one has."""
+        """Return an error message if the scenario has no endpoint with this name, else None."""
         kind, _, rest = endpoint.partition("/")
         match kind:
             case "sat":
@@ -230,7 +238,7 @@ class Places:
                 return f'"{endpoint}" matches nothing{meant}'
 
     def _station_mistake(self, name: str) -> str:
-        """Suggest a similar station or, without one, a known city."""
+        """Return the error message for an unknown station, suggesting a similar station or a known city."""
         if not did_you_mean(name, self.station_names):
             if find_city(name) is not None:
                 return f'no ground station is called "{name}"; to use that city, add a [[ground_station]] of that name'

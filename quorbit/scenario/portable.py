@@ -1,4 +1,4 @@
-"""A scenario that can go elsewhere: into a run's folder, or to a machine that has none of its files."""
+"""Bundling of a scenario with the files that it refers to, for a run's folder or for another machine."""
 
 from __future__ import annotations
 
@@ -12,22 +12,22 @@ from quorbit.scenario.models import Scenario
 
 SCENARIO_FILE: Final = "scenario.toml"
 PROTOCOL_FOLDER: Final = "protocol"
-"""The folder beside the scenario that has the source of a protocol which is not Quorbit's own."""
+"""Name of the folder next to the scenario file that holds the source of a user's protocol."""
 
 
 class Portable(NamedTuple):
-    """A scenario with all that it names: element sets, tables of delays, and the modules of the user's protocol."""
+    """A self-contained scenario: its TOML text, its data files, and the modules of the user's protocol."""
 
     text: str
-    """The scenario as a file, which names the others as they are called here."""
+    """The scenario as TOML, with file paths that refer to the entries of `files`."""
     files: Mapping[str, bytes]
-    """The content of the other files, by their paths beside it."""
+    """The contents of the bundled files, by path relative to the scenario file."""
 
     @classmethod
     def of(cls, scenario: Scenario, taken: Collection[str] = ()) -> Portable:
-        """Gather a scenario and its files, none of which gets a name that is `taken`. Raises OSError.
+        """Bundle a scenario with its files, avoiding the file names in `taken`. Raises OSError.
 
-        Nothing is imported: a protocol goes along if it was kept with a run, or is loaded.
+        This imports nothing. A user's protocol is included if it is already loaded or was saved with a run.
         """
         files: dict[str, bytes] = {}
         names: dict[Path, str] = {}
@@ -51,7 +51,7 @@ class Portable(NamedTuple):
         return any(name.startswith(f"{PROTOCOL_FOLDER}/{KEPT}/") for name in self.files)
 
     def write(self, folder: Path) -> Path:
-        """Write everything into a folder; returns the scenario's file. Raises OSError."""
+        """Write the scenario and its files into a folder, and return the scenario file's path. Raises OSError."""
         for name, content in self.files.items():
             file = folder / name
             file.parent.mkdir(parents=True, exist_ok=True)
@@ -63,7 +63,8 @@ class Portable(NamedTuple):
 
 
 def _protocol_files(scenario: Scenario) -> tuple[Path, dict[str, bytes]] | None:
-    """Return the folder of a scenario's protocol and the files to keep, if any, by their paths in it."""
+    """Return the folder of a user's protocol and the contents of its source files by relative path, or None if there
+    are none."""
     name, folder = scenario.consensus.protocol, scenario.consensus.protocol_folder
     if folder is not None and is_kept_in(name, folder):
         kept = (file for file in sorted(folder.rglob("*")) if file.is_file() and not file.is_symlink())
@@ -77,8 +78,10 @@ def _protocol_files(scenario: Scenario) -> tuple[Path, dict[str, bytes]] | None:
 
 
 def _as_package(name: str) -> dict[str, bytes]:
-    """The files that mark modules as kept with a run. They also let Python find a protocol by the name of its entry
-    point, where its package is not installed."""
+    """Return package metadata files that mark a protocol's modules as saved with a run.
+
+    They also let Python find the protocol by its entry point when its package is not installed.
+    """
     files = {f"{KEPT}/METADATA": b"Metadata-Version: 2.1\nName: quorbit-kept\nVersion: 0\n"}
     path = entry_point_of(name)
     if path is not None:

@@ -1,4 +1,4 @@
-"""Programs that run at the members' places: `[[program]]`, for `quorbit emulate`."""
+"""The `[[program]]` table: external programs that `quorbit emulate` runs at the committee's endpoints."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -13,7 +13,7 @@ from quorbit.scenario.labels import Label
 from quorbit.scenario.quantities import Allowed, Flag, Text, Verbatim, mistake, unfit
 
 OF_ONE: Final = re.compile(r"(?<!\$)\{(number|address|place|folder)(?::(\d+))?\}")
-"""The placeholder for something of a member: of the one whose number it has, else of the program's own."""
+"""Matches a placeholder such as {address} (the program's own node) or {address:3} (node 3)."""
 
 _SCENARIO_FOLDER: Final = re.compile(r"(?<!\$)\{scenario\}")
 
@@ -49,65 +49,67 @@ FormulaText = Annotated[Text, AfterValidator(_formula)]
 
 
 class LogEvent(Table):
-    """Something that a program tells in its log. Results then say how long after the first event about the same thing
-    it came: how a block spreads, when it is final, how long a write takes. Formulas have numbers, brackets, `+`, `-`,
-    `*`, `/`, `//`, `%` and names: the named groups of the pattern, such as `(?P<slot>[0-9]+)`; `start`, which is
-    {start}; and `printed`, the Unix time at which the line was printed."""
+    """An event to extract from a program's log. Results report its delay after the first event with the same key, which
+    measures block propagation, finality or write latency. Formulas have numbers, brackets, `+`, `-`, `*`, `/`, `//`,
+    `%` and names: the named groups of the pattern, such as `(?P<slot>[0-9]+)`; `start`, which is {start}; and
+    `printed`, the Unix time at which the line was printed."""
 
     name: Annotated[Text, Label("Event")]
-    """What has happened then, in a word or two that go before "after 118 ms", such as "received" or "final"."""
+    """Name of the event, in a word or two that fit before "after 118 ms", such as "received" or "final"."""
     pattern: Annotated[Pattern, Label("Log pattern")]
-    """Regular expression, as Python has them, that is looked for in each line of the log; colours are left out."""
+    """Python regular expression to search for in each log line, after colour codes are removed."""
     key: Annotated[FormulaText, Label("Event key")]
-    """What it is about: a name or a formula, such as a block's number, hash or slot. Events with the same key are about
-    the same thing, whichever member or program tells them. Numbers may be hexadecimal (0x1c) or grouped (1,234)."""
+    """Name or formula that identifies the event's subject, such as a block's number, hash or slot. Events with the same
+    key are matched across all nodes and programs. Numbers may be hexadecimal (0x1c) or grouped (1,234)."""
     time_s: Annotated[FormulaText, Label("Event time")] = "printed"
-    """Formula for when it happened, in seconds of Unix time, such as "start + 75 + slot * 12 + delay". A name may also
-    stand for a timestamp: in ISO 8601, or as CometBFT, geth, Fabric and Go's log package write it."""
+    """Formula for the event's timestamp, in seconds of Unix time, such as "start + 75 + slot * 12 + delay". A name may
+    also stand for a timestamp: in ISO 8601, or as CometBFT, geth, Fabric and Go's log package write it."""
     up_to: Annotated[Flag, Label("Cumulative event")] = False
-    """If true, it also happens to everything with a smaller number as its key, unless it has before. Such are
-    checkpoints, which make all blocks before them final."""
+    """If true, the event also applies to all smaller numeric keys that have not had it yet. An example is a checkpoint,
+    which makes all earlier blocks final."""
 
 
 class Program(Table):
-    """A program that `quorbit emulate` starts at members of the committee, each with a network of its own. In `command`
-    and `environment` {number}, {address}, {place} and {folder} stand for the member's own; {all} for the addresses of
-    all members with commas between them, and {peers} for those of the others. {all:n{number}=http://{address}:2380}
-    writes each of them in that way. {address:0} is that of member 0. {start} is the Unix time in whole seconds at which
-    the run's first program starts, and {start+75} is 75 s later, the same for all. {scenario} is the folder of the
-    scenario's file. ${start} is left to shells."""
+    """A program that `quorbit emulate` starts at the committee's endpoints. Each copy is a node with its own network.
+
+    `command` and `environment` can contain placeholders. {number}, {address}, {place} and {folder} refer to the node
+    itself, and {address:0} refers to node 0. {all} is the comma-separated addresses of all nodes, and {peers} those of
+    the other nodes. {all:n{number}=http://{address}:2380} formats each node with that template. {start} is the Unix
+    time in whole seconds at which the run's first program starts, and {start+75} is 75 s later. {scenario} is the
+    folder of the scenario file. ${start} is left for the shell to expand.
+    """
 
     command: Annotated[Words, Label("Command")]
     """The program and its arguments."""
     at: Annotated[Members, Label("Program location")] = "all"
-    """Members at which it runs: "all", or targets as in `fault.target`."""
+    """Endpoints at which the program runs: "all", or targets as in `fault.target`."""
     name: Annotated[Text | None, Label("Program")] = None
-    """Name of the program in results and of its logs. When left out, it is that of the command."""
+    """Name of the program in results and log file names. When left out, it is the command's name."""
     environment: Annotated[Variables, Label("Environment")] = Field(default_factory=dict)
-    """Variables of its environment, beside those of `quorbit emulate`, of which it does not get the proxies."""
+    """Additional environment variables. The program also inherits those of `quorbit emulate`, except proxy settings."""
     ready: Annotated[Text | None, Label("Ready text")] = None
-    """Text in its log that says that it is ready. Programs of later tables start when it is, at all of its members."""
+    """Text in the program's log that shows that it is ready. Later programs start once all of its copies are ready."""
 
     install: Annotated[Remedies, Label("Required commands")] = Field(default_factory=dict)
-    """Commands that it needs, each with how to get it, such as { curl = "apt install curl" }. Where one is missing,
-    nothing starts, and the sentence says so."""
+    """Required commands, each with how to install it, such as { curl = "apt install curl" }. If one is missing, nothing
+    starts, and the error shows this advice."""
     event: tuple[LogEvent, ...] = ()
-    """What its log tells, in `[[program.event]]` tables."""
+    """Events to extract from the program's log, as `[[program.event]]` tables."""
 
     @property
     def title(self) -> str:
-        """Its name, or its command's."""
+        """The program's `name`, or else the file name of its command."""
         return self.name or PurePath(self.command[0]).name
 
     @property
     def targets(self) -> tuple[str, ...]:
-        """The members at which it runs, as a list, also when there is one."""
+        """The value of `at` as a tuple, even if the file gives a single name."""
         return (self.at,) if isinstance(self.at, str) else self.at
 
 
 def name_folder(program: dict[str, object], folder: Path) -> None:
-    """Write the scenario's folder for {scenario} in a `[[program]]` table: a copy of the scenario elsewhere then runs
-    the same files."""
+    """Replace {scenario} in a `[[program]]` table by the scenario's folder, so that a copied scenario runs the same
+    files."""
 
     def named(text: object) -> object:
         return _SCENARIO_FOLDER.sub(lambda _: str(folder.absolute()), text) if isinstance(text, str) else text
@@ -119,8 +121,10 @@ def name_folder(program: dict[str, object], folder: Path) -> None:
 
 
 def program_of(command: Sequence[str]) -> Program:
-    """A program that a command line gives instead of a scenario. Raises ValueError with a sentence for what no scenario
-    could have: an emulation is kept with one."""
+    """Build a `Program` from a command given on the command line.
+
+    Raises ValueError if a scenario file could not hold the command, because every emulation is saved with a scenario.
+    """
     program = Program(command=tuple(command))
     if (why := unfit(list(command), verbatim=True)) is not None:
         raise ValueError(why)
@@ -130,5 +134,5 @@ def program_of(command: Sequence[str]) -> Program:
 
 
 def names_file(name: str) -> bool:
-    """True if a file can have this name."""
+    """Return True if `name` is a valid file name without a folder."""
     return "/" not in name and name not in ("", ".", "..")

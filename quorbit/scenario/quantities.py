@@ -1,8 +1,7 @@
-"""Single values of a scenario: their types, their ranges, and the words for both.
+"""Types of scenario values, with their valid ranges and error messages.
 
-Every type below ends in an `Allowed` or a `Choice`, which replaces whatever pydantic would have said by one
-phrase that completes "must be …". Values are strict (`true` is not 1, `"5"` is not 5); whole numbers pass where
-numbers are asked for.
+Each type has an `Allowed` or `Choice` annotation, which replaces pydantic's error by one "must be …" message.
+Validation is strict: `true` is not 1, and `"5"` is not 5. Integers are accepted where numbers are expected.
 """
 
 import os
@@ -31,22 +30,23 @@ from quorbit.network.space.ground import LONGEST_ACCESS_MS
 from quorbit.scenario.value_lists import values_of
 
 MISTAKE = "scenario_mistake"
-"""The pydantic error type of every sentence written here."""
+"""The pydantic error type that marks Quorbit's own validation messages."""
 
 
 def mistake(text: str) -> PydanticCustomError:
-    """A validation error that says `text` and nothing else."""
+    """Create a pydantic validation error whose message is exactly `text`."""
     return PydanticCustomError(MISTAKE, "{text}", {"text": text})
 
 
 def did_you_mean(word: str, menu: tuple[str, ...]) -> str:
-    """`', did you mean "plus_grid"?'` when something on the menu is close to the word, else nothing."""
+    """Return a hint such as `, did you mean "plus_grid"?` if an entry of `menu` resembles `word`, else ""."""
     close = get_close_matches(word, menu, n=1, cutoff=0.6)
     return f', did you mean "{close[0]}"?' if close else ""
 
 
 def nothing_called(name: str, kind: str, known: Sequence[str]) -> str:
-    """`no shell is called "s2", did you mean "s1"?`, or what there is instead."""
+    """Format the error for an unknown name, with a suggestion or the known names: `no shell is called "s2", did you
+    mean "s1"?`."""
     hint = did_you_mean(name, tuple(known))
     if not hint:
         shown = ", ".join(known[:5]) + (", …" if len(known) > 5 else "")
@@ -55,21 +55,24 @@ def nothing_called(name: str, kind: str, known: Sequence[str]) -> str:
 
 
 UNSEEN = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
-"""Characters that change what a terminal does or the order in which it shows others."""
+"""Matches terminal control characters and Unicode characters that override the text direction."""
 _UNREADABLE = re.compile("[\ud800-\udfff]")
-"""What Python makes of bytes on a command line that are no UTF-8."""
+"""Matches the surrogates that Python substitutes for command-line bytes that are not valid UTF-8."""
 _LONGEST_TEXT = 4_000
 _LONGEST_ARGUMENT = 131_071
-"""Linux starts no program with a longer one."""
+"""Linux's limit on the length of one command-line argument."""
 _DEEPEST = 20
 
 
 class Verbatim:
-    """Marks a key whose texts other programs get: these may be long, and have signs that nobody sees."""
+    """Marks a key whose strings are passed to other programs. They may be long and contain control characters."""
 
 
 def unfit(value: object, depth: int = 0, *, verbatim: bool = False) -> str | None:
-    """A sentence that says why no key can have this value, whatever its type; None if one may. See `Verbatim`."""
+    """Return an error message if a value is invalid for any key, else None.
+
+    That covers overlong or unprintable text, integers beyond 64 bits, and deep nesting. For `verbatim`, see `Verbatim`.
+    """
     longest = _LONGEST_ARGUMENT if verbatim else _LONGEST_TEXT
     match value:
         case str() if len(value) > longest:
@@ -91,15 +94,14 @@ def unfit(value: object, depth: int = 0, *, verbatim: bool = False) -> str | Non
 
 @dataclass(frozen=True)
 class Allowed:
-    """Says what is allowed, in words, wherever the annotated type refuses a value."""
+    """A type annotation that replaces pydantic's validation errors by the message "must be `phrase`"."""
 
     phrase: str
     kind: str = "a number"
     most: tuple[float, str] | None = None
-    """The largest value that can be counted with, and in words; no key is meant to come near it, so the reference
-    leaves it out."""
+    """A technical upper limit, as (value, wording). Realistic values are far below it, so the reference omits it."""
     least: tuple[float, str] | None = None
-    """The same for the smallest value above 0."""
+    """A technical lower limit on positive values, as (value, wording)."""
 
     def __get_pydantic_core_schema__(self, source: object, handler: GetCoreSchemaHandler) -> CoreSchema:
         return core_schema.no_info_wrap_validator_function(self._check, handler(source))
@@ -120,9 +122,9 @@ class Allowed:
 
 @dataclass(frozen=True)
 class Choice:
-    """One name out of a menu: that of the annotated `Literal`, or `menu` for text that the network's menus declare.
+    """A type annotation that restricts a string to the names in `menu`, or to those of the annotated `Literal`.
 
-    `instead` has names that people try, each with what says the same.
+    `instead` pairs invalid names that users often try with the setting to write instead.
     """
 
     menu: tuple[str, ...] = ()
@@ -141,7 +143,7 @@ class Choice:
         return core_schema.no_info_wrap_validator_function(check, schema)
 
     def refusal(self, value: object, menu: tuple[str, ...]) -> str:
-        """A sentence that says why `value` is not on the menu."""
+        """Format the error message for a `value` that is not in `menu`."""
         names = ", ".join(f'"{name}"' for name in menu)
         allowed = f"one of {names}" if len(menu) > 1 else names
         if (other := dict(self.instead).get(str(value))) is not None:
@@ -151,12 +153,13 @@ class Choice:
 
 @dataclass(frozen=True)
 class PathOr:
-    """A file, or one of a few names. A relative path is taken from the scenario's folder, and the file must exist."""
+    """A type annotation that accepts one of `names` or an existing file. Relative paths start from the scenario's
+    folder."""
 
     names: tuple[str, ...] = ()
     what: str = "a file"
     endings: tuple[str, ...] = ("",)
-    """How the name of a file ends where it has to be told from these names."""
+    """The accepted file extensions, which distinguish a file from a misspelt entry of `names`."""
 
     def __get_pydantic_core_schema__(self, source: object, handler: GetCoreSchemaHandler) -> CoreSchema:
         return core_schema.with_info_before_validator_function(self._find, handler(source))
@@ -176,9 +179,9 @@ class PathOr:
 
 
 def existing_file(path: Path, context: Mapping[str, Any] | None) -> Path:
-    """The absolute path of a file that is there; `context["folder"]` is the scenario's folder (default: here).
+    """Resolve a path against `context["folder"]` (default: the working directory), and check that the file exists.
 
-    A file that a `stored` scenario names may have gone since.
+    The check is skipped if `context["stored"]` is true, because a finished run's files may be gone.
     """
     context = context or {}
     absolute: Path = (context.get("folder", Path()) / path).absolute()
@@ -186,13 +189,13 @@ def existing_file(path: Path, context: Mapping[str, Any] | None) -> Path:
         return absolute
     if os.path.isdir(absolute):
         raise mistake("must be a file, this is a folder")
-    if not os.path.isfile(absolute):  # unlike `Path.is_file`, at peace with names that no file can have
+    if not os.path.isfile(absolute):  # unlike `Path.is_file`, this does not raise on invalid names
         raise mistake("no such file" if path.is_absolute() else f"no such file in {absolute.parent}")
     return absolute
 
 
 def _existing_folder(value: object, info: ValidationInfo) -> Path:
-    """The absolute path of a folder that is there."""
+    """Resolve a path against the scenario's folder, and check that it is an existing folder."""
     if not isinstance(value, str | Path) or not str(value):
         raise mistake("must be the name of a folder in quotes")
     context = info.context or {}
@@ -219,12 +222,12 @@ Flag = Annotated[bool, Strict(), Allowed("true or false", kind="")]
 
 
 def whole(value: object) -> object:
-    """4.0, as scripts and spreadsheets write it, is 4."""
+    """Convert a float with an integer value, such as 4.0, to an int. Return other values unchanged."""
     return int(value) if isinstance(value, float) and value.is_integer() else value
 
 
 WHOLE = BeforeValidator(whole)
-"""Marks the type of a whole number."""
+"""Annotation that lets an integer key accept floats such as 4.0."""
 _WHOLE = "a whole number"
 Seed = Annotated[int, Strict(), Field(ge=0, lt=2**63), Allowed("0 or more", kind=_WHOLE), WHOLE]
 # Sums of these, such as all bytes of a run, still fit into 64 bits.
@@ -234,7 +237,7 @@ Whole = Annotated[int, Strict(), Allowed("", kind=_WHOLE), WHOLE]
 WholeOrZero = Annotated[int, Strict(), Field(ge=0), Allowed("0 or more", _WHOLE, _TRILLION), WHOLE]
 
 ETERNITY_S: Final = 1e9
-"""The longest time in seconds: nanoseconds are counted in 64 bits, which last for 292 years."""
+"""Upper limit in seconds on any time in a scenario. Times are 64-bit nanoseconds, which overflow after 292 years."""
 ETERNITY: Final = "1,000,000,000 seconds, some 32 years"
 _SECONDS, _MS, _US = ((ETERNITY_S * parts, ETERNITY) for parts in (1, 1e3, 1e6))
 _FINITE_POSITIVE = Field(gt=0, allow_inf_nan=False)
@@ -244,14 +247,14 @@ Interval = Annotated[float, Strict(), Field(gt=0), Allowed("more than 0 seconds 
 Instant = Annotated[float, Strict(), _FINITE_OR_ZERO, Allowed("0 seconds or more", most=_SECONDS)]
 Acquisition = Annotated[float, Strict(), Field(ge=0, le=3600), Allowed("between 0 and 3,600 seconds")]
 Milliseconds = Annotated[float, Strict(), _FINITE_POSITIVE, Allowed("more than 0 ms", most=_MS)]
-# Whoever gives up sooner does nothing else: replicas with timeouts of 0 ns never let time go on.
+# Timeouts need a minimum: with a timeout of 0 ns, virtual time would never advance.
 Patience = Annotated[float, Strict(), Field(ge=0.001, allow_inf_nan=False), Allowed("0.001 ms or more", most=_MS)]
 MillisecondsOrZero = Annotated[float, Strict(), _FINITE_OR_ZERO, Allowed("0 ms or more", most=_MS)]
 MicrosecondsOrZero = Annotated[float, Strict(), _FINITE_OR_ZERO, Allowed("0 µs or more", most=_US)]
 AccessTime = Annotated[
     float, Strict(), Field(ge=0, le=LONGEST_ACCESS_MS), Allowed(f"between 0 and {LONGEST_ACCESS_MS:,.0f} ms")
 ]
-# Routes are chosen by it, and their delays are exact up to 2,199 s.
+# This time is part of route delays, which are exact only up to 2,199 s.
 HopTime = Annotated[float, Strict(), Field(ge=0, le=1e6), Allowed("between 0 and 1,000,000 µs")]
 Share = Annotated[float, Strict(), Field(ge=0, le=1), Allowed("between 0 and 1")]
 _SHARE_SCHEMA = {"type": "number", "minimum": 0, "maximum": 1}
@@ -278,7 +281,8 @@ _ALTITUDE_SCHEMA = {"type": "number", "minimum": 120, "maximum": 50_000}
 
 
 def _each_altitude(value: object) -> object:
-    """One altitude as it is, several as a tuple: from a list, or from a text such as 500..2000:50."""
+    """Convert a list of altitudes, or a range such as "500..2000:50", to a tuple. Return a single altitude
+    unchanged."""
     if isinstance(value, str):
         try:
             values = values_of(value)
@@ -291,7 +295,7 @@ def _each_altitude(value: object) -> object:
     return tuple(value) if isinstance(value, list) else value
 
 
-# SGP4's mean elements stop being orbits outside these heights; element sets are cut at the same ones.
+# SGP4's mean elements are not valid outside these altitudes. Element sets are filtered by the same limits.
 _Altitude = Annotated[float, Strict(), Field(ge=120, le=50_000)]
 Altitudes = Annotated[
     _Altitude | Annotated[tuple[_Altitude, ...], Field(min_length=1)],
@@ -346,21 +350,21 @@ VALUES: Final[Mapping[Values, Any]] = {
     "positive share": PositiveShare,
     "file": DataFile,
 }
-"""Types of the values that keys of the network's menus can hold."""
+"""The validated type for each kind of value that a declared option (`Key.values`) can have."""
 
 
 def milliseconds(value: float) -> int:
-    """Milliseconds of a scenario as integer nanoseconds."""
+    """Convert milliseconds to integer nanoseconds."""
     return round(value * 1e6)
 
 
 def seconds(value: float) -> int:
-    """Seconds of a scenario as integer nanoseconds."""
+    """Convert seconds to integer nanoseconds."""
     return round(value * 1e9)
 
 
 def _utc(value: object) -> datetime:
-    """A TOML date or time as an aware UTC time; without an offset it is taken as UTC."""
+    """Convert a TOML date or date-time to a timezone-aware UTC datetime. A value without an offset is taken as UTC."""
     if isinstance(value, date) and not isinstance(value, datetime):
         value = datetime.combine(value, time())
     if not isinstance(value, datetime):

@@ -1,6 +1,6 @@
-"""The scenario reference, `docs/reference/scenario.md`: every key, from the same models that read the files.
+"""Generator of the scenario's JSON Schema and of `docs/reference/scenario.md`, from the scenario models.
 
-`python -m quorbit.scenario.reference` prints it; a test keeps the file true.
+`python -m quorbit.scenario.reference` prints the page. A test checks that the file is up to date.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ _SECTIONS = (
     ("`[[program]]`", "Program"),
     ("`[[program.event]]`", "LogEvent"),
 )
-"""Titles, and the tables that each is about: those that share one have the same keys."""
+"""The page's sections, as (heading, names of table classes). Classes in one section have the same keys."""
 _KINDS = {
     "integer": "whole number",
     "array": "list",
@@ -56,17 +56,17 @@ _KINDS = {
     "string": "text",
     "boolean": "true or false",
 }
-"""Types of JSON Schema in the words of the reference."""
+"""The names that the reference page uses for JSON Schema types."""
 
 
 def scenario_schema() -> JsonSchema:
-    """Every key of a scenario with its meaning, type, range and default."""
+    """Return the JSON Schema of a scenario file, with each key's meaning, type, range and default."""
     schema: JsonSchema = _tidy(Scenario.model_json_schema())
     return {"$schema": "https://json-schema.org/draft/2020-12/schema", **schema}
 
 
 def _tidy(schema: object) -> Any:
-    """Without what TOML cannot say (null) and without titles that only repeat a key."""
+    """Return a schema without null types, which TOML lacks, and without titles that only repeat a key."""
     if isinstance(schema, list):
         return [_tidy(item) for item in schema if item != {"type": "null"}]
     if not isinstance(schema, dict):
@@ -84,7 +84,7 @@ def _is_noise(key: str, value: object) -> bool:
 
 
 def scenario_markdown() -> str:
-    """`docs/reference/scenario.md`."""
+    """Render the reference page `docs/reference/scenario.md`."""
     schema = scenario_schema()
     parts = [_INTRODUCTION, "\n".join(["## Top level\n", *_keys(schema)])]
     for title, *names in _SECTIONS:
@@ -94,14 +94,14 @@ def scenario_markdown() -> str:
 
 
 def _descriptions(tables: Sequence[JsonSchema]) -> Iterator[str]:
-    """Descriptions of tables; each of several stands after its pattern."""
+    """Yield the description of each table. If there are several, prefix each with its `pattern`."""
     for table in tables:
         pattern = table["properties"].get("pattern", {}).get("const")
         yield f"- `{pattern}`: {table['description']}" if len(tables) > 1 else table["description"]
 
 
 def _keys(*tables: JsonSchema) -> Iterator[str]:
-    """The keys of a table, or of several that differ in nothing but defaults."""
+    """Yield the lines of a Markdown table of keys. Several schemas may be given if they differ only in defaults."""
     yield "| key | allowed | default | meaning |"
     yield "|---|---|---|---|"
     first = tables[0]

@@ -1,6 +1,6 @@
-"""Places and links: `[[shell]]`, `[[ground_station]]` and `[network]`.
+"""The scenario tables `[[shell]]`, `[[ground_station]]` and `[network]`.
 
-Only keys and their meaning; `quorbit.world` builds the objects of the network from them.
+This module only declares the keys. `quorbit.world` builds the network from them.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -66,7 +66,7 @@ from quorbit.scenario.tables import DelayMatrix, read_delays, read_rtts
 from quorbit.scenario.transport_keys import TransportTable
 
 PACKET_BYTES = 9000
-"""Size of a packet of other traffic: the largest that networks of data centres usually allow."""
+"""Packet size of background traffic: a jumbo frame, the usual maximum in data centres."""
 PATTERNS = ("walker_delta", "walker_star", "elements")
 LABORATORY_MODELS = tuple(name for name, model in MODELS.items() if model.laboratory)
 _Rules = TypeVar("_Rules")
@@ -102,18 +102,18 @@ class ShellKeys(Table):
     isl_per_satellite: Annotated[Count, Label("ISLs per satellite", counts="ISLs")] = 4
     """Number of links that a satellite chooses under isl = "nearest"."""
     operator: Annotated[PlaceName | None, Label("Operator")] = None
-    """Name of the shell's operator. A fault with the target operator/NAME strikes everything of that operator."""
+    """Name of the shell's operator. A fault with the target operator/NAME affects all of its shells and stations."""
     polar_cutoff_deg: Annotated[PolarCutoff | None, Label("Polar cut-off")] = None
     """Latitude in degrees, north or south, beyond which a satellite has no cross-plane links."""
     links_to: Annotated[ShellNames, Label("Linked shells")] = ()
     """Names of other shells. Each satellite of this shell links to the nearest satellite of each of them. Under isl =
-    "strides" only some satellites of both shells have a laser for that. If the shell names itself, its satellites that
-    fly northwards link to its satellites that fly southwards."""
+    "strides" only some satellites of both shells have such a link. If the shell names itself, its northbound satellites
+    link to its southbound satellites."""
     ground_links: Annotated[Flag, Label("Ground links")] = True
     """If false, ground stations do not link to these satellites."""
     isl_rate_gbps: Annotated[Gigabits | None, Label("ISL rate")] = None
-    """Bit rate in Gbit/s of these satellites' lasers, each way; inf means no limit. When left out, it is
-    `network.isl_rate_gbps`. A laser between two shells has the lower rate of both."""
+    """Bit rate in Gbit/s of this shell's inter-satellite links, in each direction; inf means no limit. When left out,
+    it is `network.isl_rate_gbps`. A link between two shells has the lower of their rates."""
 
 
 class Walker(ShellKeys):
@@ -127,8 +127,8 @@ class Walker(ShellKeys):
     """F in Walker notation, from 0 to P - 1: satellites of neighbouring planes are F * 360 / T degrees apart."""
     altitude_km: Annotated[Altitudes, Label("Altitude")]
     """Altitude in km: the mean semi-major axis less the Earth's equatorial radius of 6,378.137 km. A list, such as
-    [500, 550], or a range, such as "500..2000:50", puts all planes at each of these altitudes; they are numbered from
-    the first altitude on."""
+    [500, 550], or a range, such as "500..2000:50", puts all planes at each of these altitudes; planes are numbered
+    consecutively, starting at the first altitude."""
     inclination_deg: Annotated[Inclination, Label("Inclination")]
     """Angle in degrees between the planes and the equator; more than 90 is retrograde. "sun_synchronous" is the
     inclination at which planes turn with the Sun."""
@@ -142,24 +142,25 @@ class Walker(ShellKeys):
     """Mean solar time at which plane 0 crosses the equator northwards at `epoch`, such as "18:00", in place of
     `first_raan_deg`. A sun-synchronous plane keeps it."""
     plane_spacing_deg: Annotated[Spacing | None, Label("Plane spacing")] = None
-    """Angle in degrees from the node of each plane to that of the next. When left out, planes go all the way round, or
-    half of it in a walker_star."""
+    """Angle in degrees from the node of each plane to that of the next. When left out, the planes spread over 360
+    degrees, or 180 in a walker_star."""
     isl: Annotated[IslPolicy, _ISL] = Field(default="plus_grid", description=_isl(_OF_WALKERS))
     cross_plane_shift: Annotated[Whole, Label("Cross-plane shift")] = 0
     """Shift of cross-plane links: satellite j of a plane links to satellite j + shift of the next. From the last plane
-    back to the first of a closed delta the link goes F (phasing) places further, to j + shift + F."""
+    back to the first of a closed delta the link goes F (phasing) slots further, to j + shift + F."""
     in_plane_stride: Annotated[Count, Label("In-plane stride")] = 1
-    """isl = "strides": Number of places from a satellite to the one that it links to ahead in its plane."""
+    """isl = "strides": Distance in slots of the in-plane links: with 3, each satellite links to the third satellite
+    ahead in its plane."""
     cross_plane_strides: Annotated[Strides, Label("Cross-plane strides")] = (1,)
-    """isl = "strides": Numbers of planes from a satellite to the one that it links to at its altitude. Satellites take
-    these in turn."""
+    """isl = "strides": Distances in planes of the cross-plane links. Consecutive satellites take the entries in turn:
+    with [1, 5], one links to the next plane, and its neighbour to the fifth plane."""
     altitude_strides: Annotated[Strides, Label("Altitude strides")] = ()
-    """isl = "strides": Numbers of altitudes from a satellite to the satellite that it links to at another altitude.
-    Satellites take these in turn, after `cross_plane_strides`."""
+    """isl = "strides": Distances of the links between altitudes, in steps of the `altitude_km` list. Consecutive
+    satellites take their cross-links in turn from three lists: `cross_plane_strides`, this list, and `links_to`."""
 
     @property
     def altitudes_km(self) -> tuple[float, ...]:
-        """All altitudes, also when there is one."""
+        """The shell's altitudes as a tuple, even if there is only one."""
         return self.altitude_km if isinstance(self.altitude_km, tuple) else (self.altitude_km,)
 
     @property
@@ -195,7 +196,7 @@ class Elements(ShellKeys):
     Satellites that are being raised or are retired fly in no plane, and join a committee only by name. If a file has no
     planes, all of its satellites can be chosen.
 
-    A laser stays for as long as both ends see each other, so new lasers are rare. For Starlink's elements `quorbit sky`
+    A link is kept as long as its ends see each other, so new links are rare. For Starlink's elements `quorbit sky`
     prints 0.04 per satellite and hour. SpaceX reports 1.2 per laser and hour (266,141 a day on 9,000 lasers, January
     2024). That is a hundred times more, and geometry does not explain it."""
 
@@ -208,7 +209,7 @@ class Elements(ShellKeys):
 
 
 def pattern_of(shell: object) -> str | None:
-    """The pattern of a shell, given as a table or an object; None if it is not on the menu."""
+    """Return the `pattern` of a shell, given as a dictionary or a model. Return None for an unknown pattern."""
     if isinstance(shell, Mapping):
         pattern = shell.get("pattern", "walker_delta")
         return pattern if pattern in PATTERNS else None
@@ -235,12 +236,12 @@ class StationGslRate(Table):
 
 
 class GroundStationTable(Table):
-    """A ground station, as a place on the WGS84 ellipsoid."""
+    """A ground station, with its position on the WGS84 ellipsoid."""
 
     name: Annotated[PlaceName, Label("Station")]
-    """Name of the station. Its endpoint is gs/NAME when it speaks through satellites, net/NAME when over fibre, such as
-    gs/New York. In references to a station, letter case does not matter, and - or _ can replace a space:
-    gs/new-york."""
+    """Name of the station. Its endpoint is gs/NAME when it connects through satellites, and net/NAME when it connects
+    over fibre, such as gs/New York. In references to a station, letter case does not matter, and - or _ can replace a
+    space: gs/new-york."""
     id: Annotated[Text | None, Label("Station ID")] = None
     """Another name of the station in a CSV of round-trip times, such as the number of a server."""
     latitude_deg: Annotated[Latitude, Label("Latitude")]
@@ -250,7 +251,7 @@ class GroundStationTable(Table):
     altitude_m: Annotated[StationAltitude, Label("Station altitude")] = 0.0
     """Height in metres above the ellipsoid."""
     elevation_mask_deg: Annotated[Elevation, Label("Elevation mask")] = 25.0
-    """Least elevation in degrees above the horizon at which the station uses a satellite."""
+    """Minimum elevation in degrees above the horizon at which the station uses a satellite."""
     access_delay_ms: Annotated[AccessTime | None, Label("Access delay")] = None
     """Access delay in ms of this station's links to satellites. When left out, it is `network.access_delay_ms`."""
     access_jitter_ms: Annotated[AccessTime | None, Label("Access jitter")] = None
@@ -276,7 +277,7 @@ _OVER_LINKS = " and ".join(name for name, way in DISSEMINATIONS.items() if way.o
 
 
 class NetworkChoices(Table):
-    """The choices of `[network]` from which its other keys follow."""
+    """The keys of `[network]` that select the network model and the dissemination method."""
 
     model: Annotated[str, Choice(tuple(MODELS)), Label("Network model")] = Field(
         default="latency",
@@ -284,7 +285,7 @@ class NetworkChoices(Table):
     )
     dissemination: Annotated[str, Choice(tuple(DISSEMINATIONS)), Label("Dissemination")] = Field(
         default="unicast",
-        description="Way in which broadcasts spread."
+        description="Method by which broadcasts spread."
         f" {described({name: way.does for name, way in DISSEMINATIONS.items()})}"
         f' Of these, {_OVER_LINKS} need model = "links".',
     )
@@ -296,17 +297,18 @@ class NetworkChoices(Table):
 
     @property
     def values_ms(self) -> tuple[float, ...]:
-        """The numbers that belong to the model, in the order in which it declares them."""
+        """The network model's delay parameters in ms, in the order in which the model declares them."""
         return tuple(getattr(self, key.name) for key in MODELS[self.model].keys)
 
     def rules(self, kind: type[_Rules]) -> _Rules:
-        """Read a table such as `[network.gossip]` as the network takes it: `rules(GossipRules)`."""
+        """Build a dissemination method's settings object from its table: `rules(GossipRules)` reads
+        `[network.gossip]`."""
         (name,) = (name for name, way in DISSEMINATIONS.items() if way.rules is kind)
         table = getattr(self, name)
         return rules_from(kind, lambda key: getattr(table, key))
 
 
-if TYPE_CHECKING:  # what menus declare is read through `values_ms` and `rules`
+if TYPE_CHECKING:  # the generated keys are read through `values_ms` and `rules`
     _WithDeclared = NetworkChoices
 else:
     _WithDeclared = with_fields(
@@ -332,85 +334,84 @@ class Network(_WithDeclared):
     compact: CompactTable = Field(default_factory=CompactTable.model_construct)
     """Blocks that carry references in place of transactions."""
     transport: TransportTable = Field(default_factory=TransportTable.model_construct)
-    """TCP or QUIC connections between members."""
+    """TCP or QUIC connections between replicas."""
     validation_us: Annotated[MicrosecondsOrZero, Label("Validation time per hop")] = 0.0
-    """Time in µs that a flooded or gossiped message stays at each node that passes it on, on top of what processors are
-    charged."""
+    """Time in µs for which each node holds a flooded or gossiped message before forwarding it, in addition to the times
+    in `[compute]`."""
     update_interval_s: Annotated[Interval, Label("Delay update interval")] = 1.0
     """Time in seconds between two updates of the delays along routes; inf keeps the first ones."""
     reconfiguration_interval_s: Annotated[Interval, Label("Rerouting interval")] = 15.0
-    """Time in seconds between two choices of links and routes; inf keeps the first ones."""
+    """Time in seconds between reconfigurations, at which links and routes are recomputed; inf keeps the
+    initial ones."""
     reconfiguration_offset_s: Annotated[Instant, Label("Rerouting offset")] = 0.0
-    """Time in seconds from the start to the first new choice of links and routes; 0 puts it on multiples of the
-    interval. Starlink chooses at seconds 12, 27, 42 and 57 of each minute, which is 12 for a start at a full minute."""
+    """Time in seconds from the start to the first reconfiguration; with 0 they occur at multiples of the interval.
+    Starlink reconfigures at seconds 12, 27, 42 and 57 of each minute, so use 12 for a start at a full minute."""
     isl_rate_gbps: Annotated[Gigabits, Label("ISL rate")] = 100.0
     """Bit rate in Gbit/s of inter-satellite links, each way, where their shell has no `isl_rate_gbps` of its own; inf
     means no limit."""
     isl_busy: Annotated[Share, Label("ISL background load", "%")] = 0.0
-    """Share of the time in which every inter-satellite link carries something else, such as the training of a model. No
-    packet of that traffic is simulated: each message waits at each such link for as long as it does on average. Routes
-    are chosen with it."""
+    """Share of the time in which each inter-satellite link carries background traffic, such as the training of a model.
+    That traffic is not simulated: each message waits the mean queueing time at each link. Routing takes this wait into
+    account."""
     isl_burst_mb: Annotated[Burst, Label("Background burst size")] = 10.0
-    """Size in MB of the other traffic that a message finds before it at a busy link."""
+    """Size in MB of the background traffic that is queued ahead of a message at a busy link."""
     isl_priority: Annotated[Flag, Label("Priority on ISLs")] = False
-    """If true, messages go ahead of other traffic: they only wait for the rest of the packet of 9,000 bytes that is
-    being sent."""
+    """If true, messages have priority over background traffic. They wait only for the rest of the 9,000-byte packet
+    that is being sent."""
     isl_max_range_km: Annotated[Range, Label("ISL range")] = 5016.0
-    """Greatest length in km of an inter-satellite link. 5,016 km is where a link at an altitude of 550 km grazes 80
-    km."""
+    """Maximum length in km of an inter-satellite link. At an altitude of 550 km, a link of 5,016 km passes 80 km above
+    the Earth."""
     isl_grazing_altitude_km: Annotated[Grazing, Label("Grazing altitude")] = 80.0
-    """Least height in km that a link's line of sight keeps above a sphere of the equatorial radius, 6,378.137 km; a
+    """Minimum height in km that a link's line of sight keeps above a sphere of the equatorial radius, 6,378.137 km; a
     link that dips below it is down."""
     isl_terminals: Annotated[Count | None, Label("ISL terminals", counts="terminals")] = None
-    """Number of lasers per satellite; when left out, four under isl = "planes", else as many as its links need.
-    Permanent links within a plane get lasers first, then links that exist already, then the shortest links."""
+    """Number of ISL terminals per satellite. When left out, it is four under isl = "planes", and otherwise unlimited.
+    Permanent in-plane links get terminals first, then existing links, then the shortest links."""
     isl_acquisition_s: Annotated[Acquisition, Label("ISL acquisition time")] = 12.0
-    """Time in seconds that a newly chosen inter-satellite link takes before it carries anything; Starlink's fastest is
-    about 12 s. Links at the start need no such time, and neither do permanent links within a plane, unless an outage
-    struck them."""
+    """Time in seconds until a new inter-satellite link carries traffic; Starlink's fastest is about 12 s. Links at the
+    start are ready at once. So are permanent in-plane links, except after an outage."""
     gsl_rate_mbps: GslRate = Field(default_factory=GslRate.model_construct)
     """Bit rates of ground-satellite links, up and down, where their station has none of its own."""
     gsl_policy: Annotated[str, Choice(tuple(GSL_RULES)), Label("Ground link policy")] = Field(
         default="all",
-        description="Satellites that a station links to, chosen anew at every reconfiguration."
+        description="Satellites that a station links to, chosen again at every reconfiguration."
         f" {described({name: rule.does for name, rule in GSL_RULES.items()})}",
     )
     gsl_best: Annotated[Count, Label("Satellites per station")] = 1
     """Number of satellites that a station links to, unless gsl_policy = "all"."""
     gsl_terminals: Annotated[Count | None, Label("Stations per satellite")] = None
-    """Number of stations that a satellite serves at once. When left out, it serves all. If too many ask, the stations
-    that are best by `gsl_policy` come first, and under "all" the nearest."""
+    """Number of stations that a satellite serves at once. When left out, it serves all. If more stations compete, those
+    that rank best under `gsl_policy` are served; under "all", the nearest."""
     gsl_max_range_km: Annotated[Range | None, Label("Ground link range")] = None
-    """Greatest length in km of a ground-satellite link; when given, it replaces the elevation masks."""
+    """Maximum length in km of a ground-satellite link; when given, it replaces the elevation masks."""
     access_preset: Annotated[
         Annotated[str, Choice(ACCESS_PRESETS)] | None, Label("Access service", values=_SERVICES)
     ] = None
-    """Service from which `access_delay_ms` and `access_jitter_ms` take their values when left out. They follow from
+    """Satellite service that supplies the defaults of `access_delay_ms` and `access_jitter_ms`. They follow from
     Starlink's published round trips between users and their gateways' exchanges, with a median of 25.7 ms in 2025.
-    Light takes 7 to 15 ms of that, and a round trip crosses a ground link four times, so 2.7 to 4.6 ms are left for
-    each crossing."""
+    Propagation takes 7 to 15 ms of that, and a round trip crosses a ground link four times, so 2.7 to 4.6 ms are left
+    for each crossing."""
     access_delay_ms: Annotated[AccessTime, Label("Access delay")] = 0.0
-    """Time in ms that a message takes on top of light whenever it crosses a ground-satellite link, up or down, for
-    scheduling, frames and gateways. A message between two cities pays it twice."""
+    """Time in ms added to the propagation delay whenever a message crosses a ground link, up or down, for scheduling,
+    frames and gateways. A message between two cities crosses two ground links."""
     access_jitter_ms: Annotated[AccessTime, Label("Access jitter")] = 0.0
-    """Mean in ms of an additional time, which each message draws there from an exponential distribution."""
+    """Mean in ms of an additional, exponentially distributed delay at each crossing of a ground link."""
     ground_relay: Annotated[Flag, Label("Ground relays")] = False
-    """If true, ground stations pass on the traffic of others."""
+    """If true, ground stations relay traffic between satellites."""
     hybrid: Annotated[Flag, Label("Fibre between stations")] = False
-    """If true, satellites and the fibre between stations form one network, and stations pass on the traffic of
-    others."""
+    """If true, satellites and the fibre between stations form one network, so a route can use both, and stations relay
+    traffic."""
     store_and_forward: Annotated[Flag, Label("Store and forward")] = False
     """If true, a message without a route waits at a satellite or a station, and travels on at the next contact. The
     longest wait is then the default of `consensus.delta_ms`. The first view lasts a little longer than the slowest
-    decision, and there is one block a pass."""
+    decision, and there is one block per pass."""
     storage_mb: Annotated[Megabytes, Label("Relay storage")] = inf
-    """Room in MB that each place has for messages that wait under `store_and_forward`. A message that finds no room is
-    lost. inf means no limit."""
+    """Storage in MB at each satellite or station for messages that wait under `store_and_forward`. A message that does
+    not fit is dropped. inf means no limit."""
     message_lifetime_s: Annotated[Interval, Label("Message lifetime")] = inf
-    """Time in seconds after which a message that is still under way is given up under `store_and_forward`; inf means
-    never."""
+    """Time in seconds after which an undelivered message is dropped under `store_and_forward`; inf means never."""
     processing_us_per_hop: Annotated[HopTime, Label("Processing time per hop")] = 0.0
-    """Time in µs added to a message's delay for every link on its route. Routes are chosen with it."""
+    """Time in µs added to a message's delay for every link on its route. Routing takes it into account."""
     mtu_bytes: Annotated[Count, Label("Packet size")] = 9000
     """model = "links": Size in bytes of the packets in which messages are switched; smaller ones take longer to
     simulate."""
@@ -422,31 +423,31 @@ class Network(_WithDeclared):
     are dropped. inf means no limit."""
     vanished_links: Annotated[Literal["lose", "reroute"], Choice(), Label("Messages on a broken link")] = "lose"
     """model = "links": Fate of messages on a link that goes away. lose: they are lost. reroute: the node before the
-    link sends them another way, except messages of a flood."""
+    link sends them by another route, except messages of a flood."""
     loss: Annotated[Share, Label("Message loss", "%")] = 0.0
     """Share of all messages that are lost, each independently. With a transport it is the share of all packets."""
     terrestrial: Annotated[Terrestrial, Label("Terrestrial links")] = "fibre"
-    """Links between stations that need no satellites. none: there are none. fibre: modelled optical fibre. Or a CSV of
-    round-trip times."""
+    """Terrestrial links between stations. none: no links. fibre: modelled optical fibre. Or a CSV of round-trip times.
+    Replicas and clients at net/NAME use these links. Stations at gs/NAME use them only with `hybrid = true`."""
     terrestrial_rate_gbps: Annotated[Gigabits, Label("Terrestrial link rate")] = 100.0
     """Bit rate in Gbit/s of every terrestrial link, each way; inf means no limit."""
     file: Annotated[DataFile | None, Label("Delay table")] = None
     """model = "matrix": CSV of delays in ms, either with the columns source, target (or from, to) and one_way_ms, or as
     a matrix with a label on each row and column. In place of one_way_ms there can be one_way_p50_ms, a median, or for
     round trips, which are halved, rtt_ms or rtt_p50_ms. With a column of their spread, such as one_way_std_ms or
-    rtt_p90_ms (std, p90, p95 or p99), each message draws its delay: the least one, and an exponentially distributed
-    time on top."""
+    rtt_p90_ms (std, p90, p95 or p99), each message gets a random delay: a minimum plus exponentially distributed
+    jitter."""
     round_trips: Annotated[Flag, Label("Round-trip times")] = False
     """model = "matrix": If true, the numbers of a matrix with labels are round-trip times, which are halved, and a pair
-    given one way holds both ways. A corner label such as "RTT (ms)" or "one way (ms)" counts more than this key."""
+    given in one direction applies to both. A corner label such as "RTT (ms)" or "one way (ms)" overrides this key."""
     regions_file: Annotated[DataFile | None, Label("Region table")] = None
     """model = "internet": CSV of regions, with the columns region, up_mbps, down_mbps, and a column for each region
     with the mean latency to it in ms. Every message draws its own latency from a Pareto distribution with that mean.
     Each committee names its region."""
     uplink: Annotated[Literal["until_sent", "until_arrival"], Choice(), Label("Uplink occupancy")] = "until_sent"
-    """model = "internet": Time for which a large message keeps its sender's uplink from the next one. until_sent: until
-    it is sent. until_arrival: until it has arrived, as in SimBlock, though the uplink is idle while the message is on
-    its way."""
+    """model = "internet": Time for which a large message occupies its sender's uplink. until_sent: until
+    it is sent. until_arrival: until it has arrived, as in SimBlock, though the uplink is idle while the message is in
+    flight."""
     small_below_bytes: Annotated[WholeOrZero, Label("Small message threshold")] = 1024
     """model = "internet": Size in bytes below which messages neither wait for the uplink nor take time to send."""
     small_message_ms: Annotated[MillisecondsOrZero, Label("Small message delay")] = 0.0
@@ -462,24 +463,26 @@ class Network(_WithDeclared):
 
     @property
     def stations_relay(self) -> bool:
-        """True if ground stations pass on the traffic of others."""
+        """True if ground stations relay traffic for other endpoints."""
         return self.ground_relay or self.hybrid or self.store_and_forward
 
     @property
     def isl_wait_us(self) -> float:
-        """Mean time in µs for which a message waits at an inter-satellite link while that carries something else."""
+        """Mean time in µs that a message waits behind background traffic at an inter-satellite link of the default
+        rate."""
         return self.isl_wait_us_at(self.isl_rate_gbps)
 
     def isl_wait_us_at(self, rate_gbps: float) -> float:
-        """The same time at an inter-satellite link of some rate."""
+        """Return the mean time in µs that a message waits behind background traffic at an inter-satellite link of this
+        rate."""
         ahead_bytes = PACKET_BYTES / 2 if self.isl_priority else self.isl_burst_mb * 1e6
         return self.isl_busy * ahead_bytes * 8 / (rate_gbps * 1e3)
 
     def isl_rate_of(self, shell: ShellKeys) -> float:
-        """The bit rate in Gbit/s of a shell's inter-satellite links."""
+        """Return the bit rate in Gbit/s of a shell's inter-satellite links."""
         return self.isl_rate_gbps if shell.isl_rate_gbps is None else shell.isl_rate_gbps
 
     @property
     def matrix_reader(self) -> Callable[[Path], DelayMatrix]:
-        """What reads the table in `file`."""
+        """The function that parses `file`: as round-trip times if `round_trips` is set, else as one-way delays."""
         return read_rtts if self.round_trips else read_delays

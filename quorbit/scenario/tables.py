@@ -1,7 +1,7 @@
-"""Tables that a scenario names: ground stations, delay matrices, round-trip times, transactions, regions, peers.
+"""Readers for a scenario's data files: ground stations, delay matrices, round-trip times, transactions, regions and
+peers.
 
-Delays leave this module as integer nanoseconds. Whatever is wrong with a table is a `TableError` that names the file
-and the line.
+Delays are returned as integer nanoseconds. An invalid file raises a `TableError` that names the file and the line.
 """
 
 import math
@@ -48,7 +48,7 @@ def _rate_column(direction: str, *, needed: bool = False) -> Column:
 
 
 _RATES: Final = {"up_mbps": "up", "down_mbps": "down"}
-"""The keys of a station's `gsl_rate_mbps`, by the columns that have them."""
+"""Maps the rate columns of a station file to the keys of `gsl_rate_mbps`."""
 _MASK_NAMES: Final = (
     *(
         f"{least} {angle}"
@@ -90,23 +90,22 @@ _STATION_LAYOUTS: Final = tuple(
     Layout(("id", "name", "latitude_deg", "longitude_deg", "altitude_m", *place), words=("name",))
     for place in ((), ("x", "y", "z"))
 )
-"""Hypatia's `ground_stations.txt`, as people write it and as its own tools do."""
+"""The two column layouts of Hypatia's `ground_stations.txt`: without and with Cartesian coordinates."""
 _TRACE_COLUMNS: Final = (
     Column("at_s", also=("time",), perhaps=("time",), units=SECONDS, needed=True),
     Column("bytes", also=("size", "byte"), fallbacks=("length",), units=BYTES),
 )
 _REGION_COLUMNS: Final = (Column("region", needed=True), *(_rate_column(each, needed=True) for each in _RATES.values()))
 MAX_LABELS: Final = 15_000
-"""Endpoints in a table of delays. Its two matrices then take 3.6 GB."""
+"""Maximum number of endpoints in a delay table. At this size its delay and jitter matrices take 3.6 GB."""
 
 
 @dataclass(frozen=True, eq=False)
 class DelayMatrix:
-    """One-way delays between places: int64[source, target] in ns, `UNREACHABLE` for no link.
+    """One-way delays between locations: int64[source, target] in ns, with `UNREACHABLE` for no link.
 
-    Labels stand in the order of the file; in one that is not `labelled` they are numbers from 0. The diagonal is what
-    the file says, 0 where it says nothing. `jitter_ns`, of the same shape, is the mean of what each message draws on
-    top; it is 0 where the file gives no spread.
+    Labels are in file order; if `labelled` is false, they are numbers from 0. The diagonal is 0 unless the file gives
+    it. `jitter_ns` has the same shape and holds the mean of a random extra delay, or 0 if the file gives no spread.
     """
 
     labels: tuple[str, ...]
@@ -121,20 +120,20 @@ class DelayMatrix:
         return rows | {label: row for row, label in enumerate(self.labels)}
 
     def label_of(self, *names: str | None) -> str | None:
-        """The label of the place that has one of these names, in any spelling; None if it is not here."""
+        """Return the first label that matches one of `names` in any spelling, or None."""
         rows = (self._rows.get(name, self._rows.get(place_key(name))) for name in names if name is not None)
         return next((self.labels[row] for row in rows if row is not None), None)
 
     def among(self, labels: Sequence[str]) -> IntArray:
-        """Mean delays between these places in ns, in this order, as int64[source, target]. Raises KeyError for a label
-        that is not here."""
+        """Return the mean delays in ns between the given labels, as int64[source, target]. Raises KeyError for an
+        unknown label."""
         chosen = np.array([self._rows[label] for label in labels], dtype=np.intp)
         return (self.delay_ns + self.jitter_ns)[np.ix_(chosen, chosen)]
 
 
 @dataclass(frozen=True, eq=False)
 class Transactions:
-    """Transactions by the time they are submitted: int64[transactions] each, times ascending."""
+    """Submission times and sizes of transactions, as int64 arrays sorted by time."""
 
     at_ns: IntArray
     size_bytes: IntArray
@@ -151,14 +150,14 @@ class StationRows:
 
 @cached_by_file
 def read_transactions(path: Path, default_bytes: int) -> Transactions:
-    """A table with a column at_s and, if wanted, bytes: one line for each transaction, in any order."""
+    """Read a transaction file with a column at_s and an optional column bytes, and sort it by time."""
     at_ns, size_bytes, warnings = _read_trace(path, default_bytes)
     order = np.argsort(at_ns, kind="stable")
     return Transactions(at_ns[order], size_bytes[order], warnings)
 
 
 def _read_trace(path: Path, default_bytes: int) -> tuple[IntArray, IntArray, tuple[str, ...]]:
-    """Line by line, because there may be millions."""
+    """Return a transaction file's times, sizes and warnings. Rows are streamed, because there may be millions."""
     table = TableFile(path)
     header = table.header(_TRACE_COLUMNS)
     at_ns, size_bytes = array("q"), array("q")
@@ -183,7 +182,7 @@ def _read_trace(path: Path, default_bytes: int) -> tuple[IntArray, IntArray, tup
 
 
 def _whole(table: TableFile, cell: str) -> int:
-    """The whole number in a cell; -1 if there is none."""
+    """Parse a cell as an integer number of bytes. Return -1 if it is not one."""
     if cell.isdecimal() and len(cell) <= 15:
         return int(cell)
     try:
@@ -194,9 +193,9 @@ def _whole(table: TableFile, cell: str) -> int:
 
 
 def read_stations(path: Path) -> StationRows:
-    """Columns name, latitude_deg, longitude_deg and, if wanted, the other numbers of a station.
+    """Read a file of ground stations with the columns name, latitude_deg, longitude_deg and optional others.
 
-    Values are not checked here: cells that are no numbers stay text.
+    Values are not validated here: a cell that is not a number stays a string.
     """
     table = TableFile(path)
     header = table.header(_STATION_COLUMNS, _STATION_LAYOUTS)
@@ -224,7 +223,7 @@ def read_stations(path: Path) -> StationRows:
 
 
 def _told_apart(path: Path, stations: Iterable[tuple[int, dict[str, object]]]) -> Iterator[str]:
-    """Number places of the same name, as Hyderabad in India and in Pakistan; a warning says how they are called."""
+    """Add a number to the names of different stations with the same name, and yield a warning with the new names."""
     known: dict[str, set[tuple[object, object]]] = {}
     renamed = []
     for line, station in stations:
@@ -240,7 +239,7 @@ def _told_apart(path: Path, stations: Iterable[tuple[int, dict[str, object]]]) -
 
 
 def _is_total(stations: Sequence[tuple[int, dict[str, object]]]) -> bool:
-    """True if the last row has the sum or the mean of all others, as spreadsheets put it there."""
+    """Return True if the last row is a spreadsheet's total or average of the other rows."""
     *above, last = [station.get("latitude_deg") for _, station in stations]
     numbers = [latitude for latitude in above if isinstance(latitude, float)]
     if len(above) < 2 or len(numbers) < len(above) or not isinstance(last, float):
@@ -253,7 +252,7 @@ def _station_value(table: TableFile, line: int, column: Column, cell: str, signs
     if column.name in ("name", "operator"):
         if is_error(cell):
             raise table.refusal(line, column.name, cell, "a name")
-        # endpoints have slashes and links tildes of their own
+        # Slashes and tildes are separators in the names of endpoints and links.
         return " ".join(re.sub(r"\s*[/~]+\s*", "-", cell).strip("-").split())
     if column.name == "id":
         return re.sub(r"^(\d+)[.,]0$", r"\1", cell)  # as pandas writes an integer
@@ -274,7 +273,7 @@ def _station_value(table: TableFile, line: int, column: Column, cell: str, signs
 
 @cached_by_file
 def read_peers(path: Path) -> list[tuple[int, int]]:
-    """Pairs of replica numbers, two in a line, the smaller first; each pair once."""
+    """Read a file of peer connections, two replica numbers per line. Return unique pairs, the smaller number first."""
     pairs: dict[tuple[int, int], None] = {}
     for line, cells in read_pair_rows(path).rows:
         numbers = [int(cell) if cell.isdecimal() and len(cell) <= 15 else -1 for cell in cells]
@@ -350,24 +349,24 @@ def _within(least: float, most: float, units: Units, table: TableFile, line: int
 
 @cached_by_file
 def read_delays(path: Path) -> DelayMatrix:
-    """A matrix of delays in ms, long or wide.
+    """Read a delay table in ms, in either of two layouts.
 
-    Long: columns source and target (or from and to), and one_way_ms or rtt_ms, which is halved. Of several at_s only
-    the first is taken, with a warning. Such a delay is a mean; one_way_p50_ms and rtt_p50_ms are medians. If there is a
-    column of their spread as well, such as rtt_std_ms or rtt_p90_ms, each message draws its delay. Pings, as
-    WonderNetwork publishes them, are round trips, of which the mean counts.
-    Wide: a label row and a label column around one-way delays, or neither. A corner label such as "RTT (ms)" makes
-    them round trips, as in `read_rtts`. A pair that is missing or blank has no link; asymmetry is kept.
+    One row per pair: the columns are source and target (or from and to), and one_way_ms or rtt_ms, which is halved.
+    These are means; one_way_p50_ms and rtt_p50_ms are medians. A spread column such as rtt_std_ms or rtt_p90_ms adds
+    random jitter. Only the first value of an at_s column is used, with a warning. WonderNetwork's pings are read as
+    round-trip times and averaged.
+
+    Matrix: one-way delays, with or without labels. A corner label such as "RTT (ms)" makes them round-trip times, as in
+    `read_rtts`. A missing or blank pair has no link. Asymmetry is kept.
     """
     return _read_matrix(path, round_trips=False)
 
 
 @cached_by_file
 def read_rtts(path: Path) -> DelayMatrix:
-    """One-way delays from round-trip times: as `read_delays`, but wide tables hold RTTs, which are halved.
+    """Read a delay table like `read_delays`, but treat a matrix as round-trip times and halve them.
 
-    A round trip has no direction, so a pair given one way only holds both ways, and a place may lack its row or its
-    column.
+    A pair given in one direction applies to both, and a location may lack its row or its column.
     """
     return _read_matrix(path, round_trips=True)
 

@@ -1,4 +1,4 @@
-"""`[network.transport]`: TCP or QUIC connections between members."""
+"""The `[network.transport]` table: TCP or QUIC connections between replicas."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ _LANES: Final = {"one": "one connection", "by_type": "connections by message typ
 
 
 class TransportTable(Table):
-    """Connections between members. With them a loss, a partition or an outage delays a message instead of dropping it,
-    and `network.loss` and the `rate` of a loss fault are shares of packets."""
+    """Connections between replicas. With connections, a loss, a partition or an outage delays a message instead of
+    dropping it, and `network.loss` and the `rate` of a loss fault are shares of packets."""
 
     kind: Annotated[Literal["none", "tcp", "quic"], Choice(), Label("Transport", values=_KINDS)] = "none"
     """Transport protocol. none: an ideal network, in which a message of any size takes one propagation delay and its
@@ -47,8 +47,8 @@ class TransportTable(Table):
     """Round trips before the first message of a connection, and again after a crash of either end: 1 for TCP or QUIC, 2
     for TCP with TLS 1.3, and 0 for connections that were opened beforehand."""
     lanes: Annotated[Literal["one", "by_type"], Choice(), Label("Connections per pair", values=_LANES)] = "one"
-    """one: all messages from one member to another share a connection. by_type: messages with blocks, messages with
-    transactions, and all others (such as votes) each have their own."""
+    """Connections per pair of replicas. one: all messages from one replica to another share a connection. by_type:
+    messages with blocks, messages with transactions, and all others (such as votes) each have their own."""
 
     @property
     def rules(self) -> TransportRules | None:

@@ -15,7 +15,8 @@ _RANGE: Final = re.compile(r"(?P<first>[^.]+(?:\.\d+)?)\.\.(?P<last>[^:]+)(?::(?
 
 
 def values_of(text: str) -> list[str]:
-    """Every value of a text, as it would be written alone. Raises ValueError with the rest of a sentence."""
+    """Split a comma-separated list and expand its ranges into strings. Raises ValueError for invalid or repeated
+    values."""
     values = [value for part in _split(text) for value in _expanded(part)]
     if len(values) > MOST_VALUES:
         raise ValueError(f"has {len(values):,} values; at most {MOST_VALUES:,} are possible")
@@ -25,7 +26,7 @@ def values_of(text: str) -> list[str]:
 
 
 def _split(text: str) -> Iterator[str]:
-    """The parts between commas, but for those in brackets or quotes."""
+    """Split text at the commas that are outside brackets and quotes."""
     depth, quoted, part = 0, "", ""
     for sign in text:
         if quoted:
@@ -43,7 +44,7 @@ def _split(text: str) -> Iterator[str]:
 
 
 def _expanded(part: str) -> list[str]:
-    """`10..100:10` as 10, 20, … 100; anything else as it is."""
+    """Expand a range such as `10..100:10` into its values. Return any other text as a list of one."""
     found = _RANGE.fullmatch(part)
     if found is None:
         if not part:

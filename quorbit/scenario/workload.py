@@ -1,4 +1,4 @@
-"""Transactions to order: `[workload]`, and the `[[client]]`s that submit them from their places."""
+"""The scenario tables `[workload]` and `[[client]]`, which describe the transactions to order."""
 
 from typing import Annotated, Literal
 
@@ -18,14 +18,14 @@ from quorbit.scenario.quantities import (
 
 
 class Batches(Table):
-    """With this table, replicas broadcast transactions in batches, and blocks only name the batches.
+    """With this table, replicas broadcast transactions in batches, and blocks carry only the batches' digests.
 
     A replica handles a block once it has all of its batches, and fetches those that it lacks. Without clients,
-    transactions enter in turn at the replicas that are up. `block_max_bytes` then limits the names, 32 bytes each.
+    transactions enter in turn at the replicas that are up. `block_max_bytes` then limits the digests, 32 bytes each.
     """
 
     max_bytes: Annotated[Count, Label("Batch size limit")] = 500_000
-    """Greatest size in bytes of a batch's transactions. A full batch is sent at once. A larger transaction is sent
+    """Maximum size in bytes of a batch's transactions. A full batch is sent at once. A larger transaction is sent
     alone."""
     max_delay_ms: Annotated[Patience, Label("Batch delay limit")] = 100.0
     """Time in ms after its previous batch at which a replica sends one that is not full."""
@@ -43,7 +43,7 @@ class Workload(Table):
     transaction_bytes: Annotated[Count, Label("Transaction size")] = 250
     """Size in bytes of each transaction."""
     block_max_bytes: Annotated[WholeOrZero, Label("Block size limit")] = 1_000_000
-    """Greatest size in bytes of a block's transactions. The time between blocks is a parameter of the protocol:
+    """Maximum size in bytes of a block's transactions. The time between blocks is a parameter of the protocol:
     `consensus.parameters.block_interval_ms`, or block_interval_s for longest_chain."""
     block_bytes: Annotated[Count | None, Label("Block size")] = None
     """Exact size in bytes of every block's transactions, in place of `transactions_per_s` and `block_max_bytes`. Each
@@ -52,22 +52,23 @@ class Workload(Table):
     """Size in bytes of a replica's mempool, which keeps transactions from its clients until they are committed.
     Transactions that arrive when it is full are dropped. When left out, there is no limit."""
     share: Annotated[Literal["none", "all"], Choice(), Label("Transaction sharing")] = "all"
-    """Use of a client's transactions. all: the replica that receives them passes them on to all others, so that any
-    leader can propose them. none: only that replica proposes them, when it leads. This is always so in protocols in
+    """Forwarding of a client's transactions. all: the replica that receives them forwards them to all others, so that
+    any leader can propose them. none: only that replica proposes them, when it leads. This is always so in protocols in
     which all propose at once, such as mysticeti."""
     share_interval_ms: Annotated[Milliseconds, Label("Sharing interval")] = 50.0
     """share = "all": Time in ms for which a replica collects transactions before it passes them on together. The
     default is that of Diem's shared mempool."""
     batches: Batches | None = None
-    """Batches that travel beside consensus. When left out, blocks carry their transactions."""
+    """Settings for broadcasting transactions in batches, separately from blocks. When left out, blocks carry their
+    transactions."""
 
 
 class Client(Table):
-    """A client that submits transactions to a replica from a place of its own."""
+    """A client that submits transactions to a replica from its own endpoint."""
 
     at: Annotated[Text, Label("Client location")]
-    """Endpoint of the client: sat/SHELL/PLANE/INDEX, gs/NAME, net/NAME, or in a laboratory the place of a replica, such
-    as lab/0."""
+    """Endpoint of the client: sat/SHELL/PLANE/INDEX, gs/NAME, net/NAME, or in a laboratory the endpoint of a replica,
+    such as lab/0."""
     to: Annotated[Text, Label("Client's replica")] = "nearest"
     """Replica that the client submits to, such as replica/3. nearest is the replica with the least delay when a
     transaction is sent, whether it is up or not."""

@@ -1,1 +1,2 @@
-"""The objects that a scenario describes: satellites, stations, members, faults and what a run is configured with."""
+"""Builds the objects that a scenario describes: satellites, stations, replica placement, faults and the run's
+configuration."""

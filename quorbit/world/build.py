@@ -1,4 +1,4 @@
-"""The world of a scenario: its satellites and stations, where its replicas sit, and the plan between them."""
+"""Builds a scenario's `World`: its satellites and stations, the replicas' endpoints, and the delay map between them."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -41,22 +41,22 @@ from quorbit.world.resource_estimate import check_needs
 from quorbit.world.targets import Directory, Target, victims_of
 
 MOST_TIMES: Final = 20
-"""Rough number of times at which an outage's effect is looked for."""
+"""Approximate limit on the number of times that are sampled to measure an outage's effect."""
 _NOT_OF_THE_NETWORK: Final = frozenset(
     {"title", "question", "expectation", "duration_s", "times_from"}
     | {"consensus", "workload", "compute", "expect", "mqtt", "program"}
 )
-"""Keys in which scenarios over the same network may differ."""
+"""Top-level keys that do not affect the network, so scenarios that differ only in them can share a world."""
 
 
 @dataclass(frozen=True, eq=False)
 class World:
-    """The parts of a scenario's network.
+    """The network of a scenario: satellites, links, replica placement, delays and fault episodes.
 
-    `topology` has all ground stations of the scenario; it is None, as is `constellation`, without satellites.
-    `committee_tables` are the scenario's tables that the replicas come from, in replica order, like `plan.endpoints`.
-    `whole_plan` has the clients' places after the replicas'; without clients it is `plan`.
-    `episodes` has those of each fault, in the scenario's order.
+    - `topology` includes all ground stations. Without satellites, it and `constellation` are None.
+    - `plan` is the delay map between replicas. `whole_plan` also has the clients, after the replicas.
+    - `committee_tables` has the `[[committee]]` table of each replica, in replica order.
+    - `episodes` has the episodes of each fault, in the scenario's order.
     """
 
     scenario: Scenario
@@ -71,16 +71,16 @@ class World:
 
     @cached_property
     def network(self) -> NetworkModel:
-        """The model that carries messages over `whole_plan`."""
+        """The network model that delivers messages between all replicas and clients."""
         return network_model_of(self.scenario, self.whole_plan)
 
     def over(self, plan: DelayMap) -> "World":
-        """Return the same world with the members of another delay map, and no clients."""
+        """Return a copy of this world whose replicas are the endpoints of another delay map, with no clients."""
         return replace(self, plan=plan, whole_plan=plan)
 
     @property
     def stations(self) -> tuple[str, ...]:
-        """Endpoints of all ground stations: through satellites or, where there are none, over fibre."""
+        """The endpoint names of all ground stations: gs/NAME, or net/NAME if there are no satellites."""
         kind = "net" if self.constellation is None else "gs"
         return tuple(f"{kind}/{station.name}" for station in self.scenario.ground_station)
 
@@ -91,22 +91,23 @@ class World:
 
     @property
     def weights(self) -> tuple[float, ...]:
-        """Stake or hash power, in replica order."""
+        """The stake or hash power of each replica, in replica order."""
         return weights_of(self.scenario, self.plan.endpoints, self.committee_tables)
 
     def target(self, targets: Iterable[str]) -> Target:
-        """Look up what a fault's targets name."""
+        """Resolve fault target names to the replicas, endpoints and links that they cover."""
         return self.directory.resolve(targets)
 
     def plan_between(self, names: Iterable[str]) -> DelayMap:
-        """The plan between any endpoints of the network. Raises ValueError as `endpoint` does."""
+        """Build the delay map between the named endpoints. Raises ValueError for an unknown or ambiguous name."""
         endpoints = [self.endpoint(name) for name in names]
         plan = plan_of(self.scenario, endpoints, self.topology, outages_of(self.scenario, self.episodes))
         plan.reuse_links(self.whole_plan)
         return plan
 
     def links_at(self, at_s: float) -> Links:
-        """The links that a run has at a time, measured then: which lasers there are hangs on those of before."""
+        """Return the links that a run has at time `at_s`, with their lengths then. The choice of links depends on
+        earlier choices."""
         assert self.topology is not None, "where there are links, there are satellites"
         if self._handover is None:
             return self.topology.links_at(at_s)
@@ -115,16 +116,15 @@ class World:
 
     @cached_property
     def _handover(self) -> Handover | None:
-        """The choice of links for all stations; None where members do not speak through satellites."""
+        """The link selection over time, including all stations; None if the replicas do not use satellites."""
         orbits = self.network.orbits
         return None if self.topology is None or orbits is None else orbits.handover.over(self.topology)
 
     def endpoint(self, name: str) -> str:
-        """The endpoint of this name, or the only one whose name ends in it: `tokyo` for gs/Tokyo, `07/12` for
-        sat/s1/07/12.
+        """Resolve a full or short name to an endpoint: `tokyo` to gs/Tokyo, `07/12` to sat/s1/07/12.
 
-        Where there are satellites, a station's short name means the one that speaks through them. Raises ValueError
-        with a sentence for a name that no endpoint has, or more than one.
+        If there are satellites, a station's short name means gs/NAME, not net/NAME. Raises ValueError for an unknown or
+        ambiguous name.
         """
         names = PlaceNames(station.name for station in self.scenario.ground_station)
         name = names.find(name) or names.spell(name)
@@ -132,7 +132,7 @@ class World:
         satellites: Sequence[str] = () if self.constellation is None else self.constellation.endpoints
         if name in known or name in satellites:
             return name
-        # Satellites are called by numbers, and there may be a million of them to look through.
+        # Search the satellites only for names that end in a digit, because there may be a million of them.
         alike = [
             place for place in chain(satellites if name[-1:].isdigit() else (), known) if place.endswith(f"/{name}")
         ]
@@ -141,7 +141,8 @@ class World:
         return alike[0] if alike else self._elsewhere(name)
 
     def _elsewhere(self, name: str) -> str:
-        """A station over fibre, where others speak through satellites. Raises ValueError for all other names."""
+        """Accept a net/NAME endpoint in a world that also has satellites. Raise ValueError, with the reason, for any
+        other name."""
         scenario, kind = self.scenario, name.partition("/")[0]
         if kind not in ("sat", "gs", "net", "lab"):
             known = [station.name for station in scenario.ground_station] or self._examples()
@@ -162,12 +163,12 @@ class World:
         return self.plan.endpoints[:5] if self.constellation is None else self.constellation.endpoints[:5]
 
     def outage_effect(self, number: int) -> int | None:
-        """Number of ordered pairs, the second a replica, that an outage cuts or sends another way when it begins or,
-        if there are none then, later; None if it is of lasers alone that nobody has while it lasts.
+        """Count the (sender, receiving replica) pairs whose route the outage `scenario.fault[number]` cuts or changes.
 
-        `number` is its place among the scenario's faults.
+        The count is taken when the outage begins or, if it is 0 then, at sampled later times. Return None if the outage
+        targets only inter-satellite links that do not exist while it lasts.
         """
-        if not self.episodes[number]:  # the orbit brought nobody where it would have struck
+        if not self.episodes[number]:  # the fault's condition never held
             return 0
         if (contacts := self.network.contacts) is not None:
             return contacts_cut(contacts(self.network.duration_ns), [outage_in(each) for each in self.episodes[number]])
@@ -185,14 +186,15 @@ class World:
         return 0 if self._has_some_of(self.scenario.fault[number], times_ns) else None
 
     def _plan_without(self, number: int) -> DelayMap:
-        """The plan between the same members if one of the faults did not occur."""
+        """Build the delay map between the same endpoints as if the fault with index `number` did not occur."""
         outages, replicas = outages_of(self.scenario, self.episodes, without=number), len(self.plan.endpoints)
         plan = plan_of(self.scenario, self.whole_plan.endpoints, self.topology, outages, replicas)
         plan.reuse_links(self.whole_plan, self.episodes[number][0].window.begin_ns)
         return plan
 
     def _changes_ns(self, episodes: Episodes) -> list[int]:
-        """When a fault's episodes begin, and some of the times at which the network changes while they last."""
+        """Return the start time of a fault's first episode, and a sample of the times at which the network changes
+        during its episodes."""
         duration_ns = round(self.scenario.duration_s * SECOND_NS)
         begins_ns = sorted({max(0, each.window.begin_ns) for each in episodes})
         end_ns = max((duration_ns if (end := each.window.end_ns) is None else end for each in episodes), default=0)
@@ -201,7 +203,8 @@ class World:
         return [begins_ns[0], *later_ns[:: 1 + len(later_ns) // MOST_TIMES]]
 
     def _has_some_of(self, fault: Fault, times_ns: Sequence[int]) -> bool:
-        """False if an outage is of lasers alone, and they are not there at any of these times."""
+        """Return False if an outage targets only inter-satellite links, and none of them exists at any of
+        these times."""
         target, constellation = self.target(fault.targets), self.constellation
         if target.endpoints or constellation is None:
             return True
@@ -221,13 +224,14 @@ def build_world(
     to_run: bool = True,
     warn: bool = True,
 ) -> World:
-    """Build the world of a scenario. Raises ScenarioError with all mistakes that only the geometry shows, and for a run
-    that this machine has no room for.
+    """Build the network of a scenario.
 
-    `begin` is told what is being done: millions of satellites take minutes. Satellites and links that are the same as
-    those of the world built `before` are taken from there: a larger committee does not need new ones. A world that is
-    not `to_run` needs room for itself alone, and no protocol. Unless it is to `warn`, nobody looks for routes that are
-    missing or slow: those of a run are in its result.
+    `begin` is called with the name of each stage, for progress reports. Satellites and links are reused from the world
+    `before` where they are the same. With `to_run=False`, the protocol is not loaded and only the network's memory is
+    checked. With `warn=False`, the search for missing or slow routes is skipped.
+
+    Raises ScenarioError for mistakes that only the geometry reveals, and if this machine lacks the resources for the
+    run.
     """
     check_needs(scenario, to_run=to_run)
     begin("placing satellites")
@@ -258,7 +262,7 @@ def build_world(
     if not warn or (members and network_model_of(scenario, whole_plan).contacts is not None):
         pass  # messages that wait for contacts need no route at any time
     elif members:
-        # Who floods the links needs no routes, and finding them all takes longer than many a run.
+        # Flooding needs no routes, and computing all of them can take longer than the run.
         detour_ns = plan.detour_ns()
         if detour_ns is None:
             missing = list(missing_routes(plan, topology))
@@ -270,7 +274,7 @@ def build_world(
     elif topology is not None:
         warnings += forbidden_lasers(scenario, topology, (), ())
     if constellation is not None:
-        # Element sets decide the start where the scenario leaves it open; whoever repeats the run needs to know it.
+        # Record the start time, which may come from the element sets, so that the run can be repeated.
         scenario = scenario.model_copy(update={"start": constellation.start})
     return World(
         scenario, constellation, topology, plan, whole_plan, tuple(blocks), tuple(warnings), directory, episodes
@@ -278,9 +282,9 @@ def build_world(
 
 
 def world_for(scenario: Scenario, world: World) -> World:
-    """A world that was built for one scenario, for another over the same network. Raises ValueError if it is another.
+    """Reuse a built world for another scenario with the same network. Raises ValueError if the network differs.
 
-    The seed counts, as it may decide where replicas sit.
+    The seed must be the same, because it may determine the placement of replicas.
     """
     load_scenario_protocol(scenario)  # as `build_world` does; the world of a stored run was built without it
     built = world.scenario
@@ -289,7 +293,7 @@ def world_for(scenario: Scenario, world: World) -> World:
     if wanted == built:
         return world
     differ = [key for key in Scenario.model_fields if getattr(wanted, key) != getattr(built, key)]
-    # How often a satellite comes into the shadow, or a replica crashes, hangs on how long the run lasts.
+    # The episodes of recurring faults, such as eclipses, depend on the run's duration.
     follows = {"duration_s"} if any(fault.recurs for fault in built.fault) else set()
     if others := [key for key in differ if key not in _NOT_OF_THE_NETWORK - follows]:
         raise ValueError(
@@ -304,7 +308,8 @@ def world_for(scenario: Scenario, world: World) -> World:
 
 
 def _shared(scenario: Scenario, before: World) -> tuple[Constellation | None, Topology | None]:
-    """What of a world's satellites and links another scenario has too."""
+    """Return the constellation and topology of the world `before` that `scenario` can reuse; None for each that
+    differs."""
     built = before.scenario
     if (scenario.shell, scenario.start) != (built.shell, built.start):
         return None, None
@@ -313,7 +318,10 @@ def _shared(scenario: Scenario, before: World) -> tuple[Constellation | None, To
 
 
 def with_drawn_targets(scenario: Scenario, directory: Directory) -> Scenario:
-    """The scenario with the replicas named that each fault with a `count` strikes. Fewer are there only by mistake."""
+    """Return the scenario with the target of each fault that has a `count` replaced by that many random replicas.
+
+    A fault whose target has too few replicas is left unchanged, and is reported later.
+    """
     if all(fault.count is None for fault in scenario.fault):
         return scenario
     faults = []
@@ -327,8 +335,8 @@ def with_drawn_targets(scenario: Scenario, directory: Directory) -> Scenario:
 
 
 def start_of(scenario: Scenario) -> datetime | None:
-    """When a run of a scenario starts: its element sets decide it where the file leaves it open; None without
-    satellites. Raises ScenarioError."""
+    """Return the scenario's start time, taken from its element sets if not given; None without satellites. Raises
+    ScenarioError."""
     if scenario.start is not None or not scenario.shell:
         return scenario.start if scenario.shell else None
     constellation = constellation_of(scenario)
@@ -336,7 +344,7 @@ def start_of(scenario: Scenario) -> datetime | None:
 
 
 def constellation_of(scenario: Scenario) -> Constellation | None:
-    """The satellites of a scenario; None where there are none. Raises ScenarioError."""
+    """Build the scenario's constellation, or return None if it has no satellites. Raises ScenarioError."""
     if not scenario.shell or scenario.network.laboratory:
         return None
     try:
@@ -346,7 +354,7 @@ def constellation_of(scenario: Scenario) -> Constellation | None:
 
 
 def _isl_mistakes(scenario: Scenario, constellation: Constellation | None) -> Iterator[Mistake]:
-    """Files of pairs that are broken."""
+    """Yield the mistakes in files that list a shell's inter-satellite links."""
     if constellation is None:
         return
     for number, table in enumerate(scenario.shell):
@@ -371,7 +379,7 @@ def _directory(scenario: Scenario, members: Sequence[str], constellation: Conste
 
 
 def _grounded_clients(scenario: Scenario, constellation: Constellation | None) -> Iterator[Mistake]:
-    """Clients on satellites that were left out."""
+    """Yield a mistake for each client on a satellite that was dropped because its element set cannot be propagated."""
     for number, client in enumerate(scenario.client):
         if client.at.startswith("sat/") and constellation is not None and client.at not in constellation.endpoints:
             text = "was left out: its element set cannot be flown at the start"
@@ -379,7 +387,7 @@ def _grounded_clients(scenario: Scenario, constellation: Constellation | None) -
 
 
 def _cut_off_clients(scenario: Scenario, whole_plan: DelayMap, n: int) -> Iterator[str]:
-    """A warning for each client that cannot reach whom it submits to at the start."""
+    """Yield a warning for each client that has no route to its target replica at the start."""
     reachable = whole_plan.at(0).reachable
     for number, client in enumerate(scenario.client):
         replica = client.replica
@@ -389,7 +397,7 @@ def _cut_off_clients(scenario: Scenario, whole_plan: DelayMap, n: int) -> Iterat
 
 
 def _fault_mistakes(scenario: Scenario, directory: Directory) -> Iterator[Mistake]:
-    """Targets that exist, but at which nothing is that this kind of fault could strike."""
+    """Yield a mistake for each fault whose target, count or victims cover nothing that the fault can affect."""
     for number, fault in enumerate(scenario.fault):
         replicas = len(directory.resolve(fault.targets).replicas)
         if fault.count is not None and fault.count > replicas:
@@ -414,7 +422,7 @@ def _fault_mistakes(scenario: Scenario, directory: Directory) -> Iterator[Mistak
 
 
 def _unused_masks(scenario: Scenario) -> Iterator[str]:
-    """A warning if stations have elevation masks that a greatest range replaces."""
+    """Warn if `gsl_max_range_km` overrides an elevation mask that a station sets."""
     usual_deg = GroundStationTable.model_fields["elevation_mask_deg"].default
     masked = next((each for each in scenario.ground_station if each.elevation_mask_deg != usual_deg), None)
     range_km = scenario.network.gsl_max_range_km
@@ -426,7 +434,8 @@ def _unused_masks(scenario: Scenario) -> Iterator[str]:
 
 
 def short_delta(scenario: Scenario, plan: DelayMap) -> Iterator[str]:
-    """A warning if Δ does not even cover the way of a broadcast at the start, without queues and transmission."""
+    """Warn if Δ is shorter than a broadcast over the slowest route at the start, even without queueing and transmission
+    time."""
     delays, delta_ms = _delays(scenario.network), scenario.consensus.delta_ms
     start = plan.at(0)
     slowest_ms = start.delay_ns.max(initial=0, where=start.reachable) / 1e6
@@ -442,11 +451,11 @@ def short_delta(scenario: Scenario, plan: DelayMap) -> Iterator[str]:
 
 
 def _delays(network: Network) -> int:
-    """The number of one-way delays that a broadcast may take."""
+    """Return the number of consecutive one-way delays that a broadcast may take."""
     compact = network.compact
     lacking = compact.enabled and (compact.misses > 0 or any(kind.misses for kind in compact.receiver))
     return delays_needed(network.dissemination, lacking)
 
 
 Sky, build_sky = World, build_world
-"""What a message of 0.1.0 called them."""
+"""Aliases for the names that an error message of release 0.1.0 used."""

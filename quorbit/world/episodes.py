@@ -1,7 +1,7 @@
-"""Episodes: when a fault strikes, and whom then. A window of seconds gives one; a condition of the orbit may give many,
-and so may chance.
+"""Expands each fault into episodes: the time windows in which it is active, and its target in each.
 
-Whoever needs to know of faults reads episodes, and asks for no window or target of its own.
+A fixed window gives one episode. An orbital condition or random crashes may give many. Other modules read the episodes,
+not the fault's own window or target.
 """
 
 from __future__ import annotations
@@ -30,35 +30,37 @@ if TYPE_CHECKING:
 
 
 REBOOT_S: Final = 60.0
-"""Time in seconds for which a computer is down whose crash was drawn, unless the scenario says another."""
+"""Default time in seconds for which a node is down after a random crash."""
 _FOR_EVER_S: Final = 86_400.0
-"""A condition that holds for a day without a break has always held: satellites in high orbits never leave the belt."""
+"""Limit on `after_s`: a condition that has held for a day is assumed to have always held, as in the radiation belt."""
 
 
 @dataclass(frozen=True)
 class Episode:
-    """One time at which a fault strikes, and its target then."""
+    """One time window in which a fault is active, and its target in that window."""
 
     window: Window
     target: Target
 
 
 Episodes = tuple[Episode, ...]
-"""All episodes of one fault, by their begin."""
+"""All episodes of one fault, sorted by start time."""
 _Times = list[tuple[int, int]]
-"""Times [begin, end) in ns."""
+"""Half-open time intervals [begin, end) in ns."""
 
 
 def episodes_of(
     scenario: Scenario, directory: Directory, constellation: Constellation | None = None, *, to_run: bool = True
 ) -> tuple[Episodes, ...]:
-    """Find the episodes of each of a scenario's faults. Raises `ScenarioError` if there are too many to find, or to
-    simulate in a scenario that is `to_run`."""
+    """Compute the episodes of each fault of a scenario.
+
+    Raises `ScenarioError` if computing them, or simulating them when `to_run` is true, would need too many resources.
+    """
     found: list[Episodes] = []
     for number, fault in enumerate(scenario.fault):
         begin_ns, end_ns = seconds(fault.begin_s), None if fault.end_s is None else seconds(fault.end_s)
         target = directory.resolve(fault.targets)
-        # What is still on when the run ends goes on after it.
+        # Look past the end of the run, so that an episode that is active then does not end with it.
         until_ns = seconds(scenario.duration_s) + SECOND_NS if end_ns is None else end_ns
         if fault.during is not None and constellation is not None:
             struck = _struck(fault, target, directory, constellation)
@@ -87,7 +89,7 @@ def episodes_of(
 
 
 def _draw_crashes(scenario: Scenario, number: int, hazards: Mapping[str, Hazard], to_run: bool) -> list[_Times]:
-    """Draw the crashes of a fault's computers, each from a random stream that has the computer's name."""
+    """Draw random downtime intervals for each entry of `hazards`, using a separate random stream per name."""
     reboot_s = scenario.fault[number].reboot_s
     reboot_ns = max(1, seconds(REBOOT_S if reboot_s is None else reboot_s))
     crashes = sum(hazard.mean_crashes(reboot_ns) for hazard in hazards.values())
@@ -100,7 +102,8 @@ def _draw_crashes(scenario: Scenario, number: int, hazards: Mapping[str, Hazard]
 
 
 def _struck(fault: Fault, target: Target, directory: Directory, constellation: Constellation) -> dict[str, Target]:
-    """By satellite: the part of a fault's target that is there. Only outages ask for those without a member."""
+    """Split a fault's target by satellite endpoint. Satellites without a replica or client are included only for
+    outages."""
     wanted = target.endpoints
     if FAULTS[fault.kind].harms != "places":
         wanted = directory.places_of(target.replicas | target.clients)
@@ -116,7 +119,8 @@ def _struck(fault: Fault, target: Target, directory: Directory, constellation: C
 def _condition_times(
     fault: Fault, constellation: Constellation, satellites: IntArray, begin_ns: int, end_ns: int
 ) -> list[_Times]:
-    """Find for each satellite the times from `begin_ns` to `end_ns` at which the condition of a fault has it struck."""
+    """Return, for each satellite, the intervals between `begin_ns` and `end_ns` in which the fault's condition has held
+    for `after_s`."""
     assert fault.condition is not None, "a fault without a condition has one episode"
     after_s = min(fault.after_s or 0.0, _FOR_EVER_S)
     after_ns, looked_back_s = seconds(after_s), max(after_s, LOOKED_BACK_S)
@@ -131,13 +135,13 @@ def _condition_times(
 
 
 def outage_in(episode: Episode) -> Outage:
-    """What an episode takes away, if its fault harms places."""
+    """Convert an episode of an outage fault to the network's `Outage`."""
     target, window = episode.target, episode.window
     return Outage(window.begin_ns, window.end_ns, target.endpoints, target.links)
 
 
 def outages_of(scenario: Scenario, episodes: Sequence[Episodes], without: int | None = None) -> list[Outage]:
-    """The times at which faults take endpoints and links away; those of the fault `without` are left out."""
+    """Return the outages of all faults in a scenario, except those of the fault with index `without`."""
     return [
         outage_in(each)
         for number, (fault, some) in enumerate(zip(scenario.fault, episodes, strict=True))
@@ -147,7 +151,7 @@ def outages_of(scenario: Scenario, episodes: Sequence[Episodes], without: int | 
 
 
 def struck_until(episodes: Episodes, end_ns: int) -> tuple[tuple[int, int], ...]:
-    """The times before `end_ns` at which a fault with these episodes strikes anybody."""
+    """Return the merged intervals in which any of the episodes is active, clipped to `end_ns`."""
     windows = ((each.window.begin_ns, each.window.end_ns) for each in episodes)
     found = united((begin, end_ns if end is None else min(end, end_ns)) for begin, end in windows if begin < end_ns)
     return tuple((int(begin), int(end)) for begin, end in found)

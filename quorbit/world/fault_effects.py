@@ -1,4 +1,4 @@
-"""The scenario's faults: the times at which nodes are down, and the effect that each fault has had."""
+"""Computes the downtime of each node, and counts the effect that each fault had on a run."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ if TYPE_CHECKING:
     from quorbit.world.build import World
 
 Crashes = list[list[tuple[int, Window]]]
-"""Each replica's crashes: the number of their fault, and when."""
+"""For each replica, its crashes as (fault index, time window)."""
 
 
 @dataclass(frozen=True)
 class FaultEffect:
-    """A fault of the scenario, and what it did."""
+    """A fault of the scenario, and the size of its effect on the run as `count` and `unit`."""
 
     kind: str
     target: tuple[str, ...]
@@ -32,22 +32,22 @@ class FaultEffect:
     unit: str
     behaviour: str | None = None
     during: str | None = None
-    """The condition under which it strikes, if it follows the orbit."""
+    """The orbital condition that triggers the fault, if any."""
     struck_ns: tuple[tuple[int, int], ...] | None = None
-    """The times at which it struck anybody, if the orbit or chance says when."""
+    """The intervals in which the fault was active, if an orbital condition or a random process triggers it."""
     mistake: str = ""
-    """What is wrong with its description, if that is why it had no effect; others may have found nothing to do."""
+    """Why the fault, as written, cannot have any effect. Empty for a valid fault, even if its count is 0."""
 
     @property
     def name(self) -> str:
-        """The name of the fault in messages to people."""
+        """The fault's name in messages, such as "crash of replica/3"."""
         kind = self.kind if self.behaviour is None else f"{self.kind} ({self.behaviour})"
         when = "" if self.during is None else f" during {self.during}"
         return f"{kind} of {', '.join(self.target)}{when}"
 
 
 def crashes_of(world: World) -> Crashes:
-    """The crashes of each replica."""
+    """Collect each replica's scheduled crashes from the episodes of all faults."""
     crashes: Crashes = [[] for _ in world.plan.endpoints]
     for number, (fault, episodes) in enumerate(zip(world.scenario.fault, world.episodes, strict=True)):
         if FAULTS[fault.kind].stops_nodes:
@@ -58,16 +58,17 @@ def crashes_of(world: World) -> Crashes:
 
 
 def windows_down(crashes: Iterable[tuple[int, Window]]) -> list[tuple[int, int | None]]:
-    """Windows in ns in which a node is down: its crashes, joined where they overlap or touch, earliest first."""
+    """Merge one node's overlapping or adjacent crashes into sorted downtime intervals in ns. An end of None means for
+    ever."""
     found = united((window.begin_ns, _end_ns(window)) for _, window in crashes)
     return [(int(begin_ns), None if end_ns == math.inf else int(end_ns)) for begin_ns, end_ns in found]
 
 
 def fault_effects(world: World, affected: Mapping[int, int], crashes_ns: Sequence[Sequence[int]]) -> list[FaultEffect]:
-    """Count what every fault did, in the scenario's order.
+    """Count the effect of every fault, in the scenario's order.
 
-    `affected` counts the messages that network faults touched, and what adversaries did, by the fault's number;
-    `crashes_ns` says for each replica when its node crashed.
+    `affected` maps a fault's index to its number of affected messages or Byzantine actions. `crashes_ns` has the times
+    at which each replica's node crashed.
     """
     alone, down = Counter[int](), set[int]()
     for crashes, at_ns in zip(crashes_of(world), crashes_ns, strict=False):
@@ -106,13 +107,15 @@ def _unit(world: World, fault: Fault) -> str:
 
 
 def down_alone(crashes: Iterable[tuple[int, Window]], crashes_ns: Sequence[int]) -> Counter[int]:
-    """How often a replica was down for a time because of a fault and of no other, by the fault's number. It crashed at
-    `crashes_ns`."""
+    """Count, by fault index, the crashes of one replica that caused downtime which no other crash also covers.
+
+    `crashes_ns` has the times at which the replica actually crashed.
+    """
     found = Counter[int]()
     first_ns, before_ns = min(crashes_ns, default=math.inf), -math.inf
     ascending = sorted(crashes, key=lambda each: each[1].begin_ns)
     for place, (number, window) in enumerate(ascending):
-        # As far as the others cover it without a gap, those that began before it and those that follow.
+        # Find how far earlier and later crashes cover this window without a gap.
         covered_ns, following = max(window.begin_ns, before_ns), place + 1
         while covered_ns < _end_ns(window) and following < len(ascending):
             other = ascending[following][1]

@@ -188,7 +188,7 @@ class FeatureUse:
         return ".".join(part for part in self.key if isinstance(part, str))
 
     def refusal(self, text: str) -> Mistake:
-        """Make the mistake with which an engine refuses this use."""
+        """Build the mistake that an engine reports for this key if it does not support the feature."""
         return Mistake(self.key, text, ABSENT if isinstance(self.value, tuple | BaseModel) else self.value)
 
     def __str__(self) -> str:
@@ -206,7 +206,8 @@ class Features:
         return any(use.feature is feature for use in self.uses)
 
     def outside(self, supported: Set[Feature]) -> list[FeatureUse]:
-        """Return the uses of features that are not among `supported`, one for each key to change."""
+        """Return the uses of features that are not in `supported`. A feature within another unsupported feature is left
+        out."""
         unsupported = {use.feature: use for use in self.uses if use.feature not in supported}
         return [use for use in unsupported.values() if use.within not in unsupported]
 

@@ -1,4 +1,4 @@
-"""What had to be guessed in the files that a scenario names, and what cannot be true in them."""
+"""Warnings about a scenario's data files: guesses made while parsing, and physically impossible values."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ if TYPE_CHECKING:
 _FIBRE_KM_PER_MS: Final = SPEED_OF_LIGHT_KM_S / 1000 / 1.468
 """Speed of light in a fibre's core, by the refractive index of Corning's SMF-28 at 1,550 nm."""
 _PLACED_TO_KM: Final = 100.0
-"""Distance by which two places may be nearer than their coordinates say: those of a region are its city's."""
+"""Tolerance on the distance between two stations, because a cloud region has the coordinates of its city."""
 
 
 def file_warnings(scenario: Scenario) -> Iterator[str]:
-    """A sentence for each; those on element sets come with the constellation."""
+    """Yield the warnings about all of a scenario's data files, except element sets, which the constellation reports."""
     network = scenario.network
     yield from station_warnings(scenario)
     if network.file is not None:
@@ -46,7 +46,8 @@ def file_warnings(scenario: Scenario) -> Iterator[str]:
 
 
 def _round_trip_warnings(scenario: Scenario, file: Path) -> Iterator[str]:
-    """Stations that fibre was to reach and does not, and round trips that are shorter than light takes in fibre."""
+    """Warn about stations missing from a table of round-trip times, and about times shorter than light needs
+    in fibre."""
     labels = Places(scenario).labels_in(read_rtts(file))
     strangers = [station.name for station in scenario.ground_station if station.name not in labels]
     if strangers and scenario.network.hybrid:

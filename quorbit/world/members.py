@@ -1,4 +1,4 @@
-"""The members of a run: the committee's endpoints in replica order."""
+"""Places replicas on endpoints, as the `[[committee]]` tables specify."""
 
 from collections.abc import Sequence
 
@@ -16,9 +16,9 @@ from quorbit.scenario.places import GROUND, LABORATORY, PLANE, TERRESTRIAL, call
 def choose_members(
     scenario: Scenario, constellation: Constellation | None
 ) -> tuple[list[str], list[CommitteeTable], list[Mistake]]:
-    """Endpoints in replica order, the committee table of each, and what only the geometry shows to be impossible.
+    """Return each replica's endpoint, each replica's committee table, and the mistakes that only the geometry reveals.
 
-    Replicas follow the order of the `[[committee]]` tables, within a table by ascending index.
+    Replicas follow the order of the `[[committee]]` tables, and within a table the order of the endpoints.
     """
     members: list[str] = []
     blocks: list[CommitteeTable] = []
@@ -37,7 +37,7 @@ def choose_members(
 
 
 def weights_of(scenario: Scenario, members: Sequence[str], blocks: Sequence[CommitteeTable]) -> tuple[float, ...]:
-    """The stake or hash power of each member: its station's own, or that of its committee table."""
+    """Return each replica's stake or hash power: its station's `weight` if set, else that of its committee table."""
     own = {
         f"{prefix}/{station.name}": station.weight
         for station in scenario.ground_station
@@ -48,7 +48,7 @@ def weights_of(scenario: Scenario, members: Sequence[str], blocks: Sequence[Comm
 
 
 def places_of(scenario: Scenario, regions: Regions, endpoints: Sequence[str]) -> tuple[int, ...]:
-    """The region of an `internet` in which each of these endpoints is, by number; clients are where replicas are."""
+    """Return the region index of each lab/N endpoint under model = "internet"."""
     place = [regions.names.index(block.region or "") for block in scenario.committee for _ in range(block.count or 0)]
     return tuple(place[int(endpoint.removeprefix("lab/"))] for endpoint in endpoints)
 
@@ -60,7 +60,10 @@ def _laboratory(block: CommitteeTable, first: int) -> list[str]:
 
 
 def _choose(scenario: Scenario, constellation: Constellation | None, number: int) -> tuple[list[str], list[Mistake]]:
-    """The members of a committee table, from places that may be fewer than the file said."""
+    """Select the endpoints for the committee table with index `number`, and return them with any mistakes.
+
+    There may be fewer satellites than the file lists, because unusable element sets are dropped.
+    """
     block, path = scenario.committee[number], ("committee", number)
     if block.on in (GROUND, TERRESTRIAL):
         prefix = "gs" if block.on == GROUND else "net"
@@ -84,7 +87,7 @@ def _choose(scenario: Scenario, constellation: Constellation | None, number: int
         if block.select.startswith(PLANE):
             there = there[plane_of == int(block.select.removeprefix(PLANE))]
             return [names[place] for place in there.tolist()], []
-        # Satellites of element sets that fly in no plane are on their way up, or retired.
+        # Satellites outside any orbital plane are being raised or are retired.
         settled = there[plane_of != NO_PLANE] if (plane_of != NO_PLANE).any() else there
     else:
         settled = there
@@ -97,7 +100,7 @@ def _choose(scenario: Scenario, constellation: Constellation | None, number: int
 
 
 def _indices(seed: int, number: int, block: CommitteeTable, count: int, total: int) -> list[int]:
-    """Ascending indices of `count` out of `total`."""
+    """Choose `count` indices below `total` by the table's `select` rule, and return them in ascending order."""
     if block.select == "spread":
         return sorted((place * total // count + (block.offset or 0)) % total for place in range(count))
     if block.select == "random":

@@ -1,4 +1,4 @@
-"""A scenario's `[network]` in plain numbers: how messages cross the network and spread."""
+"""Converts a scenario's `[network]` table into the dissemination settings that engines use."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ NO_TRAFFIC_TO_COUNT: Final = frozenset(
         *(Feature.BYZANTINE, Feature.TWINS_SCHEDULE),
     }
 )
-"""Features that have no links and drop no messages, so that a run need not count its traffic route by route."""
+"""Features that add no links and drop no messages. A run with only these need not count traffic per route."""
 
 
 @dataclass(frozen=True)
@@ -44,29 +44,29 @@ class CompactBlocks:
 
     reference_bytes: int
     receivers: tuple[CompactRules | None, ...]
-    """What each replica lacks of them; None for a replica that only takes whole blocks."""
+    """For each replica, how often and how much of a compact block it lacks; None if it receives only full blocks."""
 
 
 @dataclass(frozen=True)
 class MessagingRules:
-    """How messages travel between the members of a run."""
+    """The settings for sending and broadcasting messages between the replicas of a run."""
 
     dissemination: type[Dissemination]
     spreading: object
-    """The rules of that way to spread, where it has some."""
+    """The settings object of the dissemination method, such as `GossipRules`; None if it has none."""
     peers: Callable[[], Peers]
-    """Finds the peers of each replica, for a way to spread that has some."""
+    """A function that returns each replica's gossip peers."""
     validation_ns: int
-    """Time that a node takes to find a message valid before it passes it on."""
+    """Time that a node takes to validate a message before forwarding it."""
     compact: CompactBlocks | None
     counts_traffic: bool
-    """False if there is nothing to count below the messages: no links, losses, or pairs without a route."""
+    """False if per-route traffic need not be counted, because the run has no links, no losses and no missing routes."""
     arrivals_known: bool
     """True if the arrival time of each copy of a message is known when it is sent."""
 
 
 def messaging_rules_of(world: World, features: Features) -> MessagingRules:
-    """The rules by which messages travel in a world."""
+    """Build the messaging settings for a world's scenario."""
     network = world.scenario.network
     way = DISSEMINATIONS[network.dissemination]
     return MessagingRules(

@@ -1,4 +1,4 @@
-"""Warnings on members that cannot reach each other at the start, and on the limit of lasers that is to blame."""
+"""Warnings about replicas that cannot reach each other at the start, and about the link limits that cause this."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
@@ -20,7 +20,7 @@ PAIRS_NAMED: Final = 3
 
 
 def missing_routes(plan: DelayMap, topology: Topology | None) -> Iterator[str]:
-    """One warning if members cannot reach each other at the start."""
+    """Yield one warning if some replicas have no route to each other at the start."""
     reachable = plan.at(0).reachable
     if reachable.all():
         return
@@ -45,7 +45,8 @@ def missing_routes(plan: DelayMap, topology: Topology | None) -> Iterator[str]:
 
 
 def blind_stations(endpoints: Sequence[str], topology: Topology) -> str:
-    """Name the stations among these endpoints that see no satellite at the start, and the key that hides satellites."""
+    """Describe which stations among `endpoints` see no satellite at the start, and which key limits their view. Return
+    "" if all see one."""
     members, satellite_km = set(endpoints), topology.constellation.positions_itrs_km(0.0)
     blind = [
         endpoint
@@ -61,7 +62,8 @@ def blind_stations(endpoints: Sequence[str], topology: Topology) -> str:
 
 
 def _all_connected(reachable: BoolArray) -> int:
-    """How many members are left, all of whom reach each other, if whoever lacks most others leaves first."""
+    """Estimate the size of the largest fully connected group, by repeatedly removing the replica with the most missing
+    routes."""
     apart = ~(reachable & reachable.T)
     lacking = apart.sum(axis=1)
     left = len(lacking)
@@ -77,8 +79,10 @@ def _all_connected(reachable: BoolArray) -> int:
 def forbidden_lasers(
     scenario: Scenario, topology: Topology, members: Sequence[str], outages: Sequence[Outage]
 ) -> Iterator[str]:
-    """A warning if more members would reach each other but for how long or how low lasers may be. Without members, if
-    satellites have no lasers at all for that reason."""
+    """Warn if the ISL range limit or grazing altitude prevents routes between replicas.
+
+    Without replicas, warn if one of these limits prevents all inter-satellite links.
+    """
     rules = topology.rules
     longer = replace(rules.isl_limits, max_range_km=inf)
     anyhow = replace(longer, grazing_altitude_km=-EARTH_EQUATORIAL_RADIUS_KM)
@@ -93,7 +97,7 @@ def forbidden_lasers(
 
 
 def _connected(scenario: Scenario, topology: Topology, members: Sequence[str], outages: Sequence[Outage]) -> int:
-    """The number of routes between members at the start; without members, that of lasers."""
+    """Count the routes between `members` at the start. If there are no members, count the inter-satellite links."""
     if not members:
         return len(topology.isl_at(0.0))
     return int(plan_of(scenario, members, topology, outages).at(0).reachable.sum())
@@ -101,7 +105,7 @@ def _connected(scenario: Scenario, topology: Topology, members: Sequence[str], o
 
 def _too_long(links: Links, topology: Topology) -> str:
     most_km = topology.rules.isl_limits.max_range_km
-    step_km = 10 ** int(log10(links.isl_km.max()) - 1)  # two digits, as lengths change a little on the way
+    step_km = 10 ** int(log10(links.isl_km.max()) - 1)  # round up to two digits, as link lengths vary over time
     enough_km = ceil(links.isl_km.max() / step_km) * step_km
     return (
         f"network.isl_max_range_km = {most_km:g} forbids {np.sum(links.isl_km > most_km):,} of {len(links.isl):,}"

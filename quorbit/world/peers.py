@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def peers_of(scenario: Scenario, n: int) -> Peers:
-    """Each replica's peers: from a file, or a random graph of the scenario's seed."""
+    """Return each replica's gossip peers, from `peers_file` or from a seeded random regular graph."""
     gossip = scenario.network.rules(GossipRules)
     if gossip.peers_file is None:
         return regular_peers(n, gossip.peers, python_random(scenario.seed, "peers").getrandbits(32))
@@ -28,7 +28,7 @@ def peers_of(scenario: Scenario, n: int) -> Peers:
 
 
 def peer_mistakes(scenario: Scenario, n: int) -> Iterator[Mistake]:
-    """Peers that are no replicas, and replicas that nobody's gossip can reach."""
+    """Yield a mistake if the gossip graph names a replica that does not exist, or is not connected."""
     gossip = scenario.network.rules(GossipRules)
     if scenario.network.dissemination != Gossip.name:
         return

@@ -1,4 +1,5 @@
-"""From a scenario's tables to the network's objects: shells, link rules, rates, delay maps and the model."""
+"""Converts a scenario's tables into objects of the network package: shells, link rules, rates, delay maps and the
+network model."""
 
 from collections.abc import Sequence
 from math import inf
@@ -31,7 +32,7 @@ from quorbit.world.members import places_of
 
 
 def shell_of(table: ShellTable) -> Shell:
-    """The network's own form of a `[[shell]]`."""
+    """Convert a `[[shell]]` table to the network package's shell object."""
     if isinstance(table, Elements):
         return ElementShell(table.name, table.file)
     return WalkerShell(
@@ -50,13 +51,13 @@ def shell_of(table: ShellTable) -> Shell:
 
 
 def _hours(time: str) -> float:
-    """18.5 for 18:30."""
+    """Convert a time of day such as "18:30" to hours (18.5)."""
     hours, minutes = map(int, time.split(":"))
     return hours + minutes / 60
 
 
 def isl_policy_of(table: ShellTable) -> IslPolicy:
-    """The link policy of a `[[shell]]`; a path stands for a file of pairs."""
+    """Build the inter-satellite link policy of a `[[shell]]`. If `isl` is a path, the links come from that file."""
     walker = table if isinstance(table, WalkerDelta | WalkerStar) else None
     pairs_file = table.isl if isinstance(table.isl, Path) else None
     return IslPolicy(
@@ -74,7 +75,7 @@ def isl_policy_of(table: ShellTable) -> IslPolicy:
 
 
 def rules_of(scenario: Scenario) -> LinkRules:
-    """All link policies and limits of a scenario."""
+    """Build a scenario's policies and limits for inter-satellite and ground links."""
     network = scenario.network
     serving = tuple(table.name for table in scenario.shell if table.ground_links)
     return LinkRules(
@@ -92,7 +93,7 @@ def rules_of(scenario: Scenario) -> LinkRules:
 
 
 def stations_of(scenario: Scenario) -> list[GroundStation]:
-    """All ground stations, in order."""
+    """Build the scenario's ground stations in file order, with access delays defaulting to those of `[network]`."""
     network = scenario.network
     return [
         GroundStation(
@@ -109,8 +110,8 @@ def stations_of(scenario: Scenario) -> list[GroundStation]:
 
 
 def rates_of(scenario: Scenario, constellation: Constellation, stations: Sequence[GroundStation]) -> LinkRates:
-    """The bit rates of a scenario's links, for some of its ground stations: each terminal has its own, or that of
-    `[network]`."""
+    """Build the link bit rates for all satellites and the given stations. A shell's or station's own rate overrides
+    that of `[network]`."""
     network = scenario.network
     gbps = [network.isl_rate_of(table) for table in scenario.shell]
     own = {table.name: table.gsl_rate_mbps for table in scenario.ground_station}
@@ -127,7 +128,8 @@ def rates_of(scenario: Scenario, constellation: Constellation, stations: Sequenc
 
 
 def network_model_of(scenario: Scenario, delays: DelayMap) -> NetworkModel:
-    """Choose the model that carries a scenario's messages over a delay map. No other code tests for its kind."""
+    """Build the network model that delivers a scenario's messages over a delay map. No other code branches on the kind
+    of model."""
     network, duration_ns = scenario.network, seconds(scenario.duration_s)
     if network.store_and_forward and isinstance(delays, OrbitDelays):
         lifetime_ns = inf if network.message_lifetime_s >= ETERNITY_S else seconds(network.message_lifetime_s)
@@ -166,8 +168,11 @@ def plan_of(
     outages: Sequence[Outage],
     receivers: int | None = None,
 ) -> DelayMap:
-    """The plan between members: a matrix for laboratories and for fibre alone, else over the satellites of a topology
-    with all ground stations. Only the first `receivers` members receive; left out, all do."""
+    """Build the delay map between the endpoints in `members`.
+
+    It is a fixed matrix for a laboratory or fibre-only network, and otherwise routed over `topology`, which must
+    include all ground stations. Only the first `receivers` endpoints receive messages; by default all do.
+    """
     receivers = len(members) if receivers is None else receivers
     if scenario.network.laboratory:
         return _laboratory_plan(scenario, members, outages, receivers)
@@ -199,10 +204,10 @@ def _laboratory_plan(
 
 
 def _processed_ns(scenario: Scenario, delay_ns: IntArray) -> IntArray:
-    """Add the processing of the one hop that each pair has to a matrix of delays, in place."""
+    """Add one hop's processing time to each reachable pair of a delay matrix, in place, and return the matrix."""
     if processing_ns := _processing_ns(scenario):
         np.add(delay_ns, processing_ns, out=delay_ns, where=delay_ns != UNREACHABLE)
-        np.fill_diagonal(delay_ns, 0)  # a plan does so, too, but in a copy
+        np.fill_diagonal(delay_ns, 0)  # otherwise the delay map would copy the matrix to do this
     return delay_ns
 
 
@@ -211,13 +216,13 @@ def _processing_ns(scenario: Scenario) -> int:
 
 
 def _laboratory_delays_ns(scenario: Scenario, count: int) -> IntArray:
-    """Delays of a laboratory network without a matrix in ns, int64[n, n]; the means where each message draws its
-    own."""
+    """Return the delays in ns, int64[n, n], of a laboratory network that has no delay table. Random delays are given as
+    means."""
     network = scenario.network
     if network.regions_file is not None:
         regions = read_regions(network.regions_file)
         place = places_of(scenario, regions, [f"lab/{number}" for number in range(count)])
-        # Rounded between regions: each array between ten thousand members takes 800 MB.
+        # Round the small region matrix first: each array for 10,000 replicas takes 800 MB.
         between_ns = np.rint(regions.mean_latency_ms() * MILLISECOND_NS).astype(np.int64)
         regional_ns: IntArray = between_ns[np.ix_(place, place)]
         np.fill_diagonal(regional_ns, 0)
@@ -225,7 +230,7 @@ def _laboratory_delays_ns(scenario: Scenario, count: int) -> IntArray:
     typical_ms, draw_pairs = MODELS[network.model].typical_ms, MODELS[network.model].draw_pairs
     assert typical_ms is not None, "a laboratory has a table or a delay for all pairs"
     if draw_pairs is not None:
-        # With dice for each place: another place changes no delay between others.
+        # Use one random stream per endpoint, so that adding an endpoint does not change the other delays.
         dice = (numpy_random(scenario.seed, f"delays from {place}") for place in range(count))
         drawn_ms = np.array([draw_pairs(each, count, *network.values_ms) for each in dice]).reshape(count, count)
         np.fill_diagonal(drawn_ms, 0)
@@ -236,8 +241,11 @@ def _laboratory_delays_ns(scenario: Scenario, count: int) -> IntArray:
 
 
 def terrestrial_delays_ns(scenario: Scenario, stations: Sequence[GroundStation]) -> IntArray:
-    """Delays between stations in ns, int64[m, m]: modelled fibre, or half the mean round trips of a CSV, without links
-    for strangers."""
+    """Return the one-way delays between stations in ns, int64[m, m], from the fibre model or a table of round-trip
+    times.
+
+    Stations that the table lacks are unreachable.
+    """
     terrestrial = scenario.network.terrestrial
     if not isinstance(terrestrial, Path):
         return fibre_delays_ns(stations)
@@ -250,7 +258,7 @@ def terrestrial_delays_ns(scenario: Scenario, stations: Sequence[GroundStation])
 
 
 def _fibre_plan(scenario: Scenario, members: Sequence[str], outages: Sequence[Outage], receivers: int) -> MatrixDelays:
-    # Only those with a member: there may be a million others.
+    # Compute delays only for stations with a replica or client: there may be a million others.
     station_at = {f"net/{station.name}": station for station in stations_of(scenario)}
     place_of = {member: place for place, member in enumerate(dict.fromkeys(members))}
     places = [place_of[member] for member in members]

@@ -1,11 +1,11 @@
-"""The memory and the time that a scenario needs, estimated before anything of it is built.
+"""Estimates the memory and CPU time that a scenario needs, and refuses scenarios that need too much.
 
-Limits are on these, never on counts: who makes the engine faster or smaller changes a constant here, and larger
-scenarios pass. The constants were measured on one core of a cloud server as the growth of `peak_rss_mb` and `cpu_s`
-with each number alone. Estimates are rather low than high, so that nothing is refused that would have run.
+The limits apply to these estimates, never to counts. After making the engine faster or smaller, update the constants
+here, and larger scenarios will pass. The constants were measured on one core of a cloud server, as the growth of
+`peak_rss_mb` and `cpu_s` with each quantity alone. Estimates err on the low side, so that no feasible run is refused.
 
-A long run of an ordinary scenario may take days. A value that is extreme, such as a timeout of a microsecond, is nearly
-always a mistake of units and makes even a short run slow, so it is allowed only seconds.
+A long run of an ordinary scenario may take days. An extreme value, such as a timeout of a microsecond, is nearly always
+a mistake of units, so it is allowed only seconds of CPU time.
 """
 
 from __future__ import annotations
@@ -39,41 +39,41 @@ LIFT: Final = f"{LIMITS}=off lifts this limit"
 LONGEST_DAYS: Final = 7
 LONGEST_EXTREME_S: Final = 5
 UNTOLD_BYTES: Final = 8e9
-"""Memory that is taken to be free where the system does not tell."""
+"""Free memory to assume if the operating system does not report it."""
 
 _SATELLITE_BYTES, _SATELLITE_S = 1_400, 6e-6
 _LINKS_BYTES = 1_700
-"""Further memory for the links of a satellite where messages cross them one by one."""
+"""Additional memory per satellite under model = "links", which simulates each link."""
 _PAIR_BYTES, _PAIR_IN_ORBIT_BYTES = 60, 120
-"""Memory for what is known of the way from one replica to another."""
+"""Memory for the delay and route of one pair of replicas."""
 _CLIENT_BYTES, _CLIENT_PAIR_BYTES, _CLIENT_PAIR_IN_ORBIT_BYTES = 2_500, 10, 50
-"""Memory for a client, and for what is known of its way to a replica."""
+"""Memory per client, and for the delay and route of one pair of client and replica."""
 _FAULT_BYTES = 2
-"""Memory for whether a fault of the network strikes a member."""
+"""Memory per network fault for each replica or client."""
 _NODE_BYTES = 40_000_000
-"""Memory that a node's process shares with no other."""
+"""Private memory of one node process."""
 _FIBRE_BYTES = 100
 """Memory for the fibre from one station to another."""
 _TIME_BYTES = 100
 """Memory for one time at which links or delays change."""
 _CONTACT_BYTES, _CONTACT_S = 100, 1e-6
-"""What it takes to see whom a satellite could speak to at a time, where messages wait for that."""
+"""Memory and CPU time to find one satellite's contacts at one instant, under store-and-forward."""
 _CHOICE_S, _UPDATE_S = 2e-4, 1e-6
-"""Time for one choice of links and for one update of delays."""
+"""CPU time for one link reconfiguration and for one delay update."""
 _SAMPLE_BYTES, _SAMPLED_SATELLITE_BYTES, _SAMPLE_S = 120, 16, 5e-5
 """Memory and time for one sample of a fault's condition."""
 _CRASH_BYTES, _CRASH_S = 1_000, 1e-4
 _TRANSACTION_BYTES, _TRANSACTION_S, _SUBMISSION_S = 8, 3.5e-8, 2e-6
 """Memory and time for a transaction of the workload, and time for one that a client submits."""
 _BLOCK_BYTES, _HOLDER_BYTES = 600, 16
-"""Memory for a block, and for when each replica has had it and committed it."""
+"""Memory for a block, and per replica for the times at which it received and committed the block."""
 _SHRED_BYTES = 28
-"""Memory for the place of one member in the tree of one shred."""
+"""Memory for one replica's position in the broadcast tree of one shred."""
 _DELIVERY_S = 5e-6
 _REPEATED_S = 5.5e-5
-"""Time for each receiver of a message that a timer makes a replica send."""
+"""CPU time per receiver of a message that is sent on a timer."""
 _IN_WINDOW_S = 1e-6
-"""Time that a block takes for each other block that is in flight with it."""
+"""CPU time per block for each other block that is in flight at the same time."""
 
 _EXTREME_PERIOD_S = 1e-4
 """Timers and intervals that are shorter are extreme: a satellite flies less than a metre in this time."""
@@ -83,12 +83,12 @@ _DELAY_IN_ORBIT_S, _DELAY_WAITING_S, _SHORTEST_PACE_S = 0.01, 60.0, 0.001
 
 @dataclass(frozen=True)
 class Need:
-    """What one key of a scenario asks for."""
+    """The estimated memory and CPU time that one scenario key causes."""
 
     path: KeyPath
     value: object
     what: str
-    """The things that it makes, as the subject of a sentence in the plural."""
+    """What needs the resources, as a plural noun phrase for the error message, such as "1,584 satellites"."""
     memory_bytes: float = 0.0
     cpu_s: float = 0.0
     extreme: bool = False
@@ -106,16 +106,16 @@ def check_needs(
     to_run: bool = True,
     environment: Mapping[str, str] = os.environ,
 ) -> None:
-    """Raise `ScenarioError` for a scenario that this machine could not run, unless `LIMITS` is off.
+    """Raise `ScenarioError` if this machine lacks the memory or time for a scenario, unless QUORBIT_LIMITS=off.
 
-    Of one that is not `to_run`, only the network is built.
+    With `to_run=False`, only building the network is considered.
     """
     needs = needs_of(scenario, on_nodes) if to_run else _network_needs(scenario, Places(scenario), on_nodes)
     require(scenario, needs, environment)
 
 
 def require(scenario: Scenario, needs: Iterable[Need], environment: Mapping[str, str] = os.environ) -> None:
-    """Raise `ScenarioError` if this machine cannot meet some needs of a scenario, unless `LIMITS` is off."""
+    """Raise `ScenarioError` if this machine cannot meet the given needs, unless QUORBIT_LIMITS=off."""
     if environment.get(LIMITS) == "off":
         return
     needs = list(needs)
@@ -127,7 +127,10 @@ def require(scenario: Scenario, needs: Iterable[Need], environment: Mapping[str,
 
 
 def excesses(needs: Iterable[Need], free: float) -> Iterator[Mistake]:
-    """Yield a mistake for each need that is too large by itself, or for the largest if only their sum is."""
+    """Yield a mistake for each need that exceeds the free memory or the time limit.
+
+    If only the total memory is too large, report the largest need.
+    """
     needs = list(needs)
     large = [need for need in needs if need.memory_bytes > free]
     total_bytes, with_rest = sum(need.memory_bytes for need in needs), ""
@@ -151,7 +154,8 @@ def excesses(needs: Iterable[Need], free: float) -> Iterator[Mistake]:
 
 
 def needs_of(scenario: Scenario, on_nodes: bool = False) -> Iterator[Need]:
-    """Everything in a scenario that can grow beyond all measure; `on_nodes`, each replica is a process."""
+    """Yield resource estimates for all parts of a scenario that can grow without bound. With `on_nodes`, each replica
+    is a process."""
     places = Places(scenario)
     yield from _network_needs(scenario, places, on_nodes)
     yield from change_needs(scenario, scenario.duration_s)
@@ -197,7 +201,7 @@ def _world_needs(scenario: Scenario, places: Places) -> Iterator[Need]:
 
 
 def change_needs(scenario: Scenario, until_s: float, *, delays: bool = True) -> Iterator[Need]:
-    """Estimate the choices of links from the start to a time, and the updates of `delays`."""
+    """Estimate the cost of link reconfigurations until `until_s`, and of delay updates if `delays` is true."""
     if scenario.network.laboratory:
         return
     changes = [("reconfiguration_interval_s", "choices of links", _CHOICE_S)]
@@ -210,21 +214,21 @@ def change_needs(scenario: Scenario, until_s: float, *, delays: bool = True) -> 
 
 
 def sampling_need(scenario: Scenario, number: int, satellites: int, samples: float) -> Need:
-    """Estimate the search for the times at which the condition of a fault holds."""
+    """Estimate the cost of sampling satellite positions to find when a fault's condition holds."""
     what = f"{_many(samples)} positions of {satellites:,} satellites in duration_s = {scenario.duration_s:g}"
     memory_bytes = samples * (_SAMPLE_BYTES + satellites * _SAMPLED_SATELLITE_BYTES)
     return Need(("fault", number, "during"), scenario.fault[number].during, what, memory_bytes, samples * _SAMPLE_S)
 
 
 def crash_need(scenario: Scenario, number: int, crashes: float, exposed_s: float, to_run: bool) -> Need:
-    """Estimate the random crashes of a fault; `exposed_s` is the time that it lasts, summed over its replicas."""
+    """Estimate the cost of a fault's random crashes. `exposed_s` is the fault's duration summed over its replicas."""
     path, per_day = ("fault", number, "crashes_per_day"), scenario.fault[number].crashes_per_day
     extreme = to_run and exposed_s < crashes * _EXTREME_CRASH_PERIOD_S
     return Need(path, per_day, f"{_many(crashes)} crashes", crashes * _CRASH_BYTES, crashes * _CRASH_S, extreme)
 
 
 def _committee_needs(scenario: Scenario, places: Places, on_nodes: bool) -> Iterator[Need]:
-    """What grows with the committee, most of it with its square."""
+    """Estimate the memory that grows with the committee size, most of it quadratically."""
     sizes = [places.members(block) for block in scenario.committee]
     if not sizes:
         return
@@ -271,7 +275,7 @@ def _batch_needs(scenario: Scenario, replicas: int) -> Iterator[Need]:
 
 
 def _message_needs(scenario: Scenario, parameters: object, replicas: int) -> Iterator[Need]:
-    """What is said about blocks, of which there is about one in two delays."""
+    """Estimate the cost of blocks and their messages, assuming at most one block per round trip."""
     network = scenario.network
     blocks = scenario.duration_s / max(_block_interval_s(parameters), 2 * _delay_s(scenario), _SHORTEST_PACE_S)
     held_bytes = blocks * (_BLOCK_BYTES + _HOLDER_BYTES * replicas)
@@ -292,7 +296,7 @@ def _message_needs(scenario: Scenario, parameters: object, replicas: int) -> Ite
 
 
 def _timer_needs(scenario: Scenario, facts: ProtocolFacts, parameters: object, replicas: int) -> Iterator[Need]:
-    """Estimate what replicas repeat at extremely short intervals, which only the time to sign slows down."""
+    """Estimate the cost of extremely short timers, whose rate only the signing time limits."""
     consensus, compute, delay_s = scenario.consensus, scenario.compute, _delay_s(scenario)
     signing_s = max(compute.sign_us / 1e6, 1e-9)
 
@@ -320,7 +324,7 @@ def _timer_needs(scenario: Scenario, facts: ProtocolFacts, parameters: object, r
 
 
 def _window_needs(scenario: Scenario, parameters: object) -> Iterator[Need]:
-    """Estimate the blocks of a leader that fills its window at once, and again in each round trip."""
+    """Estimate the cost of a pipelined leader that proposes a full window of blocks in each round trip."""
     window = getattr(parameters, "window", 1)
     if window == 1 or not _is_unpaced(parameters):
         return
@@ -351,11 +355,11 @@ def _delay_s(scenario: Scenario) -> float:
 
 
 def free_bytes(root: Path = Path("/")) -> float:
-    """Memory that this process can still get: from the system, from its container, and under `ulimit -v`."""
+    """Return the memory available to this process: the minimum of the system's, the container's and `ulimit -v`."""
     found = [_told(root / "proc/meminfo", "MemAvailable:") * 1024]
     container = root / "sys/fs/cgroup"
     if most := _told(container / "memory.max"):
-        # What was read from files counts as used, and makes room for whoever needs it.
+        # The page cache counts as used, but can be reclaimed.
         of_files = sum(_told(container / "memory.stat", f"\n{name}") for name in ("inactive_file", "active_file"))
         found.append(most - _told(container / "memory.current") + of_files)
     try:
@@ -369,7 +373,7 @@ def free_bytes(root: Path = Path("/")) -> float:
 
 
 def _told(file: Path, name: str = "") -> float:
-    """The number after a name in one of the system's files; 0 if there is none."""
+    """Read the number that follows `name` in a system file such as /proc/meminfo. Return 0 if there is none."""
     try:
         words = f" {file.read_text()}".partition(name or " ")[2].split()
         return float(words[0])

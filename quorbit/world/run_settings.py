@@ -1,4 +1,4 @@
-"""From a scenario's tables and units to the configuration that hosts and channels work by."""
+"""Converts a scenario into the run configuration that hosts and channels use, with times in nanoseconds."""
 
 from __future__ import annotations
 
@@ -37,14 +37,14 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, eq=False)
 class Setup:
-    """A run before it begins, for either engine: a scenario's world, the protocol, and what follows from the two."""
+    """The inputs of a run, for any engine: the world, the protocol, and the settings derived from them."""
 
     world: World
     protocol: type[Replica]
 
     @property
     def scenario(self) -> Scenario:
-        """The scenario, with the start that its element sets decide."""
+        """The scenario, with `start` filled in from its element sets if it was not given."""
         return self.world.scenario
 
     @cached_property
@@ -64,17 +64,17 @@ class Setup:
 
     @cached_property
     def messaging(self) -> MessagingRules:
-        """How messages travel, beside `config.conditions`."""
+        """The dissemination settings. Losses and network faults are in `config.conditions`."""
         return messaging_rules_of(self.world, self.features)
 
     @cached_property
     def submissions(self) -> SubmissionRules | None:
-        """What clients submit; None without clients."""
+        """The settings for client transactions, mempools and batches; None without clients and batches."""
         return submission_rules_of(self.scenario, self.facts, self.censored)
 
     @cached_property
     def censored(self) -> tuple[int, ...]:
-        """The clients at whom Byzantine replicas are aimed, numbered after the replicas."""
+        """The clients that Byzantine replicas attack. Clients are numbered after the replicas."""
         aimed = [each for each in self.config.adversaries if BEHAVIOURS[each.behaviour].aims_at == "clients"]
         return tuple(sorted({client for adversary in aimed for client in adversary.victims or ()}))
 
@@ -89,11 +89,11 @@ class Setup:
         return self.config.committee
 
     def view_name(self, view: int) -> str:
-        """What the protocol calls a view."""
+        """Return the protocol's own name for a view, for use in messages."""
         return self.protocol.view_name(self.committee, view)
 
     def proposers(self, view: int) -> Collection[ReplicaId]:
-        """The replicas whose blocks of a view may be committed."""
+        """Return the replicas that are allowed to propose blocks in a view."""
         return self.protocol.proposers(self.committee, view, self.config.leaders(self.protocol))
 
     @cached_property
@@ -103,7 +103,7 @@ class Setup:
 
 
 def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
-    """The configuration of a run of `world.scenario`."""
+    """Build the configuration that all hosts share in a run of `world.scenario`."""
     scenario = world.scenario
     timeout_ms, folder = scenario.consensus.timeout_ms, scenario.consensus.protocol_folder
     return RunConfig(
@@ -129,7 +129,8 @@ def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
 
 
 def _draws_leaders(scenario: Scenario, protocol: type[Replica]) -> bool:
-    """True if leaders are drawn from recent voters. Raises `ScenarioError` if a class that stands in cannot do that."""
+    """Return True if leaders are drawn from recent voters. Raises `ScenarioError` if the protocol class does not
+    support that."""
     drawn = scenario.consensus.leaders == "recent_voters"
     if drawn and not protocol.facts.recent_voters:
         raise ScenarioError([f'consensus.leaders = "recent_voters": means nothing in {protocol.facts.name}'])
@@ -137,7 +138,7 @@ def _draws_leaders(scenario: Scenario, protocol: type[Replica]) -> bool:
 
 
 def cpu_of(scenario: Scenario) -> Cpu:
-    """CPU costs of signing, verifying, hashing and executing, in nanoseconds."""
+    """Convert `[compute]` to the CPU costs of signing, verifying, hashing and executing, as integers."""
     compute = scenario.compute
     assert compute.verification != "published", "loading a scenario replaces it"
 
@@ -158,9 +159,9 @@ def cpu_of(scenario: Scenario) -> Cpu:
 
 
 def committee_of(world: World, protocol: type[Replica]) -> Committee:
-    """The committee of a world's replicas, with the protocol's quorum or the scenario's.
+    """Build the committee of a world's replicas, with the scenario's quorum or else the protocol's default.
 
-    Raises `ScenarioError` if one replica's votes are a quorum, as the others then have nothing to say.
+    Raises `ScenarioError` if a single replica's stake is a quorum.
     """
     scenario = world.scenario
     parameters = protocol_parameters(scenario, protocol)
@@ -176,8 +177,11 @@ def committee_of(world: World, protocol: type[Replica]) -> Committee:
 
 
 def planes_of(world: World, size: int | None = None) -> Planes:
-    """The replicas of each orbital plane; whoever flies in none is alone. If `size` is given, so many are in a plane,
-    in the order of their numbers. Empty if all are alone, or all together."""
+    """Group the replicas by orbital plane. A replica outside any plane forms a group of its own.
+
+    If `size` is given, group consecutive replicas by that size instead. Return an empty tuple if there is only one
+    group, or every group has one replica.
+    """
     sky = world.constellation
 
     def plane_of(replica: int, endpoint: str) -> object:
@@ -195,12 +199,12 @@ def planes_of(world: World, size: int | None = None) -> Planes:
 
 
 def protocol_parameters(scenario: Scenario, protocol: type[Replica]) -> Any:
-    """The protocol's own parameters, defaults filled in."""
+    """Convert `consensus.parameters` to the protocol's `Parameters` struct, with defaults filled in."""
     return msgspec.convert(scenario.consensus.parameters, protocol.Parameters)
 
 
 def epoch_length_ns(scenario: Scenario, facts: ProtocolFacts) -> int | None:
-    """Length of an epoch in ns, if the protocol proceeds in lock-step."""
+    """Return the epoch length in ns of a lock-step protocol, or None for other protocols."""
     if not isinstance(facts.shape, Lockstep):
         return None
     timeout_ms = scenario.consensus.timeout_ms
@@ -211,7 +215,7 @@ def epoch_length_ns(scenario: Scenario, facts: ProtocolFacts) -> int | None:
 
 
 def conditions_of(world: World) -> ChannelConfig:
-    """Describe what the scenario's network and its faults do to a passage."""
+    """Build the channel configuration from the scenario's message loss, network faults and crashes."""
     scenario = world.scenario
     faults = [
         _fault_spec(world, number, fault) for number, fault in enumerate(scenario.fault) if fault.kind in NETWORK_FAULTS
@@ -221,7 +225,8 @@ def conditions_of(world: World) -> ChannelConfig:
 
 
 def _transport_of(world: World) -> TransportConfig | None:
-    """Describe the connections between replicas. The packets of real programs never pass through them."""
+    """Build the configuration of TCP or QUIC connections between replicas, or return None. `quorbit emulate` does not
+    use it."""
     rules = world.scenario.network.transport.rules
     if rules is None:
         return None
@@ -234,7 +239,7 @@ def _downtimes(world: World) -> Iterator[tuple[tuple[int, int | None], ...]]:
 
 
 def adversaries_of(world: World, protocol: type[Replica]) -> tuple[Adversary, ...]:
-    """Describe what the scenario's Byzantine replicas do."""
+    """Build the `Adversary` records for all Byzantine faults of the scenario."""
     round_ns = TIMEOUTS_PER_VIEW * protocol.facts.views_per_turn * view_ns_of(world.scenario, protocol.facts)
     return tuple(
         adversary
@@ -245,7 +250,7 @@ def adversaries_of(world: World, protocol: type[Replica]) -> tuple[Adversary, ..
 
 
 def view_ns_of(scenario: Scenario, facts: ProtocolFacts) -> int:
-    """First view timeout in ns; 0 where there are no views."""
+    """Return the timeout of the first view in ns, or 0 for a protocol without views."""
     timeout_ms = scenario.consensus.timeout_ms
     if timeout_ms is not None:
         return milliseconds(timeout_ms)
@@ -253,7 +258,7 @@ def view_ns_of(scenario: Scenario, facts: ProtocolFacts) -> int:
 
 
 def _adversaries(world: World, number: int, fault: Fault, round_ns: int) -> Iterator[Adversary]:
-    """One adversary for all replicas that a fault strikes at the same times."""
+    """Yield one `Adversary` for each group of replicas that a Byzantine fault affects in the same time windows."""
     assert fault.behaviour is not None, "a byzantine fault has a behaviour"
     victims, schedule = fault.victim_names, None
     if fault.leaders is not None and fault.partitions is not None:

@@ -1,4 +1,4 @@
-"""Stakes as people have them, in coins with decimals or in billions of lamports, as whole numbers of votes."""
+"""Converts stakes, which may be fractional or very large, to integer numbers of votes."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ from quorbit.consensus.replica import ProtocolFacts
 from quorbit.consensus.types import Committee, Planes, representative_weights
 
 MOST_VOTES: Final = 2**62
-"""Number of votes that a whole committee may have: 64 bits hold any sum of them."""
+"""Maximum total votes of a committee, so that any sum of votes fits into 64 bits."""
 
 
 def committee_with(
     weights: tuple[float, ...], facts: ProtocolFacts, quorum: int | None = None, planes: Planes = ()
 ) -> Committee:
-    """The committee of a protocol: one replica for each weight. `quorum` is in the unit of the weights.
+    """Build a protocol's committee with one replica per weight. `quorum` is in the unit of the weights.
 
-    With `planes`, only the first replica of each has votes.
+    With `planes`, only the first replica of each plane has votes.
     """
     if planes:
         weights = representative_weights(weights, planes)
@@ -40,10 +40,10 @@ def committee_with(
 
 
 def _votes(weights: tuple[float, ...]) -> tuple[tuple[int, ...], Fraction]:
-    """Whole numbers of votes in proportion to the weights, and how many there are for a weight of 1.
+    """Return integer votes in proportion to the weights, and the number of votes per unit of weight.
 
-    It is 1 where all weights are whole. Otherwise it is the least that makes them so or, if there were more than
-    `MOST_VOTES` then, what makes it so many, to the nearest vote.
+    The scale is the smallest that makes all weights integers. If the total would exceed `MOST_VOTES`, the scale is
+    reduced and votes are rounded.
     """
     exact = [Fraction(Decimal(repr(weight))) for weight in weights]
     scale = min(Fraction(lcm(*(each.denominator for each in exact))), MOST_VOTES / sum(exact, Fraction()))
@@ -51,13 +51,13 @@ def _votes(weights: tuple[float, ...]) -> tuple[tuple[int, ...], Fraction]:
 
 
 def in_stakes(votes: int, committee: Committee) -> str:
-    """A number of votes in words, in the unit in which the scenario gives stakes."""
+    """Format a number of votes in the unit in which the scenario gives stakes."""
     scale = 1.0 if committee.stakes is None else sum(committee.weights) / committee.total
     return f"{votes * scale:,.15g}"
 
 
 def replicas_within(votes: int, committee: Committee) -> int:
-    """The number of replicas that have no more votes together than these, whichever they are."""
+    """Return the largest k such that any k replicas together have at most `votes` votes."""
     if committee.stakes is None:
         return votes
     return bisect_right([*accumulate(sorted(committee.stakes, reverse=True))], votes)

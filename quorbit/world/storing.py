@@ -1,4 +1,4 @@
-"""How long the messages of a scenario wait for contacts."""
+"""Waiting times for contacts between replicas in a store-and-forward network."""
 
 from __future__ import annotations
 
@@ -19,31 +19,32 @@ if TYPE_CHECKING:
     from quorbit.world.build import World
 
 LONGEST_DAYS: Final = 32
-"""Number of days for which contacts are looked at until everybody has reached everybody."""
+"""Maximum number of days of contacts to search for a route between every pair of replicas."""
 MOST_NAMED: Final = 3
-"""Number of replicas that a sentence names; the rest are counted."""
+"""Number of replicas that a message lists by name; the rest are counted."""
 
 
 def contacts_until(world: World, until_ns: int) -> ContactPlan:
-    """The contacts of a world whose messages wait."""
+    """Return the contact plan until `until_ns`. The world must use store-and-forward."""
     assert world.network.contacts is not None, "only messages that wait have contacts"
     return world.network.contacts(until_ns)
 
 
 def waits_over_ns(world: World) -> int:
-    """The span of time over which waits are looked at: the whole run, and a day at least."""
+    """Return the time span over which waits are evaluated: the run's duration, but at least one day."""
     return max(seconds(world.scenario.duration_s), DAY_NS)
 
 
 def always_linked(world: World, until_ns: int) -> bool:
-    """Tell whether replicas at different places have routes to each other at all times until `until_ns`."""
+    """Return True if the replicas are at several endpoints and have routes to each other at all times until
+    `until_ns`."""
     plan, n = contacts_until(world, until_ns), len(world.plan.endpoints)
     return len(set(plan.members[:n])) > 1 and longest_wait_ns(plan, n, until_ns) == 0
 
 
 def longest_wait_s(world: World) -> int | None:
-    """The longest time that a message between replicas takes, in whole seconds and rounded up; None if somebody does
-    not reach somebody else within a month."""
+    """Return the longest delivery time between replicas, rounded up to seconds, or None if some pair has no route
+    within a month."""
     over_ns, days = waits_over_ns(world), 1
     while days <= LONGEST_DAYS:
         plan = contacts_until(world, over_ns + days * DAY_NS)
@@ -55,7 +56,7 @@ def longest_wait_s(world: World) -> int | None:
 
 
 def who_is_apart(world: World) -> str:
-    """A sentence that names replicas between whom no message gets within a month; empty if there are none."""
+    """Return a message that names the replicas with no route between them within a month, or "" if there are none."""
     plan = contacts_until(world, waits_over_ns(world) + LONGEST_DAYS * DAY_NS)
     names, graph = world.plan.endpoints, ContactGraph(plan.contacts, len(plan.names))
     nodes = np.array(plan.members[: len(names)])
@@ -65,7 +66,7 @@ def who_is_apart(world: World) -> str:
     pairs = np.argwhere(apart)
     if not len(pairs):
         return ""
-    # Whoever shares a place with others reaches these at least.
+    # Replicas at the same endpoint always reach each other, so ignore those pairs.
     alone = [name for name, node, cut in zip(names, nodes, apart, strict=True) if (cut | (nodes == node)).all()]
     if alone:
         more = f" and {len(alone) - MOST_NAMED:,} more" if len(alone) > MOST_NAMED else ""
@@ -78,7 +79,7 @@ def who_is_apart(world: World) -> str:
 
 
 def usual_pass_s(world: World) -> float:
-    """The median length in seconds of contacts that are not always there; 0 if links never come and go."""
+    """Return the median duration in seconds of intermittent contacts, or 0 if all links are permanent."""
     plan = contacts_until(world, waits_over_ns(world))
     passes_ns = [
         each.end_ns - each.begin_ns for each in plan.contacts if 0 < each.begin_ns < each.end_ns < plan.until_ns
@@ -87,6 +88,6 @@ def usual_pass_s(world: World) -> float:
 
 
 def without_waiting(world: World, option: str) -> Iterator[str]:
-    """Warn that an option computes times over the links of one moment, if this world's messages wait for contacts."""
+    """Warn, for a store-and-forward world, that the command-line `option` uses only the links of one instant."""
     if world.network.contacts is not None:
         yield f"{option} uses the links of one moment, and no later contacts; --between gives the longest wait"

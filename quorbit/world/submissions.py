@@ -1,4 +1,4 @@
-"""A scenario's `[[client]]` tables in plain numbers: what clients submit, and how replicas pass it on."""
+"""Converts `[[client]]` and `[workload]` into the settings for transaction submission, mempools and batches."""
 
 from __future__ import annotations
 
@@ -16,31 +16,32 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, eq=False)
 class Submission:
-    """The transactions of one client."""
+    """One client's source of transactions and its target replica."""
 
     recorded: Transactions | None
-    """The transactions of a trace."""
+    """The transactions read from the client's `trace` file, if it has one."""
     rate_per_s: float
-    """Mean number of transactions in a second, where there is no trace."""
+    """Mean number of transactions per second, for a client without a `trace` file."""
     replica: int | None
-    """The replica that gets them; None for the nearest one."""
+    """The replica that the client submits to; None for the nearest one."""
 
 
 @dataclass(frozen=True)
 class SubmissionRules:
-    """All clients, and the mempools that take in what they submit."""
+    """The settings of all clients and of the mempools that receive their transactions."""
 
     clients: tuple[Submission, ...]
     transaction_bytes: int
     mempool_max_bytes: int | None
     side_by_side: bool
-    """True if all replicas propose at once: what they shared, several would propose."""
+    """True if all replicas propose in parallel. Transactions are then not shared, as they would be proposed several
+    times."""
     share_interval_ns: int | None
-    """Time between two batches that a replica shares with the others; None if it keeps what it gets."""
+    """Interval at which a replica forwards new transactions to the others; None if it does not forward them."""
     patience_ns: int
-    """Time between two requests for the same missing batch, as for a missing block."""
+    """Retry timeout of a request for a missing batch, the same as for a missing block."""
     singled_out: tuple[int, ...]
-    """Clients at whom a censor is aimed, numbered after the replicas."""
+    """The clients whose transactions a censor excludes. Clients are numbered after the replicas."""
     batches: BatchRules | None
     """The rules of `[workload.batches]`; None if blocks carry their transactions."""
 
@@ -48,7 +49,7 @@ class SubmissionRules:
 def submission_rules_of(
     scenario: Scenario, facts: ProtocolFacts, singled_out: tuple[int, ...]
 ) -> SubmissionRules | None:
-    """The rules by which clients submit under a protocol with these facts; None without clients and batches."""
+    """Build the settings for transaction submission under a protocol, or return None without clients and batches."""
     batches = scenario.workload.batches
     if not scenario.client and batches is None:
         return None

@@ -1,4 +1,4 @@
-"""The meaning of a fault's target: replicas, endpoints and links of one network."""
+"""Resolves a fault's target names to the replicas, clients, endpoints and links of a network."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -14,13 +14,13 @@ from quorbit.network.space.constellation import Constellation
 
 @dataclass(frozen=True)
 class Target:
-    """Everything that a fault's targets name.
+    """The replicas, endpoints, links and clients that a fault's target names cover.
 
-    `replicas`   replicas named, or sitting at an endpoint that is
-    `endpoints`  places, with or without replicas; of a named replica, its own
-    `links`      pairs of endpoints
-    `pairs`      pairs of replicas or clients that sit at the two ends of one of the links
-    `clients`    clients sitting at one of the endpoints, numbered after the replicas
+    - `replicas`: the named replicas, and those at a named endpoint.
+    - `endpoints`: the named endpoints, and those of named replicas.
+    - `links`: the named links, as pairs of endpoints.
+    - `pairs`: pairs of replicas or clients at the two ends of one of these links.
+    - `clients`: the clients at one of the endpoints, numbered after the replicas.
     """
 
     replicas: frozenset[int] = frozenset()
@@ -40,7 +40,7 @@ class Target:
 
 
 def victims_of(behaviour: str, target: Target) -> frozenset[int]:
-    """Those of a target at whom an adversary can be aimed: replicas, or clients, numbered after them."""
+    """Return the target's clients or its replicas, depending on which of them the Byzantine behaviour attacks."""
     return target.clients if BEHAVIOURS[behaviour].aims_at == "clients" else target.replicas
 
 
@@ -50,7 +50,8 @@ def _parts(target: str) -> tuple[str, str]:
 
 
 class Directory:
-    """The names of one network. In a hybrid one, gs/NAME and net/NAME are the same place."""
+    """Resolves target names such as plane/s1/4 in one network. In a hybrid network, gs/NAME and net/NAME are the same
+    endpoint."""
 
     def __init__(
         self,
@@ -62,7 +63,8 @@ class Directory:
         hybrid: bool = False,
         operators: Mapping[str, Sequence[str]] | None = None,
     ) -> None:
-        """`operators` says which shells (shell/NAME) and places are whose."""
+        """Index the replicas and clients by endpoint. `operators` maps each operator to its shells (shell/NAME) and
+        stations."""
         self._operators = operators or {}
         self._hybrid = hybrid
         self._constellation = constellation
@@ -76,11 +78,11 @@ class Directory:
         self._satellites: Sequence[str] = constellation.endpoints if constellation is not None else ()
         grounds = [f"{kind}/{name}" for kind in ("gs", "net") for name in stations]
         self._resolved: dict[str, Target] = {}
-        """What was looked up before: of a million satellites, that takes seconds."""
+        """Cache of resolved names, because a lookup among a million satellites takes seconds."""
         self._others = frozenset((*map(self._place, grounds), *self._sites))
 
     def resolve(self, targets: Iterable[str]) -> Target:
-        """Everything that the targets name together; what is not there counts for nothing."""
+        """Return the union of everything that the target names cover. Names that match nothing are ignored."""
         parts = []
         for target in targets:
             if target not in self._resolved:
@@ -89,7 +91,7 @@ class Directory:
         return parts[0] if len(parts) == 1 else reduce(or_, parts, Target())
 
     def places_of(self, members: Iterable[int]) -> frozenset[str]:
-        """The places where these replicas and clients sit."""
+        """Return the endpoints of the given replicas and clients."""
         return frozenset(self._sites[member] for member in members)
 
     def _resolve(self, target: str) -> Target:
@@ -113,11 +115,11 @@ class Directory:
 
     @staticmethod
     def _sitting(everybody: Mapping[str, set[int]], places: Iterable[str]) -> frozenset[int]:
-        """Those of everybody, listed by place, who sit at one of these places."""
+        """Return the replicas or clients at any of `places`, given a mapping from endpoint to their numbers."""
         return frozenset[int]().union(*(everybody.get(place, ()) for place in places))
 
     def _named(self, kind: str, rest: str, target: str) -> frozenset[str]:
-        """The endpoints that are there behind a name that is not a replica's or a link's."""
+        """Return the existing endpoints that a target name covers. The name must not be that of a replica or a link."""
         if kind == "all":
             return frozenset((*self._satellites, *self._others))
         if kind == "ground":
@@ -141,5 +143,5 @@ class Directory:
         return frozenset(self._constellation.endpoints[index] for index in satellites)
 
     def _place(self, endpoint: str) -> str:
-        """The one name of a place."""
+        """Return an endpoint's canonical name: in a hybrid network, net/NAME becomes gs/NAME."""
         return f"gs/{endpoint.removeprefix('net/')}" if self._hybrid and endpoint.startswith("net/") else endpoint
