@@ -9,9 +9,9 @@ from typing import Generic, Protocol, TypeVar
 from quorbit.consensus.messages import QuorumCertificate, Timeout, TimeoutCertificate, Vote
 from quorbit.consensus.types import BlockId, Height, ReplicaId, View
 
-_Slot = tuple[str, View, Height, BlockId]
-Slot = TypeVar("Place")
-VoteValue = TypeVar("Said")
+_BlockSlot = tuple[str, View, Height, BlockId]
+Slot = TypeVar("Slot")
+VoteValue = TypeVar("VoteValue")
 
 MAX_OPEN_SLOTS = 1024
 """Number of voting slots that one replica may open by voting first. No honest replica stays that far ahead for long."""
@@ -63,7 +63,7 @@ class Votes(Generic[Slot, VoteValue]):
         self._staked = {place: votes for place, votes in self._staked.items() if wanted(place)}
 
 
-class Tally(Votes[_Slot, bytes]):
+class Tally(Votes[_BlockSlot, bytes]):
     """A counter of votes by phase, view, height and block. A replica's repeated vote is ignored."""
 
     def add(self, sender: ReplicaId, vote: Vote) -> QuorumCertificate | None:

@@ -172,7 +172,7 @@ class FullBlocks(Mempool):
     no arrival times. The last one in a block may be shorter than the others."""
 
     def __init__(self, transaction_bytes: int, block_bytes: int, per_replica: bool) -> None:
-        """`per_replica` is True if all replicas propose at once, each its own transactions."""
+        """Create the pool. Set `per_replica` if all replicas propose at once, each its own transactions."""
         super().__init__(None, transaction_bytes)
         self._block_bytes = block_bytes
         self._count = -(-block_bytes // transaction_bytes)
