@@ -1,5 +1,4 @@
-"""The commands: each is a function with its options, its help and what it does.
+"""The commands of the `quorbit` CLI, each a function whose signature declares its options. `quorbit.cli` lists them.
 
-A command reads its input, calls one function, and prints. Nothing here decides or computes; results go to stdout,
-everything else to stderr. `quorbit.cli` has the menu.
+A command reads its input, calls one library function, and prints. Results go to stdout, everything else to stderr.
 """

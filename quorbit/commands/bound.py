@@ -1,4 +1,4 @@
-"""`quorbit bound`: what the delays alone allow."""
+"""`quorbit bound`: prints the lower bound of finality, or the predicted fork rate, without running the scenario."""
 
 from quorbit.commands.options import AsJson, ScenarioFile, Seed, Sets, settings_of
 from quorbit.commands.progress import ProgressLine

@@ -1,4 +1,4 @@
-"""`quorbit export`: a run for other tools."""
+"""`quorbit export`: writes a stored run in another tool's file format."""
 
 from pathlib import Path
 from typing import Annotated

@@ -1,4 +1,4 @@
-"""`quorbit init`: a starter protocol in a folder of its own."""
+"""`quorbit init`: writes a starter protocol with its scenario and test into a folder."""
 
 import os
 from importlib.resources import files
@@ -17,7 +17,7 @@ FILES = {
     "test_my_protocol.py": "what it promises",
     "pyproject.toml": "for pip install -e, which gives it a name",
 }
-"""The files of `quorbit.starter`, and what each is."""
+"""The files that are copied from `quorbit.starter`, each with the description that is printed."""
 
 
 def init(

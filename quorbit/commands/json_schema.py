@@ -1,4 +1,4 @@
-"""`quorbit schema`: what editors and other programs read scenarios and results by."""
+"""`quorbit schema`: prints the JSON Schema of scenarios and results, for editors and other programs."""
 
 from typing import Annotated
 

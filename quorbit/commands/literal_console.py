@@ -1,4 +1,4 @@
-"""A terminal that shows what people wrote: rich would take `[/b]` for markup, and `:rocket:` for a picture."""
+"""A rich console that prints users' text literally, without interpreting `[/b]` as markup or `:rocket:` as emoji."""
 
 from collections.abc import Iterator
 from typing import TextIO
@@ -10,12 +10,12 @@ from quorbit.scenario.quantities import UNSEEN
 
 
 class LiteralConsole(Console):
-    """A console on which texts mean nothing but themselves. `rich.text.Text` has the styles of whatever has any."""
+    """A console with markup and emoji codes disabled. Use `rich.text.Text` to apply styles."""
 
     def __init__(self, file: TextIO, width: int | None = None) -> None:
         super().__init__(file=file, width=width, markup=False, emoji=False)
 
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterator[Segment]:
-        """What rich makes of an object, without signs in its texts that a terminal would obey."""
+        """Render an object, removing from its text any control characters that a terminal would interpret."""
         for segment in super().render(renderable, options):
             yield segment if segment.control else segment._replace(text=UNSEEN.sub("", segment.text))

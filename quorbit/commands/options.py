@@ -1,4 +1,4 @@
-"""Arguments and options that several commands have, and what tab completion offers for them."""
+"""Arguments and options shared by several commands, and their tab completion."""
 
 import sys
 from collections.abc import Sequence
@@ -11,27 +11,27 @@ import typer
 
 
 def examples_beginning(typed: str) -> list[str]:
-    """Names that tab completion offers for an example."""
+    """Return the names of examples that start with `typed`, for tab completion."""
     from quorbit.example_menu import example_names
 
     return [name for name in example_names() if name.startswith(typed)]
 
 
 def scenarios_beginning(typed: str) -> list[str]:
-    """Names that tab completion offers for a scenario; where there are none, the shell offers files."""
+    """Return the local TOML files and the examples whose names start with `typed`, for tab completion."""
     files = sorted(file.name for file in Path().glob("*.toml"))
     return [*(name for name in files if name.startswith(typed)), *examples_beginning(typed)]
 
 
 def protocols_beginning(typed: str) -> list[str]:
-    """Names that tab completion offers for a protocol."""
+    """Return the names of protocols that start with `typed`, for tab completion."""
     from quorbit.node.protocol_menu import protocol_names
 
     return [name for name in protocol_names() if name.startswith(typed)]
 
 
 def runs_beginning(typed: str) -> list[str]:
-    """Folders that tab completion offers for a run."""
+    """Return the run folders whose paths start with `typed`, for tab completion."""
     from quorbit.commands.run_folder import RUNS
 
     found = (str(file.parent) for file in RUNS.glob("*/result.json"))
@@ -39,13 +39,13 @@ def runs_beginning(typed: str) -> list[str]:
 
 
 def tell_hidden_example(scenario: Path) -> Path:
-    """Print which file is read where one in this folder hides the example of that name; returns the scenario."""
+    """Print a note on stderr if a local file shadows a different example of the same name. Returns `scenario`."""
     from quorbit.example_menu import Example, example_names
 
     if scenario.as_posix() in example_names():
         files = (scenario, scenario.with_name(f"{scenario.name}.toml"))
         file = next((file for file in files if file.is_file()), None)
-        with suppress(OSError):  # whoever reads the scenario says so
+        with suppress(OSError):  # loading the scenario reports the error
             if file is not None and not cmp(file, Example(scenario.as_posix()).file, shallow=False):
                 print(f"reads ./{file}, not the example of that name", file=sys.stderr)
     return scenario
@@ -79,5 +79,5 @@ AsJson = Annotated[bool, typer.Option("--json", help="Print JSON instead of a ta
 
 
 def settings_of(seed: int | None, sets: Sequence[str] | None) -> tuple[str, ...]:
-    """All settings, `--seed` last, so that it wins."""
+    """Combine `--set` and `--seed` into one list of settings. `--seed` comes last, so that it takes precedence."""
     return (*(sets or ()), *(() if seed is None else (f"seed={seed}",)))

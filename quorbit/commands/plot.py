@@ -1,4 +1,4 @@
-"""`quorbit plot`: one figure of a run as a file, to stand in a paper."""
+"""`quorbit plot`: saves one figure of a run or a study as a PDF, SVG or PNG file for a paper."""
 
 import sys
 from collections.abc import Collection, Sequence
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 INCH_MM: Final = 25.4
 WIDTHS_MM: Final = {"column": 88.9, "page": 181.9}
-"""A column and both columns of IEEE journals and conferences; others differ by a few millimetres."""
+"""Widths of one column and of the page in IEEE publications. Other publishers differ by a few millimetres."""
 NARROWEST_MM, WIDEST_MM = 60.0, 1_000.0
 FORMATS: Final = (".pdf", ".svg", ".png")
 
@@ -121,7 +121,7 @@ def _draw_study(
 
 
 def _save(figure: "Figure", file: Path) -> None:
-    """Write a figure, and print where it is."""
+    """Save a figure, warn about characters that no font has, and print the file's path."""
     from quorbit.report.figures.canvas import save_figure
 
     with sentence_if_unwritable(file, "--out"):
@@ -132,7 +132,7 @@ def _save(figure: "Figure", file: Path) -> None:
 
 
 def _run_and_figure(words: Sequence[str], figures: Collection[str]) -> tuple[Path, str | None]:
-    """What `[RUN] [FIGURE]` mean; a single word is a figure if there is one of that name."""
+    """Parse `[RUN] [FIGURE]` into a folder and a figure name. A single word is a figure if one has that name."""
     if len(words) > 2:
         raise typer.BadParameter(f"{words[2]}: one run and one figure are enough", param_hint="FIGURE")
     *before, last = words or [str(LATEST_RUN)]
@@ -170,7 +170,7 @@ def _width_mm(width: str) -> float:
 
 
 def _block_row(result: "Result", figure: str, name: str) -> int:
-    """The row of a block that is named by its height or by the beginning of its hash."""
+    """Return the row in `blocks` of the block that `--block` names by its height or by a prefix of its hash."""
     if figure != "messages":
         raise typer.BadParameter("goes with the figure messages", param_hint="--block")
     from quorbit.report.trace.excerpts import find_blocks
@@ -179,6 +179,6 @@ def _block_row(result: "Result", figure: str, name: str) -> int:
         chosen = find_blocks(result, name)
     except LookupError as error:
         raise typer.BadParameter(str(error), param_hint="--block") from None
-    # Of rivals at one height, the final one.
+    # If several blocks have that height, prefer the final one.
     rows = [row for row, block in enumerate(result.blocks["block"].to_pylist()) if block in chosen]
     return max(rows, key=lambda row: bool(result.blocks["final"][row].as_py()))

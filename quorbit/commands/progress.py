@@ -1,4 +1,4 @@
-"""What a command is doing and how far it has come, on stderr."""
+"""Progress displays on stderr: a status line, time estimates, and a live table of nodes."""
 
 import sys
 import time
@@ -16,22 +16,22 @@ if TYPE_CHECKING:
     from quorbit.virtual.simulation import Progress
 
 REWRITTEN_S: Final = 0.1
-"""Seconds between two versions of the line in a terminal."""
+"""Interval in seconds at which the status line is redrawn in a terminal."""
 FIRST_S, EACH_S = 10.0, 60.0
-"""Seconds after which something is said outside a terminal, and then again: a log is there for other things."""
+"""Outside a terminal: seconds until the first status line, and between later ones. They are long to keep logs short."""
 
 LONG_S, SETTLED_S = 60.0, 15.0
-"""Seconds from which on people want to know how long a study will take, and after which its runs tell: workers take a
-few to start."""
+"""A study prints a time estimate if more than `LONG_S` remain, but only after `SETTLED_S`, because workers start
+slowly."""
 
 _Step = TypeVar("_Step")
 
 
 class ProgressLine:
-    """Says what is being done while a `with` block lasts: in a terminal on one line that is rewritten and goes in the
-    end; elsewhere on a new line now and then.
+    """Context manager that shows a status line on stderr.
 
-    A thread of its own writes, so that time is seen to pass also where nobody reports.
+    In a terminal, the line is redrawn in place and erased at the end. Otherwise a new line is printed occasionally. A
+    background thread writes it, so the clock advances even if the command reports no progress.
     """
 
     def __init__(self, doing: str, stream: TextIO | None = None) -> None:
@@ -55,19 +55,20 @@ class ProgressLine:
             self._write("")
 
     def begin(self, doing: str) -> None:
-        """Say from now on what is being done, and since when."""
+        """Start a new phase: show the text `doing` with the time elapsed from now."""
         began_s = time.monotonic()
         self.text: Callable[[], str] = lambda: f"{doing}   {clock_text(time.monotonic() - began_s)}"
 
     def __call__(self, progress: "Progress") -> None:
-        """Say how far a run in virtual time has come."""
+        """Show the progress of a simulation."""
         if progress.over:
             self.begin("working out the results")
         else:
             self.text = lambda: progress_text(progress)
 
     def each(self, steps: Sequence[_Step], doing: str) -> Iterator[_Step]:
-        """Go through steps that are about equally long, and say how many are done and how long the rest will take."""
+        """Iterate over `steps` while showing the count done and the estimated time left. Steps should take about
+        equally long."""
         self.begin(doing)
         began_s = time.monotonic()
         for done, step in enumerate(steps):
@@ -77,11 +78,11 @@ class ProgressLine:
             yield step
 
     def say(self, text: str) -> None:
-        """Say this from now on."""
+        """Replace the text of the status line."""
         self.text = lambda: text
 
     def tell(self, sentence: str) -> None:
-        """Say this on a line of its own, which stays."""
+        """Print a permanent line above the status line."""
         self._write(f"{sentence}\n" if self._terminal else sentence)
 
     def _write_on(self) -> None:
@@ -95,16 +96,16 @@ class ProgressLine:
 
 
 class Forecast:
-    """Says once how long the runs of a study will take, if that is long."""
+    """Prints a one-time estimate of a study's remaining time, if that time is long."""
 
     def __init__(self, line: ProgressLine, at_once: int) -> None:
-        """`at_once` runs are under way together: until as many are done, their number says little about the time."""
+        """Create a forecast for `at_once` parallel runs. No estimate is printed until that many have finished."""
         self._line = line
         self._at_once = at_once
         self._said = False
 
     def look(self, passed_s: float, made: int, missing: int) -> None:
-        """Take in that so many runs were made in this time, and so many are missing."""
+        """Update the forecast: `made` runs finished in `passed_s` seconds, and `missing` runs remain."""
         settled = made >= self._at_once and passed_s >= SETTLED_S
         left_s = passed_s / made * missing if settled else 0.0
         if self._said or left_s < LONG_S:
@@ -116,7 +117,7 @@ class Forecast:
 
 
 def progress_text(progress: "Progress") -> str:
-    """`12.0 / 60 s   96 blocks   210,000 deliveries/s   ETA 0:08`; no ETA before there is anything to go by."""
+    """Format a simulation's progress: `12.0 / 60 s   96 blocks   210,000 deliveries/s   ETA 0:08`."""
     parts = [virtual_text(progress), f"{progress.blocks:,} blocks"]
     if progress.wall_s > 0:
         parts.append(f"{progress.deliveries / progress.wall_s:,.0f} deliveries/s")
@@ -126,24 +127,24 @@ def progress_text(progress: "Progress") -> str:
 
 
 def virtual_text(progress: "Progress | NodesProgress") -> str:
-    """How much of a scenario's time has passed: `12.0 / 60 s`."""
+    """Format the elapsed and the total scenario time: `12.0 / 60 s`."""
     return f"{progress.virtual_s / clock_unit(progress.duration_s).s:.1f} / {length_text(progress.duration_s)}"
 
 
 def eta_text(passed_s: float, share: float) -> str:
-    """The time that is left, if `passed_s` seconds were enough for this share of the whole: `ETA 0:08`."""
+    """Format the estimated time left, as `ETA 0:08`, given that the fraction `share` of the work took `passed_s`."""
     return f"ETA {clock_text(passed_s * (1 / share - 1))}"
 
 
 def clock_text(seconds: float) -> str:
-    """Minutes and seconds, as `1:05`, after hours if there are any."""
+    """Format a duration as `1:05`, or as `2:01:05` if it is an hour or more."""
     minutes, rest = divmod(round(max(seconds, 0.0)), 60)
     hours, of_hour = divmod(minutes, 60)
     return f"{hours}:{of_hour:02d}:{rest:02d}" if hours else f"{minutes}:{rest:02d}"
 
 
 class NodesTable:
-    """Keeps a table of nodes up to date at the end of a terminal."""
+    """Progress callback that shows a live table of the nodes' states at the bottom of a terminal."""
 
     def __init__(self) -> None:
         from rich.live import Live
@@ -158,12 +159,12 @@ class NodesTable:
         self._live.update(nodes_table(progress), refresh=True)
 
     def clear(self) -> None:
-        """Leave nothing behind."""
+        """Remove the table from the terminal."""
         self._live.stop()
 
 
 def nodes_table(progress: "NodesProgress") -> "RenderableType":
-    """A row for each node: alive, view, height, lateness."""
+    """Build a table with a row for each node: state, view, height, deliveries, lateness and restarts."""
     from rich.table import Table
 
     ready = sum(node.ready for node in progress.nodes)

@@ -1,4 +1,4 @@
-"""What protocols say about themselves, and what their parameters are, for the menu and its documentation."""
+"""Collects the protocols' declared facts and parameters, for `quorbit protocols` and the documentation."""
 
 import json
 from typing import Any, Final, Literal, get_args, get_origin
@@ -17,11 +17,11 @@ LABELS: Final = {
     "messages_per_block": "messages a block",
     "view_change": "view change",
 }
-"""What a protocol says about itself, each with a word for people."""
+"""The protocol facts that are displayed, each with its label."""
 
 
 def describe(name: str) -> dict[str, Any]:
-    """The facts of one protocol and its parameters with their defaults."""
+    """Return a protocol's declared facts and the defaults of its parameters, as a dictionary for JSON."""
     protocol = load_protocol(name)
     facts = protocol.facts
     return {
@@ -38,8 +38,10 @@ def describe(name: str) -> dict[str, Any]:
 
 
 def meanings(parameters: type[msgspec.Struct]) -> dict[str, str]:
-    """What each of a protocol's parameters is, and its values if there are only some: "" for what nobody has said, or
-    only in a source that is not at hand."""
+    """Return the docstring of each protocol parameter, followed by its allowed values if it is a `Literal`.
+
+    A parameter whose docstring is missing, or whose source cannot be read, gets no description.
+    """
     return {field.name: _meaning(parameters, field) for field in msgspec.structs.fields(parameters)}
 
 
@@ -58,7 +60,7 @@ def _default(field: msgspec.structs.FieldInfo) -> object:
 
 
 def parameters_markdown() -> str:
-    """The parameters of Quorbit's own protocols as the table in `docs/protocols.md`."""
+    """Return the Markdown table of the built-in protocols' parameters for `docs/protocols.md`."""
     having: dict[tuple[str, str, str], list[str]] = {}
     for protocol in PROTOCOLS:
         said = meanings(load_protocol(protocol).Parameters)

@@ -1,6 +1,6 @@
-"""`quorbit protocols`: the menu of protocols, or all about one.
+"""`quorbit protocols`: lists the protocols, or describes one.
 
-Plain text, because it must begin within 0.4 s: nothing here imports numpy or rich.
+The output is plain text and the module imports neither numpy nor rich, because it must start within 0.4 s.
 """
 
 import json
@@ -16,12 +16,12 @@ from quorbit.commands.options import AsJson, protocols_beginning
 from quorbit.commands.terminal import DONE, MISTAKE, print_json
 
 _COLUMNS = {"name": 13, "commit_delays": 19, "period": 16, "fault_bound": 14, "messages_per_block": 10}
-"""What the table has, with the width of each column."""
+"""The columns of the list of protocols, with their widths in characters."""
 _PLANES = (
     "m, with s replicas each; the first of each votes once its plane has agreed. A plane is lost with that one, or "
     "with more than (s-1)/3 of its replicas. F may be lost: F+1 faulty replicas in the right places break agreement"
 )
-"""What there is to know of protocols that agree plane by plane."""
+"""Explanation shown for hierarchical protocols, in which each orbital plane agrees first."""
 _ABOUT = """
 δ is the delay of a message, Δ the longest that replicas allow for (delta_ms).
 orbitbft is our reading of its paper's abstract, not the authors' protocol.
@@ -63,7 +63,7 @@ def _show_protocol(name: str, as_json: bool) -> int:
 
 
 def _show_protocols(as_json: bool) -> int:
-    """Print a line for each protocol; an installed one that is broken is one sentence, and exit code 2."""
+    """Print a line for each protocol. An installed protocol that fails to load gives an error and exit code 2."""
     from quorbit.commands.protocol_facts import LABELS, describe
     from quorbit.node.protocol_menu import hidden_entries, protocol_names
 
@@ -73,7 +73,7 @@ def _show_protocols(as_json: bool) -> int:
     described, broken = [], []
     for name in protocol_names():
         try:
-            with redirect_stdout(sys.stderr):  # what a protocol's module prints is no part of the list
+            with redirect_stdout(sys.stderr):  # keep a protocol module's own output out of the list
                 described.append(describe(name))
         except LookupError as error:
             broken.append(str(error))
@@ -90,7 +90,7 @@ def _show_protocols(as_json: bool) -> int:
 
 
 def _show_adversaries(as_json: bool) -> int:
-    """Print what a `[[fault]]` of kind byzantine can make replicas do."""
+    """Print the behaviours that a `[[fault]]` of kind byzantine can give replicas."""
     from quorbit.consensus.byzantine import BEHAVIOURS
 
     menu = [

@@ -1,4 +1,4 @@
-"""`quorbit report`: a run as a page to look at."""
+"""`quorbit report`: writes the HTML report of a stored run, emulation or study."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -46,7 +46,7 @@ def _study_page(study: "Findings", folder: Path) -> str:
 
 
 def _emulation_page(folder: Path) -> str | None:
-    """The report of the emulation in a folder; None if there is none."""
+    """Return the HTML report of the emulation in a folder, or None if the folder has no emulation."""
     result = read_emulation_in(folder)
     if result is None:
         return None

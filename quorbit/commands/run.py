@@ -1,4 +1,4 @@
-"""`quorbit run`: a scenario file in, a result out."""
+"""`quorbit run`: runs a scenario, prints its summary and stores its result."""
 
 import json
 import os
@@ -77,7 +77,7 @@ def run(
     as_json: AsJson = False,
 ) -> int:
     """Run a scenario, print a summary, store the result."""
-    # Whatever can be found wrong is found before the run.
+    # Check all input before the run starts.
     if bus not in ("virtual", "mqtt"):
         raise typer.BadParameter(f"{bus}: must be virtual or mqtt", param_hint="--bus")
     if bus == "mqtt" and (why := why_no_nodes()) is not None:
@@ -105,7 +105,7 @@ def run(
 
 
 def _check_broker(broker: str) -> None:
-    """Refuse a wrong broker before anything else is read: it may hold a password, which must not be shown."""
+    """Validate `--broker` before loading the scenario, whose error messages could reveal a password in the URL."""
     from quorbit.network.mqtt.broker_address import check_broker
 
     try:
@@ -115,20 +115,20 @@ def _check_broker(broker: str) -> None:
 
 
 def _refuse_mqtt(**given: object) -> None:
-    """Refuse options that only real nodes have a use for."""
+    """Raise BadParameter if any of these options, which need `--bus mqtt`, was given."""
     for name, value in given.items():
         if value not in (None, []):
             raise typer.BadParameter("goes with --bus mqtt", param_hint=f"--{name.replace('_', '-')}")
 
 
 def _keep(result: "Result", folder: Path, out: Path | None, as_json: bool, *, report: bool, verbose: bool) -> int:
-    """Print a result and write its files, its report too if asked for; returns the exit code."""
+    """Print a result, write its folder and, with `report`, its HTML report. Returns the exit code."""
     if result.partial and out is None:
-        folder = folder.with_name(f"{folder.name}-partial")  # the whole run may be there already
-    with uninterrupted():  # Ctrl-C keeps what was measured
+        folder = folder.with_name(f"{folder.name}-partial")  # do not overwrite a complete run
+    with uninterrupted():  # a second Ctrl-C must not lose the result
         try:
             _print(result, as_json, verbose)
-        finally:  # a full disk must not cost the table, nor a closed pipe the files
+        finally:  # write the files even if printing fails, as on a closed pipe
             with sentence_if_unwritable(folder, "--out"):
                 result.write(folder)
             if out is None:
@@ -157,7 +157,7 @@ def _write_report(result: "Result", folder: Path) -> None:
 
 
 def _begin_live(until_kept: ExitStack, world: "World") -> "LiveView":
-    """Show a run in the browser until its files are written, and print where."""
+    """Start the live view, print its URL and open a browser. The view runs until `until_kept` is closed."""
     from quorbit.report.globe.live import LiveView
 
     try:
@@ -165,14 +165,14 @@ def _begin_live(until_kept: ExitStack, world: "World") -> "LiveView":
     except ValueError as error:
         raise typer.BadParameter(str(error), param_hint="--live") from None
     print(f"live at {view.address}", file=sys.stderr)
-    # Without a screen Python would open a browser for terminals, in this one.
+    # Without a display, Python would start a text-mode browser in this terminal.
     if sys.platform in ("darwin", "win32") or {"DISPLAY", "WAYLAND_DISPLAY"} & os.environ.keys():
         view.visitors += webbrowser.open(view.address)
     return view
 
 
 def _watched_run(scenario: "Scenario", begin_live: "BeginLive | None") -> "Result":
-    """The run, with warnings about its network before it, progress while it lasts, other warnings after it."""
+    """Simulate a scenario while showing progress. Network warnings are printed before the run, all others after it."""
     from quorbit.node.watchdog import give_up, patience_s
     from quorbit.virtual.simulation import simulate
 
@@ -186,7 +186,7 @@ def _watched_run(scenario: "Scenario", begin_live: "BeginLive | None") -> "Resul
         progress = line if view is None else partial(_show_both, line, view)
         result = simulate(scenario, progress=progress, sky=world, patience_s=patience, last_resort=give_up)
     if result.partial and not result.engine.virtual_s:
-        raise KeyboardInterrupt  # it came before anything happened: there is no run to keep
+        raise KeyboardInterrupt  # Ctrl-C came before the first event, so there is no result to store
     if view is not None:
         view.finish(result)
     warn(warning for warning in result.warnings if warning not in world.warnings)
@@ -211,7 +211,7 @@ def _build_world(scenario: "Scenario") -> "World":
 def _run_nodes(
     scenario: "Scenario", by_hand: frozenset[int], password_file: Path | None, begin_live: "BeginLive | None"
 ) -> "Result":
-    """The run over real processes, with a table of them while it lasts; somebody else starts those `by_hand`."""
+    """Run a scenario as real node processes, showing a live table. The user starts the replicas in `by_hand`."""
     from quorbit.launch import LaunchError
     from quorbit.launch.access import broker_named
     from quorbit.launch.launcher import Options, simulate_on_nodes
@@ -253,17 +253,16 @@ def _show_nodes(table: NodesTable | None, view: "LiveView", scenario: "Scenario"
 
     def show() -> None:
         decode = record_decoder(load_protocol(scenario.consensus.protocol).messages)
-        with suppress(*UNDECODABLE):  # the result will say which node hands in such things
+        with suppress(*UNDECODABLE):  # the result will name the node that sent undecodable records
             view.show(ledger_so_far(progress.blocks, decode))
 
     if view.wants_scene():
-        # The launcher has nodes to crash on time.
+        # Build the scene in a thread, so that the launcher can still crash nodes on schedule.
         Thread(target=show, name="quorbit-live-scene", daemon=True).start()
 
 
 def _check_by_hand(world: "World", by_hand: frozenset[int]) -> None:
-    """Refuse replicas that the committee does not have, or that the launcher would have to kill without having
-    started them."""
+    """Reject `--by-hand` replicas that do not exist, or that the scenario crashes: the launcher cannot kill those."""
     from quorbit.world.fault_effects import crashes_of
 
     n = len(world.plan.endpoints)

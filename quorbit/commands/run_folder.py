@@ -1,4 +1,4 @@
-"""The folders of runs: where a run goes that was given none, and runs read back."""
+"""Names the folders of runs, maintains `runs/latest`, and reads stored runs, emulations and studies for commands."""
 
 import os
 import sys
@@ -33,9 +33,9 @@ LATEST_RUN: Final = RUNS / LATEST
 
 
 def run_folder(name: str, scenario: "Scenario", bus: str) -> Path:
-    """`runs/NAME-seedN-HASH`, with eight digits of a hash over all that decides the run.
+    """Return the default folder of a run, `runs/NAME-seedN-HASH`.
 
-    That is the resolved scenario, the files that it names, the protocol's, and the bus.
+    The eight-digit hash covers the resolved scenario, the files that it refers to, the protocol's files and the bus.
     """
     from quorbit.node.protocol_menu import files_of
 
@@ -47,9 +47,9 @@ def run_folder(name: str, scenario: "Scenario", bus: str) -> Path:
 
 
 def link_latest(folder: Path) -> None:
-    """Let `runs/latest` be a link to this folder beside it.
+    """Point the symbolic link `latest`, in the parent of `folder`, at `folder`.
 
-    Where links cannot be made, as by most users of Windows, it is a text file with the folder's name.
+    If links cannot be created, as for most Windows users, `latest` is a text file with the folder's name.
     """
     latest, fresh = folder.with_name(LATEST), folder.with_name(f".{LATEST}-{os.getpid()}")
     try:
@@ -57,17 +57,18 @@ def link_latest(folder: Path) -> None:
             fresh.symlink_to(folder.name, target_is_directory=True)
         except (OSError, NotImplementedError):
             fresh.write_text(folder.name, encoding="utf-8")
-        if sys.platform == "win32" and latest.is_symlink():  # a link to a folder cannot be replaced there
+        if sys.platform == "win32" and latest.is_symlink():  # Windows cannot replace a link to a folder
             latest.unlink()
         fresh.replace(latest)
-    except OSError:  # no link is better than one to another run
+    except OSError:  # remove the link rather than leave it pointing at an older run
         fresh.unlink(missing_ok=True)
         if latest.is_symlink():
             latest.unlink()
 
 
 def run_place(folder: Path) -> Path:
-    """The folder that is meant by a run's folder, by a link to it such as `runs/latest`, or by a file in it."""
+    """Resolve a RUN argument to a folder. It may be the folder, a link such as `runs/latest`, or a file in
+    the folder."""
     if folder.name == LATEST and folder.is_file():
         with suppress(OSError, ValueError):
             return folder.with_name(folder.read_text(encoding="utf-8").strip())
@@ -76,7 +77,7 @@ def run_place(folder: Path) -> Path:
 
 
 def read_run(folder: Path) -> "Result":
-    """The run that a folder means, see `run_place`. Raises BadParameter with a sentence."""
+    """Read the stored run that a RUN argument refers to. Raises BadParameter if there is no readable run."""
     from quorbit.emulate.emulation_result import EMULATION_FILE
     from quorbit.result.model import Result
 
@@ -119,7 +120,7 @@ def import_matplotlib() -> None:
 
 
 def read_emulation_in(folder: Path) -> "EmulationResult | None":
-    """The emulation in a folder; None if it has none. Raises BadParameter with a sentence."""
+    """Read the emulation in a folder, or return None if it has none. Raises BadParameter if it is unreadable."""
     from quorbit.emulate.emulation_result import EMULATION_FILE, EmulationResult
 
     if not (folder / EMULATION_FILE).is_file():
@@ -133,9 +134,9 @@ def read_emulation_in(folder: Path) -> "EmulationResult | None":
 
 
 def read_study_in(folder: Path) -> "Findings | None":
-    """The comparison of the study in a folder; None if it has none, as the folder of a run.
+    """Read the findings of the study in a folder, or return None if the folder has no study.
 
-    Raises BadParameter with a sentence for one that is broken, that a later release wrote, or that has only begun.
+    Raises BadParameter if the study is corrupt, unfinished, or was written by a later release.
     """
     from quorbit.study.stored_study import read_stored_study
 
@@ -151,7 +152,7 @@ def read_study_in(folder: Path) -> "Findings | None":
 
 
 def select_in_study(folder: Path, study: "Findings", metrics: str | None, x: str | None = None) -> "Findings":
-    """Apply `--metric` and `--x` to a stored study. Raises BadParameter with a sentence."""
+    """Apply `--metric` and `--x` to a stored study. Raises BadParameter for an unknown key or missing runs."""
     from quorbit.study.study_result import select
 
     try:
@@ -161,7 +162,7 @@ def select_in_study(folder: Path, study: "Findings", metrics: str | None, x: str
 
 
 def _nearby_runs() -> str:
-    """A clause that names some runs, the newest first."""
+    """Return a clause for an error message that names the three newest runs, or "" if there are none."""
     found = sorted(RUNS.glob("*/result.json"), key=lambda file: file.stat().st_mtime, reverse=True)
     names = [str(file.parent) for file in found if file.parent.name != LATEST]
     return f"; there are {', '.join(names[:3])}" if names else ""

@@ -1,6 +1,6 @@
-"""`quorbit scenarios`: the examples and their questions, or one of them to change.
+"""`quorbit scenarios`: lists the example scenarios and studies, or copies one into the current folder.
 
-Plain text, as for `quorbit protocols`, because a list should not wait for numpy and rich.
+The output is plain text, so that the command starts without importing numpy and rich.
 """
 
 import shutil
@@ -69,7 +69,7 @@ def _command(example: Example) -> str:
 
 
 def _copy_example(name: str) -> None:
-    """Write an example and its tables into the current folder, never over another file."""
+    """Copy an example and its data files into the current folder. Refuses to overwrite files with different content."""
     name, examples = name.removesuffix(".toml").removeprefix("studies/"), all_examples()
     if name not in examples:
         from quorbit.scenario.quantities import nothing_called
@@ -84,7 +84,7 @@ def _copy_example(name: str) -> None:
             f"there is another {' and another '.join(changed)} here; nothing was written", param_hint="--copy"
         )
     try:
-        for file in reversed(files):  # the scenario last: where it is, its tables are
+        for file in reversed(files):  # write the scenario last, so that it never lacks its data files
             file.parent.mkdir(parents=True, exist_ok=True)
             write_whole(file, sources[file].read_bytes())
     except OSError as error:
@@ -112,7 +112,7 @@ def _settings(example: Example) -> list[str]:
 
 
 def _differs(file: Path, source: Path) -> bool:
-    """True if something else than the example's file stands where it would go."""
+    """Return True if `file` exists and is not an identical copy of `source`."""
     if not file.is_file():
         return file.exists() or file.is_symlink()
     return file.read_bytes() != source.read_bytes()

@@ -1,4 +1,4 @@
-"""`quorbit sweep` and `quorbit compare`: many runs, and the verdict that they support."""
+"""`quorbit sweep` and `quorbit compare`: run and compare variants of a scenario, or compare stored runs."""
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def _percent(text: str) -> float:
-    """`2%` or `2`."""
+    """Parse a percentage written as `2%` or `2`."""
     try:
         value = float(text.removesuffix("%"))
     except ValueError:
@@ -134,8 +134,8 @@ def _given_keys(
     metric: str | None,
     over: str | None,
 ) -> dict[str, Any]:
-    """The keys of a study that the command line gives. Raises BadParameter for what repetitions cannot vary, and for a
-    metric that results do not have."""
+    """Convert the options that were given to fields of `Study`. Raises BadParameter for a bad `--over` or
+    `--metric`."""
     from quorbit.study.metric import Metric
     from quorbit.study.repetition import check_over
 
@@ -155,15 +155,14 @@ def _given_keys(
         "until": until,
         "metric": metrics[0] if metrics else None,
         "metrics": metrics,
-        "columns": {} if metric else None,  # whoever names a number wants to see that one
+        "columns": {} if metric else None,  # --metric replaces the study file's columns
         "over": varied,
     }
     return {key: value for key, value in keys.items() if value not in (None, ())}
 
 
 def _sweep(path: Path, given: Mapping[str, Any], carrying: Carrying) -> int:
-    """Run every variant of a scenario, or of the study in a file, and compare them. Options that are `given` are
-    merged with the file's."""
+    """Run and compare all variants of a scenario or study file. The options in `given` are merged with the file's."""
     from quorbit.scenario import ScenarioError
     from quorbit.study.plan import plan_study
 
@@ -203,7 +202,7 @@ def _compare_scenarios(paths: Sequence[Path], given: Mapping[str, Any], carrying
 
 
 def _compare_runs(runs: "Mapping[str, Result]", given: Mapping[str, Any], carrying: Carrying) -> int:
-    """Compare single runs, without a verdict that one run each could not support."""
+    """Compare stored runs side by side. With one run each, no difference is tested for significance."""
     from quorbit.report.figures.block_times import is_mined
     from quorbit.report.summary import status_marks
     from quorbit.study.analysis import analyse, name_columns, note_programs
@@ -223,7 +222,7 @@ def _compare_runs(runs: "Mapping[str, Result]", given: Mapping[str, Any], carryi
 
 
 def _print_differences(found: "Mapping[str, Sequence[str]]", form: str) -> None:
-    """Say in which settings scenarios differ, where people read it."""
+    """Print the settings in which the scenarios differ, unless the output format is meant for other programs."""
     if form == "table":
         lines = [f"  {key}: {' | '.join(values)}" for key, values in found.items()]
         print_table("\n".join(["", "They differ in", *lines] if lines else ["", "Their settings are equal."]))

@@ -1,4 +1,4 @@
-"""Output: results on stdout, mistakes and warnings on stderr, one line each."""
+"""Terminal output and exit codes of commands. Results go to stdout, errors and warnings to stderr."""
 
 import codecs
 import json
@@ -27,18 +27,18 @@ DONE, FAILED, MISTAKE, INVALID, INTERRUPTED = 0, 1, 2, 3, 130
 """The exit codes of all commands; `quorbit.cli` says what they mean."""
 
 _RESULTS: ContextVar[TextIO | None] = ContextVar("stdout of results", default=None)
-"""The real stdout while a command runs: what protocols print goes to stderr, so that stdout has the result alone."""
+"""The real stdout during a command. `sys.stdout` is redirected to stderr, so protocols cannot print into the result."""
 
 
 PLAIN: Final = {
     "÷": "/", "×": "x", "±": "+-", "–": "-", "…": "...", "·": "*", "≥": ">=", "≤": "<=", "→": "->",
     "δ": "delta", "Δ": "Delta", "λ": "lambda", "µ": "u", "°": " deg", "²": "^2", "∞": "inf",
 }  # fmt: skip
-"""What stands for the signs of tables and sentences where a terminal, a file or a pipe has no place for them."""
+"""ASCII replacements for characters that the output's encoding may lack."""
 
 
 def speak_plainly(stream: object) -> None:
-    """Write signs that a stream's encoding lacks, as under LANG=C and on Windows, in others that it has."""
+    """Make a stream substitute ASCII for characters that its encoding lacks, as under LANG=C and on Windows."""
 
     def plain(error: UnicodeError) -> tuple[str, int]:
         assert isinstance(error, UnicodeEncodeError)
@@ -51,9 +51,9 @@ def speak_plainly(stream: object) -> None:
 
 
 def sentences_for_mistakes(command: Callable[Arguments, int]) -> Callable[Arguments, int]:
-    """A command whose scenario's and protocol's mistakes are printed, one line each, with exit code 2.
+    """Decorate a command so that errors in a scenario or protocol are printed without a traceback, with exit code 2.
 
-    Whatever a protocol itself prints goes to stderr.
+    While the command runs, anything that a protocol prints is redirected to stderr.
     """
 
     @wraps(command)
@@ -86,7 +86,7 @@ def sentences_for_mistakes(command: Callable[Arguments, int]) -> Callable[Argume
 
 
 def exit_code(*, partial: bool, ok: bool, invalid: str | None) -> int:
-    """The exit code of a run or an emulation: 130 if it was stopped, 1 if it failed, 3 if it was late, else 0."""
+    """Return the exit code of a run or an emulation: 130 if interrupted, 1 if failed, 3 if invalid, otherwise 0."""
     if partial:
         return INTERRUPTED
     if not ok:
@@ -105,19 +105,19 @@ def warn(sentences: Iterable[str]) -> None:
 
 
 def print_json(value: Mapping[str, Any] | Sequence[Any]) -> None:
-    """Pretty JSON on stdout, at once."""
+    """Print a value as indented JSON on stdout, and flush."""
     stdout = _RESULTS.get() or sys.stdout
     escaped = not (stdout.encoding or "utf").lower().startswith("utf")
     print(json.dumps(value, indent=2, ensure_ascii=escaped, allow_nan=False), file=stdout, flush=True)
 
 
 def print_line(text: object) -> None:
-    """One line on stdout, at once."""
+    """Print one line on stdout, and flush."""
     print(text, file=_RESULTS.get(), flush=True)
 
 
 def print_page(file: Path, show: bool) -> None:
-    """Where a page is, on stdout; and the page in the browser, if asked."""
+    """Print the path of an HTML page and, if `show` is set, open it in the browser."""
     import webbrowser
 
     print_line(file)
@@ -126,7 +126,7 @@ def print_page(file: Path, show: bool) -> None:
 
 
 def print_table(renderable: "RenderableType") -> None:
-    """A rich table, or anything else rich can show, on stdout, at once; into a file or a pipe, nothing is cut."""
+    """Print a rich table or other renderable on stdout, and flush. Files and pipes get a fixed width of `WIDE`."""
     from quorbit.commands.literal_console import LiteralConsole
 
     stdout = _RESULTS.get() or sys.stdout
@@ -135,8 +135,7 @@ def print_table(renderable: "RenderableType") -> None:
 
 
 def check_writable(folder: Path, option: str) -> None:
-    """Try to write in a folder, and leave nothing there. Raises BadParameter, so that nobody waits for a run to find
-    out."""
+    """Raise BadParameter if a folder cannot be written, so that a command fails before its run. Leaves no files."""
     missing = [each for each in (folder, *folder.parents) if not each.exists()]
     probe = folder / ".quorbit-probe"
     with sentence_if_unwritable(folder, option):
@@ -149,7 +148,7 @@ def check_writable(folder: Path, option: str) -> None:
 
 @contextmanager
 def sentence_if_unwritable(file: Path, option: str) -> Iterator[None]:
-    """Turn an OSError while a file or folder is written into a BadParameter with one sentence."""
+    """Convert an OSError in the `with` block to a BadParameter that says that `file` cannot be written."""
     try:
         yield
     except OSError as error:
@@ -158,7 +157,7 @@ def sentence_if_unwritable(file: Path, option: str) -> Iterator[None]:
 
 @contextmanager
 def uninterrupted() -> Iterator[None]:
-    """Let Ctrl-C wait until this is done."""
+    """Ignore Ctrl-C inside the `with` block. This has no effect outside the main thread."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return

@@ -1,4 +1,4 @@
-"""`quorbit trace`: what replicas said and did in a run, in plain words."""
+"""`quorbit trace`: prints the messages and actions of replicas in a run as readable lines."""
 
 import sys
 from pathlib import Path
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from quorbit.result.model import Result
 
 MOST_LINES: Final = 200
-"""Greatest number of lines that are printed: more are not read, and JSON has them all."""
+"""Maximum number of lines printed as text. `--json` prints all of them."""
 
 
 def _seconds(written: str | float) -> float:
@@ -86,7 +86,7 @@ def trace(
 
 
 def _result(run: Path, line: ProgressLine) -> "Result":
-    """The run in a folder or, for a scenario, the run that it makes now."""
+    """Read the stored run in a folder or, if `run` is a scenario, simulate it now."""
     from quorbit.example_menu import example_names
     from quorbit.scenario import load_scenario
     from quorbit.virtual.simulation import simulate
@@ -108,7 +108,10 @@ def _excerpt(
     around: bool,
     line: ProgressLine,
 ) -> "Excerpt":
-    """What is asked for or, without that, what led to a failure or how the first block became final."""
+    """Return the events that the options select.
+
+    Without options, return the events that led to the run's failure, or else those of the first final block.
+    """
     from quorbit.report.repeating import Witness
     from quorbit.report.trace.excerpts import Selection, around_failure, excerpt, find_blocks, first_final
 
@@ -142,7 +145,7 @@ def _why_nothing(result: "Result") -> str:
 
 
 def _table(found: "Excerpt") -> "RenderableType":
-    """A column of times and one of sentences, which break where the terminal ends."""
+    """Build a table of event times and descriptions that wraps at the terminal's width."""
     from rich.console import Group
     from rich.table import Table
     from rich.text import Text

@@ -1,10 +1,10 @@
-"""The parts of Quorbit that cannot run on Windows, and the sentence that says so."""
+"""Checks for the features of Quorbit that cannot run on Windows."""
 
 import os
 
 
 def why_no_nodes() -> str | None:
-    """Return a sentence if this system cannot run replicas as processes of their own, else None."""
+    """Return an error message if this system cannot run replicas as separate processes, otherwise None."""
     if hasattr(os, "killpg"):
         return None
     return "real nodes need the signals and process groups of Linux: use a Linux machine or WSL, or run in virtual time"

@@ -1,4 +1,4 @@
-"""`quorbit view`: a run on a globe, in a browser's whole window."""
+"""`quorbit view`: writes a full-window interactive globe of a run as an HTML file."""
 
 from pathlib import Path
 from typing import Annotated

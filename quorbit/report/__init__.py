@@ -1,1 +1,1 @@
-"""Reports: a result put before people's eyes."""
+"""Presents results to users: terminal summaries, HTML pages, figures, the globe, event logs and exports."""

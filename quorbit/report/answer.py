@@ -158,7 +158,7 @@ def _describe_no_transaction(result: Result) -> Answer:
 
 
 def _describe_unfinished(result: Result, *, also_in_flight: bool) -> str:
-    """Say what fraction of the transactions is pending or was dropped; return "" if that is negligible.
+    """Describe the fraction of transactions that is pending or was dropped. Returns "" if that is negligible.
 
     Even a healthy run ends with transactions in flight: at most those submitted within the longest latency, give or
     take three standard deviations of their count. These are mentioned only with `also_in_flight`.

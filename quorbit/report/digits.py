@@ -1,4 +1,4 @@
-"""How numbers are written for people: as many digits as are known, and shares with their intervals."""
+"""Formats numbers, times, percentages and lists of replicas for display, with no more digits than are known."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ from quorbit.measure.statistics import Rate
 from quorbit.time_units import MILLISECONDS, SECONDS, TimeUnit, length_text, three_digits, unit_of
 
 _LEAST: Final = 0.0005
-"""Numbers below this are written as less than it: nobody needs their digits."""
+"""Smaller non-zero numbers are displayed as "<0.0005"."""
 NAMED: Final = 6
-"""Number of replicas, or runs of replicas, that are named; the others are counted."""
+"""Maximum number of replicas, or ranges of replicas, that a list names. The rest are counted."""
 
 _PLURAL: Final = re.compile(r"(\w+sh)es\b|(\w+)s\b")
 
 
 def number(value: object, width: float = 0.0) -> str:
-    """A number as people read it; a dash where there is none.
+    """Format a number with thousands separators and a suitable number of digits. None becomes a dash.
 
-    `width` is that of an interval around it: the number ends at the first digit that the interval leaves open, but has
-    at least two.
+    `width` is the width of the value's confidence interval. If it is given, the value is rounded at the first uncertain
+    digit, but keeps at least two digits.
     """
     if value is None:
         return "–"
@@ -56,8 +56,10 @@ def format_rate(count: float | None) -> str:
 
 
 def time_text(time_ms: float) -> str:
-    """A time in a sentence, in the unit that suits it: `140 ms`, `57.5 min`. Whole ms are enough, and three digits of
-    anything that is told in another unit."""
+    """Format a time for a sentence, in a suitable unit: `140 ms`, `57.5 min`.
+
+    Milliseconds are rounded to integers, keeping at least two digits. Other units get three significant digits.
+    """
     unit = unit_of(time_ms)
     if unit is MILLISECONDS:
         return f"{number(time_ms, 1.0)} ms"
@@ -65,61 +67,64 @@ def time_text(time_ms: float) -> str:
 
 
 def in_unit(time_ms: float | None, unit: TimeUnit, width_ms: float = 0.0) -> str:
-    """A time as a number in this unit; see `number`."""
+    """Format a time as a bare number in `unit`. `width_ms` limits the digits, as in `number`."""
     return number(None if time_ms is None else time_ms / unit.ms, width_ms / unit.ms)
 
 
 def exact_time(time_ms: float | None) -> str:
-    """A time with as many digits as tables have, in the unit that suits it: `91.67 min`."""
+    """Format a time in a suitable unit with the higher precision used in tables: `91.67 min`."""
     unit = unit_of(time_ms or 0.0)
     return f"{in_unit(time_ms, unit)} {unit.name}"
 
 
 def times_between(least_ms: float, most_ms: float) -> str:
-    """Two times in a sentence: `140 to 350 ms`, `20 min to 11.3 h`; one if they read the same."""
+    """Format a range of times: `140 to 350 ms`, `20 min to 11.3 h`. Ends that format equally give a single time."""
     least, most = time_text(least_ms), time_text(most_ms)
     digits, unit = least.split(" ")
     return most if least == most else f"{digits if most.endswith(f' {unit}') else least} to {most}"
 
 
 def lasting(time_s: float, width_s: float = 0.0) -> str:
-    """How long something lasted for which people think in seconds, however short it was; see `number`."""
+    """Format a duration in seconds, or in a larger unit if it is long, but never in ms. `width_s` is as in `number`."""
     return f"{number(time_s, width_s)} s" if unit_of(1e3 * time_s).ms <= SECONDS.ms else length_text(time_s)
 
 
 def counted(count: int, what: str) -> str:
-    """A number of things: `1 block`, `2,000 blocks`."""
+    """Format a count with a singular noun, pluralised as needed: `1 block`, `2,000 blocks`."""
     return f"{count:,} {what}{'s' * (count != 1)}"
 
 
 def counted_in(count: int, unit: str) -> str:
-    """A number in a unit whose name is in the plural: `1 crash`, `2,000 crashes`."""
+    """Format a count with a plural noun, made singular as needed: `1 crash`, `2,000 crashes`."""
     return f"{count:,} {unit}" if count != 1 else "1 " + _PLURAL.sub(r"\1\2", unit, count=1)
 
 
 def megabytes(size_bytes: float) -> str:
-    """An amount of data: `1,234.5 MB`."""
+    """Format a number of bytes in megabytes: `1,234.5 MB`."""
     return f"{size_bytes / 1e6:,.1f} MB"
 
 
 def targeted(targets: Sequence[str], during: str | None) -> str:
-    """The target of a fault: `plane/s1/4`, or `all, in the shadow` for one that follows the orbit."""
+    """Format a fault's targets: `plane/s1/4`, or `all, in the shadow` if the fault depends on the orbital position."""
     return ", ".join((*targets, *(() if during is None else (f"in the {during}",))))
 
 
 def rate(value: float | None) -> str:
-    """A share in percent."""
+    """Format a fraction as a percentage with three significant digits. None becomes a dash."""
     return "–" if value is None else f"{100 * value:.3g} %"
 
 
 def rate_between(value: float, low: float, high: float) -> str:
-    """A share in percent with the ends of an interval around it: `4.5 % (3.9 to 5.2)`."""
+    """Format a fraction and its confidence interval as percentages: `4.5 % (3.9 to 5.2)`."""
     value_text, low_text, high_text = (_percent(share, 100 * (high - low)) for share in (value, low, high))
     return f"{value_text} % ({low_text} to {high_text})"
 
 
 def rate_in_words(found: Rate, of: str) -> str:
-    """A measured share with its interval; where nobody or everybody has the property, only the interval's open end."""
+    """Format a measured rate with its counts, its 95 % interval and any prediction. `of` names the counted things.
+
+    A rate of 0 or 100 % is given as a one-sided limit, such as "below 3 %".
+    """
     if found.value is None or found.low is None or found.high is None:
         return "–"
     width = 100 * (found.high - found.low)
@@ -138,12 +143,13 @@ def _expected(share: float) -> str:
 
 
 def _percent(share: float, width: float) -> str:
-    """A share in percent, without the sign, that ends at the first decimal that an interval so wide leaves open."""
+    """Format a fraction in percent, without the % sign, up to the first digit that an interval of `width` makes
+    uncertain."""
     return f"{100 * share:.{max(0, -math.floor(math.log10(width)))}f}"
 
 
 def names(replicas: Collection[int], others: Sequence[str] = ()) -> str:
-    """Numbers of replicas in words: "0, 2-5 and 7"; `others` have names of their own."""
+    """Format replica numbers as a list with ranges, such as "0, 2-5 and 7". The texts in `others` are appended."""
     ordered = sorted(replicas)
     runs: list[list[int]] = [[ordered[0]]] if ordered else []
     for before, replica in pairwise(ordered):
@@ -165,5 +171,5 @@ def _count(texts: Sequence[str]) -> int:
 
 
 def named_replicas(numbers: Collection[int]) -> str:
-    """The same with the noun: "replicas 2-5 and 7"."""
+    """Format replica numbers with the noun: "replica 3", "replicas 2-5 and 7"."""
     return f"replica{'s' * (len(numbers) != 1)} {names(numbers)}"

@@ -1,8 +1,9 @@
-"""What limits a run: how much of the time until a block is final is light, and how much is everything else.
+"""Splits a run's mean finality into its causes: propagation delay, transmission, queues, CPU, transport, timeouts.
 
-Light is each block's own bound. Processors are measured by taking them away: the first blocks of the run are made once
-more by replicas that compute in no time. The transport is measured in the same way. What then remains above the bound
-is the links' doing. Where the run's routes take long to find again, nobody tells processors and links apart.
+The propagation delay is each block's lower bound. The CPU's part is measured by rerunning the first blocks with
+infinitely fast processors, and the transport's part by rerunning them without a transport. The remainder above the
+bound is attributed to the links. If recomputing the routes would take too long, there are no reruns, and CPU and links
+are reported as one part.
 """
 
 from __future__ import annotations
@@ -28,27 +29,28 @@ if TYPE_CHECKING:
     from quorbit.scenario import Scenario
 
 ENOUGH_BLOCKS: Final = 40
-"""Number of blocks that are made again without processors' time."""
+"""Number of blocks after which a rerun stops."""
 
 
 class Limits(NamedTuple):
     """The parts of the mean time from a block's proposal to its commit by the median replica, in ms."""
 
     light: float
-    """The least that the network's delays allow."""
+    """The lower bound, which the propagation delays set."""
     transmission: float
     queues: float
     processors: float
     timeouts: float
-    """What view changes, faults and fetched ancestors add."""
+    """Time added by view changes, faults and the fetching of missing ancestors."""
     others: float = 0.0
-    """Links and processors together, where only a repetition that takes long could tell them apart."""
+    """Links and processors combined, if the reruns that separate them would take too long."""
     transport: float = 0.0
-    """What connections add: handshakes, windows, retransmissions, and the link that a sender's connections share."""
+    """Time added by connections: handshakes, congestion windows, retransmissions, and sharing the sender's link."""
 
 
 def limits(result: Result) -> Limits | None:
-    """The parts of a run's finality; None where no block has a bound that holds, or where the check of it failed."""
+    """Split a run's mean finality into its causes. Returns None if no block has a valid lower bound, or a block beat
+    it."""
     if result.bound.ok is False:
         return None
     calm_ns, bound_ns = _calm(result, apart_from_faults=True)
@@ -68,17 +70,17 @@ def limits(result: Result) -> Limits | None:
         transport_ns = max(0.0, above_ns * _share_saved(result, _without_transport(scenario)) - processors_ns)
     links_ns = max(0.0, above_ns - processors_ns - transport_ns)
     if _under_faults(result, result.blocks.filter(result.blocks["finality_ns"].is_valid())).all():
-        links_ns, lost_ns = 0.0, lost_ns + links_ns  # which of the two it was cannot be told
+        links_ns, lost_ns = 0.0, lost_ns + links_ns  # link delays and fault delays cannot be separated
     queues_ns = links_ns * _share_of_queues(result)
     parts_ns = light_ns, links_ns - queues_ns, queues_ns, processors_ns, lost_ns, 0.0, transport_ns
     return Limits(*(part_ns / MS for part_ns in parts_ns))
 
 
 def _calm(result: Result, apart_from_faults: bool = False) -> tuple[FloatArray, FloatArray]:
-    """Finality and bound in ns of each final block in whose life nothing happened that lifts its bound.
+    """Return the finality and the lower bound in ns of each final block whose lower bound is valid.
 
-    With `apart_from_faults`, blocks in whose life a fault takes or delays messages are left out, unless all are: no
-    bound knows of that.
+    With `apart_from_faults`, blocks that overlap a fault which drops or delays messages are omitted, because bounds
+    ignore such faults. If all blocks overlap one, all are kept.
     """
     blocks = result.blocks
     known = pc.and_(blocks["finality_ns"].is_valid(), blocks["bound_ns"].is_valid())
@@ -90,7 +92,7 @@ def _calm(result: Result, apart_from_faults: bool = False) -> tuple[FloatArray, 
 
 
 def _under_faults(result: Result, blocks: pa.Table) -> BoolArray:
-    """True for each block in whose life a fault took or delayed messages."""
+    """Return a mask of the blocks for which a fault dropped or delayed messages between proposal and finality."""
     proposed_s = blocks["proposed_ns"].to_numpy() / 1e9
     final_s = proposed_s + blocks["finality_ns"].to_numpy() / 1e9
     hit = np.zeros(len(proposed_s), dtype=np.bool_)
@@ -108,26 +110,27 @@ def _without_processors(scenario: Scenario) -> Scenario:
 
 
 def _without_transport(scenario: Scenario) -> Scenario:
-    """Return the scenario on an ideal network. That has no random loss, as nothing would repair it."""
+    """Return the scenario without a transport protocol, and without random loss, which nothing would repair."""
     network = scenario.network.model_copy(update={"transport": TransportTable(), "loss": 0.0})
     return scenario.model_copy(update={"network": network})
 
 
 def _share_saved(result: Result, free: Scenario) -> float:
-    """Return the share of what calm blocks take above their bound that they no longer take in another scenario."""
+    """Rerun the first blocks under the scenario `free`, and return the share of the time above the bound that
+    it saves."""
     made = 0
 
     def count(progress: Progress) -> None:
         nonlocal made
         made = progress.blocks
 
-    # Neither the transport nor the loss changes a route, so the run's own world serves.
+    # Transport and loss do not affect routes, so the run's world can be reused.
     world = setup_of(result).world
     world = replace(world, scenario=world.scenario.model_copy(update={"network": free.network}))
     try:
         again_ns, least_ns = _calm(simulate(free, sky=world, progress=count, enough=lambda: made >= ENOUGH_BLOCKS))
     except TimeStandsStillError:
-        return 1.0  # as for a replica alone: nothing else took any time
+        return 1.0  # nothing else takes any time, as with a single replica
     calm_ns, bound_ns = (each[: len(again_ns)] for each in _calm(result))
     again_ns, least_ns = again_ns[: len(calm_ns)], least_ns[: len(calm_ns)]
     measured_ns = float((calm_ns - bound_ns).sum())
@@ -135,7 +138,7 @@ def _share_saved(result: Result, free: Scenario) -> float:
 
 
 def _share_of_queues(result: Result) -> float:
-    """The share that waiting has in what links add to light; only links with queues make anybody wait."""
+    """Return queueing delay ÷ (queueing + transmission delay), or 0 if the links have no queues."""
     delays = result.network.delays_ms
     if delays is None or not delays.queueing:
         return 0.0

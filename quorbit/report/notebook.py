@@ -1,4 +1,4 @@
-"""A result as notebooks show it: its sentence, its table, its first figure."""
+"""Renders a result for Jupyter notebooks: its answer, its summary table and its first figure."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def notebook_html(result: Result) -> str:
-    """HTML that needs nothing around it."""
+    """Return a self-contained HTML fragment with a result's answer, summary table and first figure."""
     failed = "".join(f"<p><b>FAILED</b> {escape(sentence)}</p>" for sentence in other_violations(result))
     table = summary_table(result)
     rows = "".join(f"<tr>{''.join(f'<td>{escape(cell)}</td>' for cell in row)}</tr>" for row in cells(table))

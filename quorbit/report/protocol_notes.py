@@ -1,7 +1,7 @@
-"""The parts of a run's pages that need its protocol.
+"""Stores the parts of a run's report that can only be computed by running its protocol.
 
-Drawing a stored run never imports a protocol. For a protocol that is not Quorbit's own, these parts are therefore
-computed when the run is written, and stored beside the copy of the protocol.
+Rendering a stored run never imports a protocol. For a user's own protocol, these parts are therefore computed when the
+run is written, and stored beside the copy of the protocol.
 """
 
 from __future__ import annotations
@@ -32,14 +32,17 @@ if TYPE_CHECKING:
     from quorbit.world.build import World
 
 NOTES_FILE: Final = Path(KEPT, "page.json")
-"""The place of the notes in the folder of a kept protocol."""
+"""Path of the notes, relative to the folder with the stored copy of the protocol."""
 
 Voting = tuple[float | None, ViewNames]
-"""The quorum as a number of average replicas, None for mined blocks or if unknown, and the names of views."""
+"""A quorum size and the function that names views.
+
+The quorum is counted in replicas of average stake. It is None for a longest chain, or if it is unknown.
+"""
 
 
 class ProtocolNotes(msgspec.Struct, frozen=True, kw_only=True):
-    """The content of `NOTES_FILE`."""
+    """Precomputed report data for a run of a user's own protocol, stored in `NOTES_FILE`."""
 
     digest: str
     """Digest of the run that the notes belong to."""
@@ -51,29 +54,32 @@ class ProtocolNotes(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def stored_notes(result: Result) -> ProtocolNotes | None:
-    """Read the notes that were stored with a run. Return None if there are none, or only damaged or foreign ones."""
+    """Read the protocol notes stored with a run. Returns None if they are missing, corrupt or from another run."""
     return _read(result.scenario.consensus.protocol_folder, result.digest)
 
 
 def store_notes(result: Result, folder: Path) -> None:
-    """Add the notes to a run that has been written to `folder` with its protocol, unless they were copied there.
+    """Compute the protocol notes and write them to a run's `folder`, unless it already has them.
 
-    This repeats the first blocks of the run, and a failed run up to its failure. Raises OSError.
+    This reruns the first blocks of the run, and a failed run up to its failure. Raises OSError.
     """
     kept = folder / PROTOCOL_FOLDER
-    if result.partial or _read(kept, result.digest) is not None:  # after Ctrl-C, nobody wants to wait
+    if result.partial or _read(kept, result.digest) is not None:  # do not delay the exit after Ctrl-C
         return
     try:
         loaded_protocol(result.scenario)
-        with redirect_stdout(StringIO()), redirect_stderr(StringIO()):  # the protocol has printed all that before
+        with redirect_stdout(StringIO()), redirect_stderr(StringIO()):  # the first run already printed this
             notes = _compute(result)
     except (ScenarioError, ProtocolError, TimeStandsStillError):
-        return  # the run is stored all the same, and its page says what it lacks
+        return  # the run is still stored, and its page lists the missing parts
     write_whole(kept / NOTES_FILE, msgspec.json.encode(notes))
 
 
 def finality_parts_ms(result: Result) -> Mapping[str, float]:
-    """Return the `limits` of a run by name, if it has any. Raises ScenarioError if that needs an import."""
+    """Return the parts of a run's finality in ms by cause, or {} if they are unknown.
+
+    Raises ScenarioError if there are no stored notes and the protocol is not loaded.
+    """
     if (notes := stored_notes(result)) is not None:
         return notes.finality_parts_ms
     found = limits(result)
@@ -81,13 +87,16 @@ def finality_parts_ms(result: Result) -> Mapping[str, float]:
 
 
 def failure_excerpt(result: Result, progress: Callable[[Progress], None] | None = None) -> Excerpt | None:
-    """Return the events that led to a run's first violation. Raises ScenarioError if that needs an import."""
+    """Return the events that led to a run's first violation, or None if there was none.
+
+    Raises ScenarioError if there are no stored notes and the protocol is not loaded.
+    """
     notes = stored_notes(result)
     return around_failure(result, progress) if notes is None else notes.failure
 
 
 def voting_of(world: World, notes: ProtocolNotes | None = None) -> Voting:
-    """Return the quorum and the names of views, from a run's `notes` or from its protocol if that is loaded."""
+    """Return the quorum size and the function that names views, from `notes` or else from the loaded protocol."""
     if notes is not None:
         names = notes.view_names
         return notes.quorum, lambda view: names.get(view) or NUMBERED(view)

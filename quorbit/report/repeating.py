@@ -1,4 +1,4 @@
-"""The events of a stored run, brought back: by repeating it, or from what real nodes wrote down."""
+"""Recovers the events of a stored run, by simulating it again or by replaying the logs of real nodes."""
 
 from __future__ import annotations
 
@@ -23,8 +23,10 @@ if TYPE_CHECKING:
 
 
 def loaded_protocol(scenario: Scenario) -> type[Replica]:
-    """Return a scenario's protocol if it is Quorbit's own or this process has loaded it. Nothing else is imported,
-    because the scenario of a stored run may name any code. Raises ScenarioError."""
+    """Return a scenario's protocol if it is built in or already loaded. Raises ScenarioError otherwise.
+
+    This never imports other code, because the scenario of a stored run is untrusted.
+    """
     name, folder = scenario.consensus.protocol, scenario.consensus.protocol_folder
     if needs_import(name, folder):
         why = f"repeating this run takes its protocol {name!r}, which was not executed"
@@ -33,39 +35,42 @@ def loaded_protocol(scenario: Scenario) -> type[Replica]:
 
 
 def setup_of(result: Result) -> Setup:
-    """Build the setup that repeats a stored run. Raises ScenarioError as `loaded_protocol` does, and if the network
-    cannot be built here."""
+    """Build the `Setup` for rerunning a stored run.
+
+    Raises ScenarioError if the protocol is not loaded, or the network cannot be built on this machine.
+    """
     protocol = loaded_protocol(result.scenario)
     return Setup(result.sky, protocol)
 
 
 MOST_SATELLITES: Final = 20_000
-"""Greatest number of satellites between which a page looks for routes again: among a million that takes a minute."""
+"""Largest constellation for which a report recomputes routes. For a million satellites that takes a minute."""
 
 
 def finds_routes(result: Result) -> bool:
-    """True if the routes of a run are soon found again."""
+    """Return True if a run's constellation is small enough for its routes to be recomputed quickly."""
     constellation = result.sky.constellation
     return constellation is None or len(constellation) <= MOST_SATELLITES
 
 
 class Witness:
-    """Brings back the events of one run, as often as it is asked."""
+    """Replays a stored run on demand to recover selected events."""
 
     def __init__(self, result: Result, progress: Callable[[Progress], None] | None = None) -> None:
-        """`progress` is told how far a repetition has come. Raises ScenarioError as `setup_of` does."""
+        """Prepare to replay `result`, reporting to `progress`. Raises ScenarioError as `setup_of` does."""
         self.result = result
         self._progress = progress
         self.setup = setup_of(result)
         self.doubt = ""
-        """A sentence if the repeated run was not the stored one; empty while there is no reason to doubt it."""
+        """Warning that a replay differed from the stored run; empty if none did."""
 
     def recall(
         self, wanted: Callable[[Happening], bool], until_ns: int | None = None, *, latest: bool = False
     ) -> list[Happening]:
-        """The wanted events until then, or of the whole run; with `latest` see `Transcript`.
+        """Replay the run up to `until_ns`, or to its end, and return the events for which `wanted` is true.
 
-        Raises KeyboardInterrupt if Ctrl-C ends the repetition.
+        With `latest`, only each replica's last event per kind is kept. Raises KeyboardInterrupt if Ctrl-C stops the
+        replay.
         """
         transcript = Transcript(self.setup, wanted, latest=latest)
         if self.result.engine.bus != "virtual":
@@ -92,9 +97,10 @@ class Witness:
 
 
 def same_run(stored: Result, repeated: Result) -> bool:
-    """True if a repeated run is the stored one, as far as both went.
+    """Return True if a rerun matches the stored run, up to the end of the shorter one.
 
-    Whole runs are compared by their digests, others by when blocks were proposed, held and committed.
+    Complete runs are compared by digest, partial runs by the times at which blocks were proposed, received and
+    committed.
     """
     if not stored.partial and not repeated.partial:
         return stored.digest == repeated.digest
@@ -106,7 +112,7 @@ def same_run(stored: Result, repeated: Result) -> bool:
 
 
 def _until(table: Table, time: str, end_ns: int) -> Table:
-    """The rows that happened before the end, and what stood fast by then."""
+    """Return the rows whose column `time` is before `end_ns`, with only the columns that later events cannot change."""
     from pyarrow import compute
 
     fixed = {"proposed_ns": ["block"], "held_ns": ["row", "replica"], "committed_ns": ["row", "replica"]}[time]

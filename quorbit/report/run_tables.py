@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 DEPTHS = 6
 """Number of reversal depths that get their own row, besides the greatest depth."""
 MOST = 0.9
-"""A row that covers less than this fraction of the blocks or transactions says so in its label."""
+"""If a row covers less than this fraction of the blocks or transactions, its label states the coverage."""
 IN_FLIGHT = 3
 """Number of blocks that a row may lack because they were in flight when the run ended."""
 MAX_DECIMALS = 3
@@ -205,7 +205,7 @@ def _recovery(found: FaultRecovery) -> str:
 
 def _add_blocks(table: Table, result: Result) -> None:
     consensus = result.consensus
-    undecided = consensus.proposed_blocks - consensus.stale_rate.of  # which is about blocks up to the last final one
+    undecided = consensus.proposed_blocks - consensus.stale_rate.of  # `of` counts blocks up to the last final one
     table.add_row(
         "Blocks",
         f"{number(consensus.proposed_blocks)} proposed, {number(consensus.committed_blocks)} committed, "

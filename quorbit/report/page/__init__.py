@@ -1,1 +1,1 @@
-"""Runs and emulations as pages: `quorbit report`."""
+"""The HTML pages that `quorbit report` writes for runs and emulations."""

@@ -1,4 +1,4 @@
-"""What people look at after an emulation: a table in the terminal, and a page with the globe."""
+"""The outputs of an emulation: its terminal summary, and its HTML report with the globe."""
 
 from __future__ import annotations
 
@@ -33,19 +33,19 @@ if TYPE_CHECKING:
     from quorbit.emulate.emulation_result import EmulationResult
 
 MOST_PAIRS: Final = 30
-"""Number of pairs that are shown, the busiest first."""
+"""Maximum number of endpoint pairs in a table."""
 MOST_PROGRAMS: Final = 20
-"""Number of programs that are shown."""
+"""Maximum number of programs in the table of programs."""
 _NUMBER: Final = re.compile(r"(?<![\w.:/-])\d+(?:\.\d+)?(?![\w:/-]|\.\d)")
-"""Numbers that stand alone in a text: no parts of names, versions, times of day or addresses."""
+"""Matches a number that is not part of a name, version, time of day or address."""
 MOST_IN_LINE: Final = 80
-"""Number of characters of a program's last line that terminals show."""
+"""Maximum length in characters of a program's last log line in the terminal summary."""
 PROGRAM_HEADER: Final = ("member", "program", "CPU, s", "last log line")
 HEADER: Final = ("from", "to", "packets", "MB", "delay, ms")
 
 
 def emulation_page(result: EmulationResult, folder: Path) -> str:
-    """The report of an emulation that stands in `folder`, as HTML."""
+    """Return the HTML report of the emulation stored in `folder`."""
     scenario, ran = result.scenario, headline(result)
     said = told_answer(result) or printed_answer(result) or ran
     return page_template(Path(__file__).with_name("emulation.html")).render(
@@ -73,13 +73,13 @@ def emulation_page(result: EmulationResult, folder: Path) -> str:
 
 
 def _figure(result: EmulationResult, event: str, place: int) -> Markup:
-    """The figure of an event, as SVG."""
+    """Render the latency timeline of one kind of log event as SVG. `place` makes its ids unique."""
     figure = event_timeline(result, event)
     return Markup(themed_svg(figure, f"event-{place}", event, event_summary(result, event)))
 
 
 def emulation_scene(result: EmulationResult) -> Scene:
-    """The scene of an emulation: places, links and their load. Nobody proposes blocks."""
+    """Build the globe scene of an emulation: endpoints, links and link loads, but no blocks."""
     world = build_world(result.scenario)
     blocks, arrivals, events = (empty_table(name) for name in ("blocks", "arrivals", "events"))
     honest = np.ones(len(world.plan.endpoints), dtype=np.bool_)
@@ -90,7 +90,7 @@ def emulation_scene(result: EmulationResult) -> Scene:
 
 
 def emulation_table(result: EmulationResult) -> Group:
-    """Everything a person asks first."""
+    """Build the terminal summary of an emulation: title, answer, event latencies, programs, traffic and other facts."""
     programs = Table(box=None)
     for name in PROGRAM_HEADER:
         programs.add_column(name, justify="right" if name == "CPU, s" else "left")
@@ -110,7 +110,7 @@ def emulation_table(result: EmulationResult) -> Group:
 
 
 def _pair_table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> Table:
-    """A table of pairs of members: two names, then numbers."""
+    """Build a table whose rows have two endpoint names followed by right-aligned numbers."""
     table = Table(box=None)
     for place, name in enumerate(header):
         table.add_column(name, justify="right" if place > 1 else "left")
@@ -120,15 +120,18 @@ def _pair_table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> Table:
 
 
 def headline(result: EmulationResult) -> str:
-    """What ran, where and for how long."""
+    """Return an emulation's title: the programs, the number of members, and the duration."""
     names = " and ".join(dict.fromkeys(program.name for program in result.programs))
     members = len({program.member for program in result.programs})
     return f"{names} at {counted(members, 'member')}, {length_text(float(f'{result.lasted_s:.3g}'))}"
 
 
 def told_answer(result: EmulationResult) -> str:
-    """What events in logs say of the scenario's question: how long after the first one about a thing each came, in the
-    middle 90 % of all cases. "" where nothing was asked or told, or for an invalid run."""
+    """Answer the scenario's question with the latency of each log event, as its range from p5 to p95.
+
+    Latency is measured from the first event with the same key, such as a block. Returns "" if there is no question or
+    no such event, or if the run is invalid.
+    """
     if not result.scenario.question or result.invalid:
         return ""
     later, said = later_rows(rows_in(result.log_events)), []
@@ -140,8 +143,11 @@ def told_answer(result: EmulationResult) -> str:
 
 
 def printed_answer(result: EmulationResult) -> str:
-    """What programs say of the scenario's question, where all of them say it in the same words: their last lines as
-    one, each number as the range over members. "" where they do not, where nothing was asked, or for an invalid run."""
+    """Answer the scenario's question by merging the programs' last log lines, with each number replaced by its range.
+
+    Returns "" if the lines differ in more than their numbers, if there is no question, or if the run failed or is
+    invalid.
+    """
     if not result.scenario.question or result.failed or result.invalid:
         return ""
     lines = _last_words(result)
@@ -155,19 +161,19 @@ def printed_answer(result: EmulationResult) -> str:
 
 
 def _range(numbers: Sequence[str]) -> str:
-    """The least and the greatest of some numbers, as they were printed."""
+    """Format the smallest and the largest of some printed numbers as a range, keeping their digits."""
     least, most = (choose(numbers, key=float) for choose in (min, max))
     return least if float(least) == float(most) else f"{least} to {most}"
 
 
 def _last_words(result: EmulationResult) -> list[str]:
-    """The last lines of the programs that say what came of a run: not of servers, for which these wait."""
+    """Return the last log line of each program, except servers (programs with a `ready` text)."""
     servers = {program.title for program in result.scenario.program if program.ready is not None}
     return [program.printed for program in result.programs if program.printed and program.name not in servers]
 
 
 def program_rows(result: EmulationResult) -> list[tuple[str, str, str, str]]:
-    """Member, name, CPU time and last line of each program; where there are many, of some of each kind."""
+    """Return rows of member, program name, CPU time and last log line. For many programs, only some of each name."""
     kinds = Counter(program.name for program in result.programs)
     most, seen, rows = MOST_PROGRAMS // max(1, len(kinds)), Counter[str](), []
     for program in result.programs:
@@ -179,13 +185,13 @@ def program_rows(result: EmulationResult) -> list[tuple[str, str, str, str]]:
 
 
 def way_header(result: EmulationResult) -> list[str]:
-    """The names of the columns of `way_rows`."""
+    """Return the column headings of the table of event latencies."""
     units = _event_units(result)
     return ["from", "to", "network, ms", *(f"{event}, {unit.name}" for event, unit in units.items())]
 
 
 def way_rows(result: EmulationResult) -> list[list[str]]:
-    """A row for each pair of members: how long after the first event about a thing the others came, at the median."""
+    """Return a row for each pair of members, with their network delay and the median latency of each log event."""
     units, pairs = _event_units(result), dict.fromkeys((way.source, way.target) for way in result.event_ways)
     found = {(way.source, way.target, way.event): way for way in result.event_ways}
     rows = []
@@ -198,12 +204,12 @@ def way_rows(result: EmulationResult) -> list[list[str]]:
 
 
 def _event_units(result: EmulationResult) -> dict[str, TimeUnit]:
-    """The events that have times, the soonest first, each with its unit."""
+    """Return a time unit for each kind of log event that has latencies, fastest event first."""
     return {each.event: column_unit([each.after_ms.p50]) for each in result.events if each.after_ms is not None}
 
 
 def pair_rows(result: EmulationResult) -> list[tuple[str, ...]]:
-    """A row for each pair of members with the packets from one to the other; the busiest, where there are many."""
+    """Return rows of packets, MB and delay for each directed pair of members, limited to the `MOST_PAIRS` busiest."""
     chosen = sorted(result.pairs, key=lambda pair: -pair.packets)[:MOST_PAIRS]
     return [
         (pair.source, pair.target, number(pair.packets), number(pair.bytes / 1e6), f"{pair.delay_ms:.2f}")
@@ -213,7 +219,8 @@ def pair_rows(result: EmulationResult) -> list[tuple[str, ...]]:
 
 
 def emulation_facts(result: EmulationResult) -> Iterator[tuple[str, str]]:
-    """All the rest: a name and a few words with numbers in each row."""
+    """Yield (label, text) rows for an emulation's other facts: readiness, packets, lateness, losses, faults
+    and exits."""
     if (pairs := len({(way.source, way.target) for way in result.event_ways})) > MOST_PAIRS:
         yield "events", f"those of {MOST_PAIRS} of {pairs:,} pairs are shown"
     if len(result.pairs) > MOST_PAIRS:

@@ -1,4 +1,4 @@
-"""The report of a run: one HTML file that opens from disk and asks nobody for anything, the answer first."""
+"""Builds the report of a run as one self-contained HTML file that makes no network requests."""
 
 from __future__ import annotations
 
@@ -51,18 +51,20 @@ _PARTS: Final = {
     "timeouts": ("timeouts", ""),
     "others": ("everything else", "Links and processors. Telling them apart would take as long as the run."),
 }
-"""The parts of finality: what each is called on the page, and what it is."""
+"""The label and the explanation of each part of finality on the page."""
 _WHERE_MESSAGES_WAIT: Final = {
     "light": ("contacts", "The lower bound, which the times of the contacts set."),
     "transmission": ("missed contacts", "Pauses between blocks and busy links make messages miss contacts."),
     "timeouts": ("faults and timeouts", ""),
 }
-"""The same there: who is a little late waits for hours."""
+"""Overrides of `_PARTS` for store-and-forward networks, where a slightly late message may wait hours for a contact."""
 
 
 def report_page(result: Result, folder: Path, progress: Callable[[Progress], None] | None = None) -> str:
-    """The report of a run that stands in `folder`, as HTML. A failed run is repeated up to its failure, with its
-    `progress` told."""
+    """Return the HTML report of the run stored in `folder`.
+
+    A failed run is replayed up to its failure, and `progress` receives that replay's progress.
+    """
     lacking: dict[str, None] = {}
     names = [name for name in figures_of(result) if FIGURES[name].says_something(result)]
     figures = [_unless_gone(partial(_figure, result, name), lacking) for name in names]
@@ -88,8 +90,10 @@ def report_page(result: Result, folder: Path, progress: Callable[[Progress], Non
 
 
 def _unless_gone(make: Callable[[], Part], lacking: dict[str, None]) -> Part | None:
-    """A part of the page; None if a stored run's protocol is not loaded, its files have gone, or this machine has no
-    room for its network. The reasons are noted in `lacking`, each once."""
+    """Call `make` to build a part of the page. On ScenarioError, add the reasons to `lacking` and return None.
+
+    That happens if the run's protocol is not loaded, its files are missing, or its network does not fit in memory.
+    """
     try:
         return make()
     except ScenarioError as error:
@@ -98,8 +102,10 @@ def _unless_gone(make: Callable[[], Part], lacking: dict[str, None]) -> Part | N
 
 
 def page_template(file: Path) -> Template:
-    """The template of a page. Its filter `prose` sets as code what people wrote between backticks, and `whole` keeps
-    numbers and their units on one line."""
+    """Load a page's Jinja template with two filters.
+
+    `prose` turns text in backticks into code elements. `whole` prevents line breaks between numbers and their units.
+    """
     folder = FileSystemLoader(file.parent)
     pages = Environment(loader=folder, autoescape=True, undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True)
     pages.filters["prose"] = _prose
@@ -112,17 +118,17 @@ def _prose(text: str) -> Markup:
 
 
 def _whole(text: str) -> str:
-    """The same text with each number on one line with its unit and its interval."""
+    """Join each number to its unit and its ± interval with no-break spaces."""
     return re.sub(r"(?<=\d) (?=(ms|s|min|h|%)(?!\w)|±)|(?<=±) ", "\N{NO-BREAK SPACE}", text)
 
 
 def report_style() -> str:
-    """The style sheet of reports."""
+    """Return the CSS of report pages."""
     return "".join((_HERE / name).read_text(encoding="utf-8") for name in _STYLES)
 
 
 def _head(result: Result) -> dict[str, Any]:
-    """What stands above all pictures."""
+    """Return the template variables for the top of the page: title, question, verdict and warnings."""
     scenario, safety = result.scenario, result.safety
     replicas = counted(len(result.replicas), "replica")
     run = f"{scenario.consensus.protocol}, {replicas}, {length_text(result.engine.virtual_s)}"
@@ -148,7 +154,7 @@ def _verdict(result: Result) -> str:
 
 
 def _limits(result: Result) -> list[dict[str, Any]]:
-    """The parts of finality that can be seen beside the others."""
+    """Return the parts of finality that are large enough to show, each with its label and explanation."""
     parts, words = finality_parts_ms(result), _PARTS
     if result.network.storage is not None:
         words = words | _WHERE_MESSAGES_WAIT
@@ -160,7 +166,7 @@ def _limits(result: Result) -> list[dict[str, Any]]:
 
 
 def _figure(result: Result, name: str) -> dict[str, Any]:
-    """A figure of the run, with what stands around it."""
+    """Return the template variables of one figure: title, caption, SVG and controls."""
     entry = FIGURES[name]
     return {
         "name": name,
@@ -173,7 +179,7 @@ def _figure(result: Result, name: str) -> dict[str, Any]:
 
 
 def _numbers(result: Result) -> dict[str, Any]:
-    """What stands in tables."""
+    """Return the template variables for the page's tables and the scenario listing."""
     times = times_table(result)
     return {
         "statistics": head(times),
@@ -186,7 +192,7 @@ def _numbers(result: Result) -> dict[str, Any]:
 
 
 def _commands(result: Result, folder: Path) -> dict[str, Any]:
-    """How to go on from here."""
+    """Return the template variables for the follow-up commands, the Quorbit version and the digest."""
     scenario = folder / "scenario.toml"
     return {
         "repeat": command_line("quorbit", "run", scenario),
