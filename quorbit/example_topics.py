@@ -29,8 +29,8 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
     "Studies, for quorbit sweep": {
         "committee_size": 60,
         "kuiper_forks": 60,
-        "tendermint_100": 120,
-        "saturation": 180,
+        "tendermint_100": 300,
+        "saturation": 600,
         "forks": 300,
         "raft": 60,
         "protocols": 600,
