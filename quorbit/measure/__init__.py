@@ -1,1 +1,1 @@
-"""Measurements: folds over the trace of a run."""
+"""Metrics of a run, computed from its trace of events."""

@@ -1,4 +1,4 @@
-"""Clients whose transactions censors leave out of their blocks: how long these wait, beside all others."""
+"""Measures the transaction latency of censored clients and compares it with that of all other clients."""
 
 from __future__ import annotations
 
@@ -15,21 +15,22 @@ from quorbit.node.mempool import Pool
 
 
 class Censorship(ReportPart, frozen=True, kw_only=True):
-    """Clients whose transactions censors leave out."""
+    """Metrics of the clients whose transactions Byzantine replicas leave out of their blocks."""
 
     at: Sequence[str]
-    """Places of these clients."""
+    """Locations of the censored clients."""
     latency_ms: Annotated[Summary | None, Unit("ms"), LESS]
     """Time from a transaction's submission to the commit of its block by the median replica, over the final
-    transactions of these clients."""
+    transactions of censored clients."""
     others_ms: Annotated[Summary | None, Unit("ms"), LESS]
-    """The same over the transactions of all other clients."""
+    """Time from submission to commit by the median replica, over the final transactions of uncensored clients."""
     final_share: Annotated[float | None, MORE, AtMost(1.0)]
-    """Share of these clients' transactions that became final, among the transactions that entered a mempool."""
+    """Share of the censored clients' transactions that became final, among those that entered a mempool."""
 
 
 def censorship(metrics: BlockMetrics, pool: Pool, censored: Mapping[int, str]) -> Censorship | None:
-    """Measure it; None if no client is censored. `censored` has the place of each such client, by its number."""
+    """Compute the censorship metrics, or return None if no client is censored. `censored` maps the number of each
+    censored client to its location."""
     if not censored:
         return None
     waited_ns, theirs = [np.zeros(0, dtype=np.int64)], [np.zeros(0, dtype=np.bool_)]

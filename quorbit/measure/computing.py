@@ -13,10 +13,10 @@ from quorbit.node.cpu import Work
 
 
 class BusiestCpu(ReportPart, frozen=True, kw_only=True):
-    """The CPU that worked most."""
+    """The modelled CPU with the highest utilisation."""
 
     replica: Annotated[int, NEITHER]
-    """Number of the replica whose CPU worked most."""
+    """Number of the replica whose CPU had the highest utilisation."""
     utilisation: Annotated[float, AtMost(1.0)]
     """Share of the run in which the busiest CPU worked."""
 
@@ -44,7 +44,8 @@ class CpuWork(ReportPart, frozen=True, kw_only=True):
     execute: float
     """Time to execute transactions."""
     undone: float
-    """Work that a crash or the end of the run left undone; it is included in the other four."""
+    """Work left unfinished by a crash or the end of the run. It is included in `sign`, `verify`, `hash` and
+    `execute`."""
 
 
 class ComputeMetrics(ReportPart, frozen=True, kw_only=True):
@@ -53,7 +54,7 @@ class ComputeMetrics(ReportPart, frozen=True, kw_only=True):
     utilisation: Annotated[Summary | None, AtMost(1.0)]
     """Share of the run in which a replica's modelled CPU worked, over replicas; a CPU that is down does not work."""
     busiest: BusiestCpu
-    """The replica whose CPU worked most."""
+    """The replica whose CPU had the highest utilisation."""
     queueing_ms: Annotated[CpuQueueing, Unit("ms"), Source("virtual waiting time, FIFO")]
     """Time that a message waits for its receiver's modelled CPU. Where hashing takes time, transactions that clients
     send and replicas pass on count as messages too."""
@@ -62,7 +63,7 @@ class ComputeMetrics(ReportPart, frozen=True, kw_only=True):
 
 
 def compute_metrics(work: Sequence[Work], reached_ns: int) -> ComputeMetrics:
-    """The `compute` part of a result, from each replica's work in `reached_ns` of a run."""
+    """Compute the `compute` part of a result from each replica's CPU work, for a run that lasted `reached_ns`."""
     busy_ns = np.array([each.busy_ns for each in work], dtype=np.int64)
     shares = busy_ns / max(reached_ns, 1)
     messages = sum(each.messages for each in work)

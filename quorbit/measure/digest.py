@@ -1,4 +1,4 @@
-"""The trace digest: one number that changes when anything that happened changes."""
+"""The digest of a run: a hash of its trace, which changes if any event changes."""
 
 from __future__ import annotations
 
@@ -17,23 +17,25 @@ from quorbit.node.wire import Envelope
 _EVENT = Struct("<cqI").pack
 _OF_BLOCK = Struct("<cqI32s").pack
 _MANY_OF_BLOCKS = np.dtype([("event", "S1"), ("now_ns", "<i8"), ("replica", "<u4"), ("block", "V32")])
-"""The same as `_OF_BLOCK`."""
+"""The record layout of `_OF_BLOCK` as a numpy dtype, for hashing many events at once."""
 _FLUSH = 8192
 
 
 def of_blocks(
     events: npt.NDArray[np.bytes_], now_ns: IntArray, replicas: IntArray, blocks: npt.NDArray[np.void]
 ) -> npt.NDArray[np.void]:
-    """What a digest is given for many events that are about one block each: h, a or c for held, adopted, committed."""
+    """Pack many block events into the records that `Digest` hashes. The event codes are h (block received), a (adopted)
+    and c (committed)."""
     records = np.empty(len(events), _MANY_OF_BLOCKS)
     records["event"], records["now_ns"], records["replica"], records["block"] = events, now_ns, replicas, blocks
     return records
 
 
 class Digest(Observer):
-    """BLAKE2b over the events with their times; messages enter through their signatures and due times.
+    """An observer that hashes all events and their times with BLAKE2b. A message contributes its signature and due
+    times.
 
-    Arrivals stay out: they follow from due times, or from the links, which are added at the end.
+    Arrivals are not hashed. They follow from the due times, or from the link counters, which are added at the end.
     """
 
     def __init__(self, header: bytes) -> None:
@@ -41,12 +43,12 @@ class Digest(Observer):
         self._parts: list[bytes] = []
 
     def hexdigest(self) -> str:
-        """The digest of everything so far, as 64 hex digits."""
+        """Return the digest of all events so far, as 64 hex digits."""
         self._flush()
         return self._hash.hexdigest()
 
     def add(self, more: bytes) -> None:
-        """Add bytes that the trace does not contain, such as the counters of links, or that of many events at once."""
+        """Hash additional bytes, such as link counters or a batch of packed events."""
         self._parts.append(more)
         if len(more) > _FLUSH:
             self._flush()

@@ -1,4 +1,4 @@
-"""Replicas that are down together, and for how long that leaves no quorum."""
+"""Measures how many replicas are down at once, and for how long the remaining replicas lack a quorum."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from quorbit.measure.report_part import ReportPart, Unit
 
 
 class Downtime(ReportPart, frozen=True, kw_only=True):
-    """Replicas that were down."""
+    """Metrics of the periods in which replicas were down."""
 
     at_once: int
     """Largest number of replicas that were down at the same time."""
     without_quorum_s: Annotated[float | None, Unit("s")]
-    """Time in which the replicas that were not down were no quorum; null in protocols without quorums."""
+    """Time during which too few replicas were up to form a quorum; null in protocols without quorums."""
 
 
 def downtime(ledger: Ledger, until_ns: int, quorum: int | None, stakes: Sequence[int] | None) -> Downtime:
-    """Measure it up to a time. `stakes` are the replicas' votes, where each has more than one."""
+    """Compute the downtime metrics up to `until_ns`. `stakes` gives each replica's votes; None means one vote each."""
     lasted_ns, down = ledger.down_until(until_ns)
     lasted_ns, down = lasted_ns[lasted_ns > 0], down[lasted_ns > 0]
     votes = np.ones(ledger.n, dtype=np.int64) if stakes is None else np.array(stakes, dtype=np.int64)

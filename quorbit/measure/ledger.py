@@ -1,6 +1,6 @@
-"""The ledger of a run: when each block was proposed, and when each replica held and committed it.
+"""Records when each block was proposed, and when each replica received and committed it.
 
-A fold over the trace. All metrics of blocks are computed from this afterwards, with numpy.
+The `Ledger` observes the trace. All block metrics are computed from it after the run, with numpy.
 """
 
 from __future__ import annotations
@@ -21,27 +21,29 @@ from quorbit.node.trace import Observer
 from quorbit.node.wire import Envelope
 
 NOT_YET: Final = -1
-"""The time of what a replica had not done when the run ended: earlier than anything."""
+"""Placeholder for the time of an event that had not happened when the run ended. It is less than any real time."""
 
 
 class Ledger(Observer):
-    """Times of blocks at replicas: rows are blocks in the order of their first proposal, columns are replicas.
+    """An observer that records when each replica received and committed each block.
 
-    Beside them it counts messages and their bytes by kind, rejections by reason, and views.
+    In its arrays, rows are blocks in the order of their first proposal, and columns are replicas. It also counts
+    messages and bytes by kind, rejections by reason, and views.
     """
 
     def __init__(self, n: int) -> None:
         self.n = n
         self.transaction_bytes: Callable[[AnyPayload], int] = attrgetter("size_bytes")
-        """Returns the size of a payload's transactions. A run whose blocks only name batches replaces it."""
+        """Function that returns the size of a payload's transactions. It is replaced if blocks only refer to
+        batches."""
         self.blocks: list[Block] = []
         self.messages: Counter[str] = Counter()
         self.bytes: Counter[str] = Counter()
         self.views: set[View] = set()
         self.view_changes_ns: dict[View, int] = {}
-        """When some replica first entered a view because the one before had been given up."""
+        """For each view entered after a timeout, the time at which the first replica entered it."""
         self.fetches_ns: list[int] = []
-        """When replicas asked for ancestors that they lacked."""
+        """Times at which replicas requested missing ancestors of a block."""
         self.max_reorg_depth = 0
         self._abandoned: set[BlockId] = set()
         self.commits = 0
@@ -52,15 +54,17 @@ class Ledger(Observer):
         self._bases: list[BoolArray] = [np.ones(n, dtype=bool)]
         self._based_ns = [0]
         self._times: tuple[IntArray, IntArray] | None = None
-        """The same times, and in how many of the bases before each of them every replica was; made when asked for."""
-        # Row by row, genesis first: an array's items are read and written much faster than numpy's.
+        """Cache for `up_within`: the times of crashes and restarts, and for each replica the cumulative number of
+        periods between them in which it was up."""
+        # Flat arrays, row by row, with genesis first. Single items of an `array` are much faster to access than
+        # numpy's.
         self._never = array("q", [NOT_YET]) * n
         self._held_ns, self._committed_ns = self._never[:], self._never[:]
         self._speculated_ns: dict[int, int] = {}
-        """By their place among the others' times; few protocols speculate."""
+        """Times of speculative finality by flat (block, replica) index. Sparse, because few protocols speculate."""
         self._tips: list[Block] = [GENESIS] * n
 
-    # What metrics read
+    # Queries for the metrics
 
     @property
     def proposed_ns(self) -> IntArray:
@@ -69,7 +73,7 @@ class Ledger(Observer):
 
     @property
     def held_ns(self) -> IntArray:
-        """Times at which replicas first held blocks, int64[blocks, replicas]; `NOT_YET` if they did not."""
+        """Times at which replicas first received blocks, int64[blocks, replicas]; `NOT_YET` if they never did."""
         return self._rows(self._held_ns)
 
     @property
@@ -91,8 +95,8 @@ class Ledger(Observer):
         return np.stack(self._bases)[np.frombuffer(self._base, dtype=np.int32)]
 
     def up_within(self, begin_ns: int | IntArray, end_ns: int | IntArray) -> BoolArray:
-        """Replicas that were up at some time from `begin_ns` to `end_ns`, both included, bool[replicas]; for arrays of
-        times bool[times, replicas]."""
+        """Return which replicas were up at any time from `begin_ns` to `end_ns` inclusive, as bool[replicas]. For
+        arrays of times, return bool[times, replicas]."""
         if self._times is None:
             times_up = np.cumsum([np.zeros(self.n, dtype=np.int64), *self._bases], axis=0)
             self._times = np.array(self._based_ns, dtype=np.int64), times_up
@@ -103,8 +107,8 @@ class Ledger(Observer):
         return up
 
     def down_until(self, end_ns: int) -> tuple[IntArray, BoolArray]:
-        """How long each part of the run lasts between two nodes' crashes or restarts, int64[parts], and the replicas
-        that are down in it, bool[parts, replicas]."""
+        """Split the run at every crash and restart. Return the length of each period up to `end_ns`, int64[periods],
+        and the replicas that are down in it, bool[periods, replicas]."""
         begins_ns = np.array(self._based_ns, dtype=np.int64)
         return np.diff(np.minimum(begins_ns, end_ns), append=end_ns), ~np.stack(self._bases)
 
@@ -114,7 +118,7 @@ class Ledger(Observer):
         return [self._row[tip] for tip in self._abandoned.union(tip.id for tip in self._tips) if tip != GENESIS.id]
 
     def row(self, block_id: BlockId) -> int:
-        """The row of a block; -1 for genesis. Raises `KeyError` for a block nobody proposed."""
+        """Return the row of a block, or -1 for genesis. Raises `KeyError` if the block was never proposed."""
         return self._row[block_id]
 
     # Events
@@ -142,8 +146,8 @@ class Ledger(Observer):
             self.commits += 1
 
     def know_all(self, held_ns: IntArray, committed_ns: IntArray) -> None:
-        """Take in at once when replicas first held and committed each of the blocks, as `held_ns` and `committed_ns`
-        have it, in place of what `held` and `committed` would tell."""
+        """Set the receive and commit times of all blocks at once, both int64[blocks, replicas]. This replaces
+        individual `held` and `committed` events."""
         self._held_ns, self._committed_ns = (
             self._never + array("q", np.ascontiguousarray(times_ns, np.int64).tobytes())
             for times_ns in (held_ns, committed_ns)
@@ -197,7 +201,7 @@ class Ledger(Observer):
         base = self._bases[-1].copy()
         base[replica] = up
         if now_ns == 0:
-            # Who is down from the start was never up.
+            # A replica that is down from the start was never up.
             self._bases[-1] = base
             return
         self._bases.append(base)
@@ -216,7 +220,7 @@ class Ledger(Observer):
         return (row + 1) * self.n + replica
 
     def _fork_height(self, one: Block, other: Block) -> int:
-        """The height of the highest common ancestor."""
+        """Return the height of the highest common ancestor of two blocks."""
         while one.id != other.id:
             if one.height >= other.height:
                 one = self._parent(one)

@@ -1,7 +1,7 @@
-"""Metrics of blocks, computed with numpy from the ledger of a run.
+"""Finality, fork and propagation metrics of blocks, computed with numpy from the `Ledger` of a run.
 
-A block's time starts when its proposer's host takes the proposal, before signing. A block's base is the replicas that
-are honest and up at that instant, the proposer among them at time 0.
+A block's times are measured from the moment its proposer's host takes the proposal, before signing. A block's *live
+replicas* are those that are honest and up at that moment. The proposer counts as receiving the block at time 0.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ class ConsensusMetrics(ReportPart, frozen=True, kw_only=True):
     committed_blocks: Annotated[int, MORE]
     """Number of blocks that at least one honest replica committed."""
     pending_blocks: Annotated[int, LESS]
-    """Number of committed blocks that are not final for every replica of their base when the run ends."""
+    """Number of committed blocks that some live replica has not committed when the run ends."""
     stale_blocks: Annotated[int, GERVAIS16, LESS]
     """Number of blocks off the final chain, up to the highest final height. Blocks above it are undecided."""
     fork_rate: Annotated[Rate, DW13, LESS]
@@ -62,19 +62,21 @@ class ConsensusMetrics(ReportPart, frozen=True, kw_only=True):
     max_reorg_depth: Annotated[int, Unit("blocks"), LESS]
     """Largest number of blocks that a replica abandoned at one change of its tip."""
     finality_ms: Annotated[Summary | None, Unit("ms"), LESS, OF_TRANSACTIONS]
-    """Time from a block's proposal to its commit by the median replica of its base."""
+    """Time from a block's proposal to its commit by the median live replica."""
     finality_first_ms: Annotated[Summary | None, Unit("ms"), LESS, OF_TRANSACTIONS]
-    """Time from a block's proposal to its first commit by a replica of its base, over the blocks of `finality_ms`."""
+    """Time from a block's proposal to its first commit by a live replica, over the blocks of `finality_ms`."""
     finality_quorum_ms: Annotated[Summary | None, Unit("ms"), LESS, OF_TRANSACTIONS]
-    """Time from a block's proposal until a quorum has committed it, or the whole base in protocols without quorums."""
+    """Time from a block's proposal until a quorum has committed it, or all live replicas in protocols without
+    quorums."""
     finality_last_ms: Annotated[Summary | None, Unit("ms"), LESS, OF_TRANSACTIONS]
-    """Time from a block's proposal until its whole base has committed it."""
+    """Time from a block's proposal until all live replicas have committed it."""
     block_interval_ms: Annotated[Summary | None, Unit("ms"), LESS]
-    """Time between two final blocks' proposals, in order of time: a DAG commits its blocks in another order."""
+    """Time between the proposals of consecutive final blocks. Blocks are sorted by proposal time, because a DAG commits
+    them in another order."""
     chain_growth_per_s: Annotated[float | None, Unit("1/s"), GKL15, MORE]
     """Number of final blocks per second of virtual time."""
     view_changes: Annotated[int, LESS]
-    """Number of views that some replica entered because it had given up the view before."""
+    """Number of views that some replica entered because the previous view timed out or was abandoned."""
     views_per_block: Annotated[float | None, LESS]
     """Number of views entered, divided by the number of final blocks."""
     transactions_per_s: Annotated[float | None, Unit("1/s"), MORE, AtMost("workload.submitted_per_s")]
@@ -85,103 +87,106 @@ class ConsensusMetrics(ReportPart, frozen=True, kw_only=True):
     chain_quality: Annotated[ChainQuality, GKL15, MORE, AtMost(1.0)]
     """Share of blocks on the final chain that honest replicas proposed."""
     leader_share_ratio: Annotated[ShareRatios, GERVAIS16, LESS]
-    """A replica's share of the final chain divided by its share of power, over replicas with power; 1 is fair."""
-    leader_share_gini: Annotated[float | None, GINI, LESS, AtMost(1.0)]
-    """Gini coefficient, over replicas with power, of their share of the final chain divided by their share of power; 0
+    """A replica's share of the final chain divided by its share of stake or hash power, over replicas that have any; 1
     is fair."""
+    leader_share_gini: Annotated[float | None, GINI, LESS, AtMost(1.0)]
+    """Gini coefficient of the replicas' ratios in `leader_share_ratio`; 0 is fair."""
     never_committed: Annotated[Sequence[int], LESS] = ()
     """Honest replicas that are up when the run ends and have committed nothing, though others have."""
     speculative_finality_ms: Annotated[Summary | None, Unit("ms"), LESS, OF_TRANSACTIONS] = None
-    """Time from a block's proposal until the median replica of its base holds it for final, unless the proposer has
-    proposed two blocks in one view; only in protocols that speculate."""
+    """Time from a block's proposal until it is speculatively final at the median live replica. Speculative finality
+    holds unless the proposer proposed two blocks in one view. Only in protocols that speculate."""
     speculations_undone: Annotated[int | None, LESS] = None
-    """Number of blocks that were final by speculation for an honest replica and are not on the final chain, up to its
-    highest height; only in protocols that speculate."""
+    """Number of blocks that were speculatively final at an honest replica but are not on the final chain, up to the
+    highest final height. Only in protocols that speculate."""
     longest_pause_ms: Annotated[float | None, Unit("ms"), LESS] = None
-    """Longest time in which no honest replica committed a new block, also at the end of the run. What passes before the
-    first commit counts from the median finality on, as no block can be final sooner."""
+    """Longest time in which no honest replica committed a new block, including the time after the last commit. The wait
+    for the first commit counts only as far as it exceeds the median finality."""
     view_timeout_ms: Annotated[float | None, Unit("ms"), NEITHER] = None
-    """Time after which replicas give up a first view: `consensus.timeout_ms`, or the protocol's multiple of Δ. It is a
-    setting and no measurement, and sets what a faulty leader costs."""
+    """Initial view timeout: `consensus.timeout_ms`, or the protocol's multiple of Δ. It is a setting, not a
+    measurement, and determines how long a faulty leader stalls the chain."""
     plane_share: Annotated[PlaneShare | None, LESS] = None
-    """Division of the final chain among orbital planes; only where members are in planes."""
+    """Shares of the final chain by orbital plane; only if some replicas are in planes."""
     reversed_blocks: Annotated[int | None, LESS] = None
     """Number of committed blocks that are not on the final chain; only for longest chains."""
     reversals: Annotated[Sequence[ReversalRate] | None, ROSENFELD14, LESS] = None
     """How often blocks were reversed, by how many confirmations they had; only for longest chains."""
     byzantine_revenue: Annotated[Sequence[MinerRevenue] | None, EYAL14, LESS] = None
-    """Share of the final chain that each Byzantine miner has for its power; only for longest chains."""
+    """Each Byzantine miner's share of the final chain, compared with its hash power; only for longest chains."""
     downtime: Annotated[Downtime | None, LESS] = None
-    """Replicas that were down, and how long the others were no quorum. A replica that an outage cuts off is not
-    down."""
+    """How many replicas were down, and for how long the others lacked a quorum. A replica that an outage only
+    disconnects does not count as down."""
 
 
 class PlaceCoverage(ReportPart, frozen=True, kw_only=True):
-    """Coverage among the members at one class of place."""
+    """Block propagation times among the replicas of one location class (orbit, ground or terrestrial)."""
 
     t50_ms: Summary | None
-    """Time from a block's proposal until 50 % of its base there hold it."""
+    """Time from a block's proposal until 50 % of the live replicas in this location class have received it."""
     t90_ms: Summary | None
-    """Time from a block's proposal until 90 % of its base there hold it."""
+    """Time from a block's proposal until 90 % of the live replicas in this location class have received it."""
     t100_ms: Summary | None
-    """Time from a block's proposal until its whole base there holds it."""
+    """Time from a block's proposal until all live replicas in this location class have received it."""
 
 
 class PropagationMetrics(ReportPart, frozen=True, kw_only=True):
-    """The `propagation` part of a result. Holding a block means to have the full valid block and all its ancestors."""
+    """The `propagation` part of a result. A block counts as received once the replica has the full valid block and all
+    its ancestors."""
 
     t50_ms: Annotated[Summary | None, Unit("ms"), DW13, OF_BLOCKS]
-    """Time from a block's proposal until 50 % of its base hold it."""
+    """Time from a block's proposal until 50 % of the live replicas have received it."""
     effective50_mbps: Annotated[Summary | None, Unit("Mbit/s"), CROMAN16, MORE]
     """Size of a block's transactions divided by its t50, over blocks with transactions whose t50 is not 0."""
     t90_ms: Annotated[Summary | None, Unit("ms"), DW13, OF_BLOCKS]
-    """Time from a block's proposal until 90 % of its base hold it."""
+    """Time from a block's proposal until 90 % of the live replicas have received it."""
     effective90_mbps: Annotated[Summary | None, Unit("Mbit/s"), CROMAN16, MORE]
     """Size of a block's transactions divided by its t90, over blocks with transactions whose t90 is not 0."""
     t99_ms: Annotated[Summary | None, Unit("ms"), DW13, OF_BLOCKS]
-    """Time from a block's proposal until 99 % of its base hold it."""
+    """Time from a block's proposal until 99 % of the live replicas have received it."""
     t100_ms: Annotated[Summary | None, Unit("ms"), DW13, OF_BLOCKS]
-    """Time from a block's proposal until its whole base holds it."""
+    """Time from a block's proposal until all live replicas have received it."""
     pooled_ms: Annotated[Summary | None, Unit("ms"), DW13]
-    """Time from a block's proposal until a replica of its base holds it, over all pairs of block and replica."""
+    """Time from a block's proposal until a live replica receives it, over all pairs of block and replica."""
     mean_weighted_ms: Annotated[float | None, Unit("ms"), DW13]
-    """Power-weighted mean time until a replica holds a block: ∫(1-f)dt over the curve f of coverage, over blocks that
-    reached all. Replicas that received no block of others do not count."""
+    """Mean time until a replica receives a block, weighted by stake or hash power, over blocks that reached all live
+    replicas. It equals ∫(1-f)dt for the coverage curve f. Replicas that never received another replica's block are
+    excluded."""
     satellites_ms: Annotated[float | None, Unit("ms")] = None
-    """The least time in which the first block could reach every satellite, also those without a replica. Only where
-    some satellites have one and others have none, and where there is a way to all."""
+    """Lower bound on the time for the first block to reach every satellite, including satellites without a replica.
+    Only if some but not all satellites host a replica, and all satellites are reachable."""
     by_place: Annotated[Mapping[str, PlaceCoverage] | None, Unit("ms"), DW13] = None
-    """Coverage by class of place (orbit, ground, terrestrial); only where members are in more than one."""
+    """Propagation times by location class (orbit, ground, terrestrial); only if replicas are in several classes."""
 
 
 @dataclass(frozen=True)
 class FinalChain:
-    """The final chain, as rows of the ledger, and the numbers of blocks beside it."""
+    """The final chain as rows of the `Ledger`, with counts of committed, reversed and stale blocks."""
 
     rows: IntArray
     """Rows of the final chain, by height: the highest committed block and its ancestors."""
     committed: int
-    """Number of blocks that some honest replica has committed, whether a longer chain reversed them or not."""
+    """Number of blocks that some honest replica committed, including blocks that a longer chain reversed later."""
     reversed: int
-    """Number of these that are not on this chain."""
+    """Number of committed blocks that are not on the final chain."""
     stale: int
     heights: int
     """Number of heights up to the highest final one."""
     conflicts: int
-    """Number of these heights that have two or more blocks."""
+    """Number of heights, up to the highest final one, that have two or more blocks."""
 
 
 def is_stale(height: IntArray, final: BoolArray) -> BoolArray:
-    """The blocks that the final chain has passed by, bool[blocks]: they are not on it, nor above its highest block.
+    """Return which blocks are stale, bool[blocks]: off the final chain and not above its highest block.
 
-    Blocks of a DAG that nobody has committed yet have height 0, and may still become final.
+    Uncommitted blocks of a DAG have height 0. They are not stale, because they may still become final.
     """
     stale: BoolArray = ~final & (height > 0) & (height <= height[final].max(initial=0))
     return stale
 
 
 class BlockMetrics:
-    """Everything about blocks that a result reports. `honest` is bool[replicas], `weights` are power shares."""
+    """Computes all block metrics of a result. `honest` is bool[replicas]; `weights` are shares of stake or
+    hash power."""
 
     def __init__(self, ledger: Ledger, honest: BoolArray, weights: FloatArray, duration_ns: int) -> None:
         self.ledger = ledger
@@ -192,7 +197,7 @@ class BlockMetrics:
 
     @property
     def base(self) -> BoolArray:
-        """The base of each block, bool[blocks, replicas]: the replicas that were honest and up at its proposal."""
+        """Each block's live replicas, bool[blocks, replicas]: those that were honest and up at its proposal."""
         return self._base
 
     @cached_property
@@ -204,7 +209,7 @@ class BlockMetrics:
         committed = np.flatnonzero(committers)
         if not len(committed):
             return FinalChain(committed, 0, 0, 0, 0, 0)
-        # Of several at the top (a longest chain may be undone), the one that most replicas have committed.
+        # A longest chain can have several committed blocks at the top height. Take the one with the most commits.
         row = int(max(committed, key=lambda row: (heights[row], committers[row], -row)))
         top, rows = int(heights[row]), []
         while row >= 0:
@@ -222,8 +227,8 @@ class BlockMetrics:
 
     @cached_property
     def finality_ns(self) -> tuple[IntArray, IntArray]:
-        """(rows, times): blocks of the final chain that the median replica of their base has committed, and the time
-        from proposal to that commit."""
+        """(rows, times): the blocks of the final chain that the median live replica has committed, and the time from
+        each proposal to that commit."""
         rows, times_ns = self.chain.rows, self._commits_ns
         median_ns = _at_share(times_ns, self._base[rows].sum(axis=1), 0.5)
         done = median_ns != NEVER_NS
@@ -236,17 +241,19 @@ class BlockMetrics:
 
     @cached_property
     def pauses_ns(self) -> IntArray:
-        """What `pauses_ns` says of the run."""
+        """Lengths of the pauses between commits of new blocks, in order of time."""
         return pauses_ns(self.ledger.committed_ns, self._honest, self.finality_ms, self.duration_ns)
 
     @cached_property
     def _commits_ns(self) -> IntArray:
-        """What `_since_proposal` says of the commits of the final chain."""
+        """Sorted times from proposal to commit at each live replica, int64[final chain, replicas]."""
         return self._since_proposal(self.ledger.committed_ns)
 
     def _since_proposal(self, reached_ns: IntArray) -> IntArray:
-        """Times from a proposal until replicas of its base reached something, int64[final chain, replicas], ascending
-        along the second axis; `NEVER_NS` for those that did not, and beyond the base's size."""
+        """Convert absolute event times into times since each block's proposal, int64[final chain, replicas].
+
+        Each row is sorted. Replicas that are not live, or never had the event, get `NEVER_NS`.
+        """
         rows = self.chain.rows
         reached, base = reached_ns[rows], self._base[rows]
         times = np.where(base & (reached != NOT_YET), reached - self.ledger.proposed_ns[rows][:, None], NEVER_NS)
@@ -254,7 +261,7 @@ class BlockMetrics:
         return times
 
     def _speculation(self) -> tuple[Summary | None, int | None]:
-        """`speculative_finality_ms` and `speculations_undone`."""
+        """Compute the metrics `speculative_finality_ms` and `speculations_undone`."""
         reached_ns = self.ledger.speculated_ns
         reached = np.flatnonzero((reached_ns[:, self._honest] != NOT_YET).any(axis=1))
         if not len(reached):
@@ -267,7 +274,7 @@ class BlockMetrics:
         )
 
     def _never_committed(self) -> list[int]:
-        """See `ConsensusMetrics`."""
+        """Return the honest replicas that are up at the end of the run and have committed nothing."""
         up = self._honest & self.ledger.up_within(self.duration_ns, self.duration_ns)
         return np.flatnonzero(up & (self.ledger.committed_ns == NOT_YET).all(axis=0)).tolist()
 
@@ -294,14 +301,14 @@ class BlockMetrics:
         return sum(self.ledger.transaction_bytes(self.ledger.blocks[row].payload) for row in self.chain.rows.tolist())
 
     def blocks(self, rows: IntArray, times_ns: IntArray) -> Iterator[tuple[Block, int, int]]:
-        """Each block with when it was proposed and its own of the times given."""
+        """Yield (block, proposal time, matching entry of `times_ns`) for each of the ledger's `rows`."""
         proposed_ns = self.ledger.proposed_ns
         for row, at_ns in zip(rows.tolist(), times_ns.tolist(), strict=True):
             yield self.ledger.blocks[row], int(proposed_ns[row]), at_ns
 
     def _quorum_ns(self, quorum: int, stakes: Sequence[int] | None) -> IntArray:
-        """Time from each proposal until a quorum of its base, or all of it, has committed the block, int64[final
-        chain]; `NEVER_NS` where that never happened."""
+        """Return the time from each proposal until a quorum has committed the block, int64[final chain], or `NEVER_NS`.
+        If the live replicas are fewer than a quorum, wait for all of them."""
         rows = self.chain.rows
         base = self._base[rows]
         if stakes is None:
@@ -322,10 +329,10 @@ class BlockMetrics:
         endpoints: Sequence[str] = (),
         stakes: Sequence[int] | None = None,
     ) -> ConsensusMetrics:
-        """The `consensus` part of a result, without predictions.
+        """Compute the `consensus` part of a result, without the values that theory predicts.
 
-        `views` were entered, `timed_out` of them because the one before was given up. `endpoints` are the replicas',
-        `stakes` their votes where these differ.
+        `views` is the number of views entered, and `timed_out` the number entered after a timeout. `endpoints` and
+        `stakes` are indexed by replica; `stakes` is None if each replica has one vote.
         """
         ledger, chain = self.ledger, self.chain
         sizes = self._base[chain.rows].sum(axis=1)
@@ -363,9 +370,9 @@ class BlockMetrics:
         )
 
     def propagation(self, places: Sequence[str] = ()) -> PropagationMetrics:
-        """The `propagation` part of a result: over blocks, and pooled over block × replica.
+        """Compute the `propagation` part of a result.
 
-        `places` are the replicas' classes of place; if they are of several, each is also reported alone.
+        `places` gives each replica's location class. If there are several classes, each is also reported separately.
         """
         ledger = self.ledger
         held = ledger.held_ns
@@ -387,7 +394,7 @@ class BlockMetrics:
         )
 
     def _weighted_mean(self, times: IntArray) -> float | None:
-        """See `mean_weighted_ms`. `times` are those since each proposal, int64[blocks, replicas]."""
+        """Compute the metric `mean_weighted_ms`. `times` are receive times since proposal, int64[blocks, replicas]."""
         proposers = np.array([block.proposer for block in self.ledger.blocks], dtype=np.int64)
         others = self._base & (proposers[:, None] != np.arange(self.ledger.n))
         cut_off = others.any(axis=0) & ~(others & (times != NEVER_NS)).any(axis=0)
@@ -400,7 +407,7 @@ class BlockMetrics:
         return round(float(per_block.mean()) / MS, 6)
 
     def _transaction_latencies_ms(self, mempool: Pool) -> FloatArray:
-        """Times from a transaction's arrival to the median replica's commit of its block."""
+        """Return the time from each final transaction's submission to the median replica's commit of its block."""
         if isinstance(mempool, FullBlocks):
             return np.zeros(0)
         latencies = np.zeros(int(self.final_counts.sum()))
@@ -414,19 +421,19 @@ class BlockMetrics:
 
 
 def _coverage(times: IntArray, base: BoolArray, shares: Sequence[float]) -> list[IntArray]:
-    """Times from proposal until such a share of a block's base held it, int64[blocks] for each share; `NEVER_NS` if it
-    never did."""
+    """Return, for each share, the time from proposal until that share of the live replicas received each block. Each
+    array is int64[blocks], with `NEVER_NS` where the share was never reached."""
     ascending, sizes = np.sort(times, axis=1), base.sum(axis=1)
     return [_at_share(ascending, sizes, share) for share in shares]
 
 
 def _reached_ms(at_ns: IntArray) -> Summary | None:
-    """Statistics over the blocks that got so far."""
+    """Summarise the times in ms, ignoring `NEVER_NS`."""
     return summary(at_ns[at_ns != NEVER_NS] / MS)
 
 
 def _by_place(times: IntArray, base: BoolArray, places: npt.NDArray[np.str_]) -> dict[str, PlaceCoverage]:
-    """The coverage of each class of place alone; `places` is str[replicas]."""
+    """Compute the propagation times of each location class. `places` gives each replica's class."""
     found = {}
     for place in sorted(set(places.tolist())):
         there = places == place
@@ -436,13 +443,13 @@ def _by_place(times: IntArray, base: BoolArray, places: npt.NDArray[np.str_]) ->
 
 
 def _effective_mbps(sizes: IntArray, at_ns: IntArray) -> Summary | None:
-    """Size over time, of the blocks of any size that took any time."""
+    """Summarise block size divided by propagation time, in Mbit/s. Blocks with zero size or time are skipped."""
     counted = (sizes > 0) & (at_ns > 0) & (at_ns != NEVER_NS)
     return summary(sizes[counted] * 8e3 / at_ns[counted])
 
 
 def _at_share(ascending: IntArray, sizes: IntArray, share: float) -> IntArray:
-    """The ⌈share·m⌉-th smallest of the first m = `sizes[i]` values of each row."""
+    """Return the ⌈share·m⌉-th smallest value of each sorted row i, where m = `sizes[i]`."""
     return _at_rank(ascending, np.maximum(1, np.ceil(share * sizes - 1e-9).astype(np.int64)))
 
 

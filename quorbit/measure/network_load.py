@@ -1,4 +1,4 @@
-"""The load of the network: what links carried, what became of copies, and how much each member sent."""
+"""Network metrics: the load of links, delivered and lost messages, and each replica's bandwidth."""
 
 from __future__ import annotations
 
@@ -25,20 +25,20 @@ _BUSIEST = 10
 
 
 class Copies(ReportPart, frozen=True):
-    """The copies of messages that were sent, by what became of them."""
+    """Counts of message copies (one per receiver) by outcome."""
 
     sent: Annotated[int, NEITHER]
-    """Number of copies that members, or relays of a flood, sent each other."""
+    """Number of copies that replicas, or relays of a flood, sent to each other."""
     delivered: Annotated[int, NEITHER]
-    """Number of copies that arrived, at replicas that are down as well."""
+    """Number of copies that arrived, including those whose receiver was down."""
     dropped: int
     """Number of copies that were lost."""
     under_way: Annotated[int, NEITHER]
-    """Number of copies still under way when the run ends."""
+    """Number of copies still in flight when the run ends."""
 
 
 class KindTraffic(ReportPart, frozen=True, kw_only=True):
-    """The messages of one kind."""
+    """The number and total size of the messages of one kind."""
 
     messages: int
     """Number of messages of this kind, one for each receiver."""
@@ -138,30 +138,30 @@ class GossipLoad(ReportPart, frozen=True, kw_only=True):
     """The messages that gossip sent between peers."""
 
     rumours: Annotated[int, NEITHER]
-    """Number of messages that members broadcast."""
+    """Number of messages that replicas broadcast."""
     bodies: int
-    """Number of whole copies of broadcast messages that peers sent each other."""
+    """Number of full copies of broadcast messages that peers sent each other."""
     duplicates: int
-    """Number of whole copies whose receiver had the message already."""
+    """Number of full copies whose receiver already had the message."""
     announcements: int
     """Number of announcements of a message."""
     requests: int
     """Number of requests for an announced message."""
     redundancy: float | None
-    """Number of whole copies for each broadcast message and receiver; 1 if no receiver gets a message twice."""
+    """Number of full copies per broadcast message and receiver; 1 if no receiver gets a message twice."""
 
 
 class PlaceStorage(ReportPart, frozen=True, kw_only=True):
-    """The messages that waited at one place for a contact."""
+    """Metrics of the messages that one endpoint buffered while waiting for a contact (store-and-forward)."""
 
     messages: int
-    """Number of messages that waited there, or have waited until the end of the run."""
+    """Number of messages that the endpoint buffered, including those still waiting at the end of the run."""
     mean_ms: Annotated[float, Unit("ms")]
-    """Mean time that they waited there."""
+    """Mean time that a message waited at the endpoint."""
     longest_ms: Annotated[float, Unit("ms")]
-    """Longest time that a message waited there."""
+    """Longest time that a message waited at the endpoint."""
     most_bytes: Annotated[int, Unit("B")]
-    """Greatest size of all messages that waited there at once."""
+    """Peak size of all messages buffered at the endpoint."""
 
 
 class NetworkMetrics(ReportPart, frozen=True, kw_only=True):
@@ -170,36 +170,37 @@ class NetworkMetrics(ReportPart, frozen=True, kw_only=True):
     messages: int
     """Number of messages, each counted once for every receiver, whether it arrived or not and however it spread."""
     bytes: Annotated[int, Unit("B")]
-    """Encoded size of all messages with their transactions. Every receiver counts as a whole copy, even if the message
+    """Encoded size of all messages with their transactions. Every receiver counts as a full copy, even if the message
     spread over a tree or as a compact block."""
     by_kind: Mapping[str, KindTraffic]
     """Messages and bytes of each kind of message."""
     link_transmissions: int
-    """Number of transmissions over links: a copy counts once for each link that it crossed, and a packet where packets
-    travel alone."""
+    """Number of transmissions over links. A copy counts once per link that it crossed. If messages are split into
+    packets, each packet counts."""
     link_bytes: Annotated[int, Unit("B")]
     """Number of bytes transmitted over links, counted once for each link that they crossed."""
     busiest_links: Sequence[BusyLink]
     """The ten directed links that carried the most bytes."""
     busiest_lasers_share: Annotated[float | None, AtMost(1.0)] = None
-    """Share of all bytes on lasers that the busiest tenth of the lasers carried; 0.1 if all carried the same. The two
-    directions of a laser count as two lasers, and idle lasers count as well; only with satellites."""
+    """Share of all bytes on inter-satellite links that the busiest 10 % of these links carried; 0.1 for an even load.
+    Each direction counts as a link, and idle links are included. Only with satellites."""
     drops: Mapping[str, int]
     """Number of copies that never arrived, by reason."""
     copies: Annotated[Copies | None, Source("conservation of copies")] = None
-    """Copies of messages and what became of them. Each number is counted on its own, and the check `conservation` adds
-    them up. Not over MQTT."""
+    """Message copies by outcome. Each number is counted independently, and the check `conservation` verifies that they
+    add up. Not over MQTT."""
     egress_mbps: Annotated[Summary | None, Unit("Mbit/s"), GERVAIS16, Beside("copies")] = None
-    """Mean rate at which a replica sends, over replicas; what it passes on for others is included. Not over MQTT."""
+    """Mean rate at which a replica sends, including messages that it relays, over replicas. Not over MQTT."""
     egress_peak_mbps: Annotated[Summary | None, Unit("Mbit/s"), GERVAIS16, Beside("copies")] = None
-    """Rate at which a replica sends in its busiest second, over replicas. Seconds begin with the run. Not over MQTT."""
+    """Rate at which a replica sends in its busiest second, over replicas. Seconds are counted from the start of the
+    run. Not over MQTT."""
     ingress_mbps: Annotated[Summary | None, Unit("Mbit/s"), GERVAIS16, Beside("copies")] = None
     """Mean rate at which a replica receives, over replicas; duplicates are included. Not over MQTT."""
     leader_egress_kb: Annotated[
         Summary | None, Unit("kB"), Source("Biely et al., S-Paxos, SRDS 2012"), Beside("copies")
     ] = None
-    """Bytes that a proposer itself sends at once of a proposal, over proposals; what others request later is not
-    included. Not over MQTT."""
+    """Bytes that a proposer sends immediately for one proposal, over proposals. Data that other replicas request later
+    is not included. Not over MQTT."""
     delays_ms: Annotated[DelayParts | None, Unit("ms"), Source("Kurose and Ross, Computer Networking, section 1.4")] = (
         None
     )
@@ -209,14 +210,13 @@ class NetworkMetrics(ReportPart, frozen=True, kw_only=True):
     ] = None
     """Load of each class of links that carried anything; only in the `links` model."""
     gossip: Annotated[GossipLoad | None, Source("Vyzovitis et al., arXiv 2007.02754")] = None
-    """Messages of gossip by what they were for; only where broadcasts spread by gossip."""
+    """Gossip messages by purpose; only if broadcasts spread by gossip."""
     transport: TransportCost | None = None
-    """What connections added to the delay and the traffic; only with `[network.transport]`."""
+    """Delay and traffic added by TCP or QUIC connections; only with `[network.transport]`."""
     storage: Annotated[Mapping[str, PlaceStorage] | None, Source("contact graph routing, CCSDS 734.3-B-1")] = None
-    """Messages that waited for a contact, by place; only with `store_and_forward`."""
+    """Messages buffered while waiting for a contact, by endpoint; only with `store_and_forward`."""
     handovers: int | None
-    """Number of ground-satellite links chosen at a reconfiguration that were not there before; null without satellites.
-    """
+    """Number of new ground-satellite links set up at reconfigurations; null without satellites."""
     acquisitions: int | None
     """Number of laser links that had to be acquired after the start; null without satellites."""
     rejected: Mapping[str, int]
@@ -231,8 +231,11 @@ def network_metrics(
     receiver_down: int = 0,
     lasers: int | None = None,
 ) -> NetworkMetrics:
-    """The `network` part of a result, after `seconds` in which `receiver_down` messages found their receiver down, and
-    with that many `lasers` between satellites. `turns` are the choices of links after the start."""
+    """Compute the `network` part of a result for a run that lasted `seconds`.
+
+    `turns` has the link reconfigurations after the start, by time. `receiver_down` counts the messages whose receiver
+    was down. `lasers` is the number of inter-satellite links.
+    """
     links = carried.links
     busiest = sorted(links.items(), key=lambda entry: (-entry[1].bytes, entry[0]))[:_BUSIEST]
     drops = dict(sorted(carried.drops.items()))
@@ -281,8 +284,8 @@ def _storage(waiting: Mapping[str, Waiting]) -> Mapping[str, PlaceStorage]:
 
 
 def _busiest_lasers_share(links: Mapping[tuple[str, str], LinkUse], lasers: int | None) -> float | None:
-    """The share of the busiest tenth of the directed links between satellites; None if there are none, or nothing went
-    over them."""
+    """Return the share of inter-satellite bytes that the busiest 10 % of directed links carried, or None without such
+    traffic."""
     if not lasers:
         return None
     in_orbit = (use.bytes for ends, use in links.items() if all(place_of(end) == ORBIT for end in ends))
@@ -306,7 +309,8 @@ def _busy_link(link: tuple[str, str], use: LinkUse) -> BusyLink:
 
 
 def _delay_parts(carried: NetworkUsage) -> DelayParts | None:
-    """Means over the copies that arrived; None where nobody knows them."""
+    """Compute the mean components of delay over delivered copies. Return None if the network model does not record
+    them."""
     delays, copies = carried.delays, carried.copies
     if delays is None or copies is None:
         return None
@@ -323,7 +327,7 @@ def _delay_parts(carried: NetworkUsage) -> DelayParts | None:
 
 
 def _by_class(links: Mapping[tuple[str, str], LinkUse]) -> dict[str, LinkClassLoad]:
-    """The load of each class of links, over those that carried something."""
+    """Compute the load of each link class that carried traffic."""
     found = {}
     for kind in [each.name.lower() for each in LinkClass]:
         named = {link: use for link, use in links.items() if use.kind == kind}
@@ -362,7 +366,7 @@ def _gossip(account: GossipAccount, members: int) -> GossipLoad:
 
 
 def _propagation(uses: Sequence[LinkUse]) -> LinkPropagation:
-    """Percentiles over messages; those that crossed one link count with the mean delay that it had for them."""
+    """Compute percentiles of link propagation delay over messages. Each message counts with its link's mean delay."""
     carrying = [use for use in uses if use.messages]
     if not carrying:
         return LinkPropagation()

@@ -1,4 +1,4 @@
-"""The one order of blocks that a DAG comes to: what metrics and checks see of it."""
+"""Presents the commit order of a DAG protocol as a chain, so that metrics and checks can treat it like any other."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from quorbit.node.trace import Observer, Trace
 
 
 class OneOrder(Trace):
-    """Passes events on with each committed block as the child of the one that its replica has committed before.
+    """A trace that makes each committed block the child of the block that the same replica committed before it.
 
-    The ledger then has a chain like any other. Until somebody has committed a block it has no place there: height 0.
+    The ledger then sees an ordinary chain. A block has height 0 until some replica commits it.
     """
 
     def __init__(self, ledger: Ledger, observers: Sequence[Observer]) -> None:
@@ -41,12 +41,12 @@ class OneOrder(Trace):
 
 
 def after(last: Block, block: Block) -> Block:
-    """The block as the child of the one before it in the order."""
+    """Return a copy of `block` as the child of `last`, the block committed before it."""
     return _moved(block, last.id, Height(last.height + 1))
 
 
 def _moved(block: Block, parent: BlockId, height: Height) -> Block:
-    """The block at another place, under the name by which all know it."""
+    """Return a copy of the block with a new parent and height, but with its original id."""
     placed = Block(parent, height, block.view, block.proposer, block.payload)
     placed.__dict__["id"] = block.id
     return placed

@@ -1,4 +1,4 @@
-"""Pauses: the times in which a run commits nothing new, the last of which lasts until the run ends."""
+"""Measures the pauses between commits of new blocks, and warns if a run ends in a stall."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
 from quorbit.time_units import length_text
 
 FAR_LONGER: Final = 4
-"""How many times the usual pause the last one must last before people are warned. Where blocks are mined, 1 run in some
-3,000 ends in such a pause by chance."""
+"""A stall is reported if the last pause exceeds this multiple of the usual pause. With mined blocks, about 1 run in
+3,000 ends in such a pause at random."""
 
 
 def pauses_ns(committed_ns: IntArray, honest: BoolArray, finality_ms: Summary | None, until_ns: int) -> IntArray:
-    """Lengths of the pauses between commits of blocks that no honest replica had committed before, in order of time.
+    """Return the lengths of the pauses between each block's first commit by an honest replica, in order of time.
 
-    `committed_ns` is int64[blocks, replicas]. The first pause begins after the median finality: no block can be final
-    sooner. If nothing is committed, the whole run is one pause.
+    `committed_ns` is int64[blocks, replicas]. The first pause begins at the median finality, because no commit is
+    expected sooner. The last pause ends with the run. If nothing is committed, the entire run is one pause.
     """
     first_ns = committed_ns.min(axis=1, where=honest & (committed_ns != NOT_YET), initial=NEVER_NS)
     commits_ns = np.sort(first_ns[first_ns != NEVER_NS])
@@ -34,10 +34,10 @@ def pauses_ns(committed_ns: IntArray, honest: BoolArray, finality_ms: Summary | 
 def standstill_warning(
     found_ns: IntArray, finality_ms: Summary | None, timeout_ns: int, until_ns: int
 ) -> Iterator[str]:
-    """A sentence if the last of the pauses is far longer than usual, even if it has seen a view time out.
+    """Yield a warning if the last pause exceeds `FAR_LONGER` times the usual pause plus one view timeout.
 
-    Usual is the mean length of the pause in which a moment of the run lies: contacts that come once an hour count for
-    more than the blocks that follow each other while they last. A block that takes longer to be final counts as well.
+    The usual pause is the length-weighted mean of the earlier pauses, or the median finality if that is longer. The
+    weighting lets hourly gaps between contacts outweigh the short block intervals during a contact.
     """
     *before_ns, last_ns = found_ns.tolist()
     if not before_ns:

@@ -1,8 +1,7 @@
-"""The recorder: keeps the messages of some blocks, and what disturbed the run, for those who look at it afterwards.
+"""Records the messages of a sample of blocks, and all view changes, crashes and restarts, for later inspection.
 
-A run has millions of messages. Those of the blocks that people ask for are kept: the slowest one, the typical one, the
-first, each with a view change, and others spread over the run while there is room. Everything else comes back when the
-run is repeated.
+A run has millions of messages. The sample has the slowest block, the median block, the first block, blocks with a view
+change, and then blocks spread over the run, up to a size limit. Repeating the run reproduces all other messages.
 """
 
 from __future__ import annotations
@@ -26,33 +25,33 @@ if TYPE_CHECKING:
     import pyarrow
 
 MOST_KEPT: Final = 50_000
-"""Greatest number of messages that a result has, counted by receiver."""
+"""Maximum number of messages stored in a result, counted once per receiver."""
 MOST_HELD: Final = 500_000
-"""Greatest number of messages that are held while a run lasts, when nobody knows yet which blocks will be asked for. A
-vote for one replica alone takes 1 kB of memory."""
+"""Maximum number of messages buffered during a run, before the sample of blocks is known. A vote to a single replica
+takes 1 kB of memory."""
 MOST_LANES: Final = 60
-"""Number of replicas up to which the messages of all are kept: a picture of more cannot be read."""
+"""Maximum number of replicas whose messages are recorded. A message diagram with more lanes is unreadable."""
 _NOTHING: Final = np.zeros(0, dtype=np.int64)
 _LONGEST: Final = 3
-"""A block is followed for so many times its finality: a replica that was down may commit it much later."""
+"""A block's messages are recorded for at most this multiple of its finality time. The limit is needed because a replica
+that was down may commit the block much later."""
 
 
 class KeptMessages(ReportPart, frozen=True, kw_only=True):
-    """The messages that stand in a result's table `messages`."""
+    """Describes the sample of messages in a result's table `messages`."""
 
     messages: int
     """Number of messages in the table, one for each receiver."""
     of: int
     """Number of messages of the whole run. `quorbit trace` repeats the run to get the others."""
     blocks: int
-    """Number of blocks whose messages are all there, from the proposal until the block was final."""
+    """Number of blocks for which the table has all messages from proposal to finality."""
     replicas: int
-    """Number of replicas whose messages are there. If more than 60 replicas talk, the table has the messages of some of
-    them."""
+    """Number of replicas whose messages are in the table. Committees of more than 60 replicas are sampled."""
 
 
 class Disturbance(NamedTuple):
-    """A view that a replica entered because it had given up the one before, or a crash or restart of its node."""
+    """A view change, crash or restart of a replica."""
 
     at_ns: int
     event: str
@@ -61,7 +60,7 @@ class Disturbance(NamedTuple):
 
 
 class Sent(NamedTuple):
-    """A message to one or several replicas; `due_ns`, int64[targets], is as `Observer.sent` has it."""
+    """A recorded message to one or more replicas. `due_ns` is int64[targets], as in `Observer.sent`."""
 
     now_ns: int
     taken_ns: int
@@ -71,11 +70,11 @@ class Sent(NamedTuple):
 
 
 class Recorder(Observer):
-    """Keeps messages and disturbances while a run lasts."""
+    """An observer that records a sample of messages, and all view changes, crashes and restarts."""
 
     def __init__(self, ledger: Ledger, *, mined: bool) -> None:
-        """`ledger` knows the blocks. Those of a longest chain, which are `mined`, are followed until everybody holds
-        them, others until everybody has committed them."""
+        """Create a recorder for the blocks in `ledger`. If blocks are `mined`, a block's messages are recorded until
+        all replicas have received it; otherwise until all have committed it."""
         n = ledger.n
         self.disturbances: list[Disturbance] = []
         self._ledger = ledger
@@ -86,7 +85,7 @@ class Recorder(Observer):
         self._held = 0
         self._most_held = MOST_HELD
         self._lanes: BoolArray | None = None
-        """The replicas that stand for all, bool[replicas]; None if all stand for themselves."""
+        """The sample of replicas whose messages are recorded, bool[replicas]; None if all replicas are recorded."""
         if n > MOST_LANES:
             self._lanes = np.zeros(n, dtype=np.bool_)
             self._lanes[np.arange(MOST_LANES) * n // MOST_LANES] = True
@@ -97,7 +96,7 @@ class Recorder(Observer):
         self._messages += len(due_ns)
         targets = self._directions.targets(envelope.sender, envelope.to)
         if self._lanes is not None:
-            # Proposals reach the lanes from anywhere, and what a lane tells one replica alone is for its leader.
+            # Record broadcast proposals from any sender, and a sampled replica's unicasts, which go to its leader.
             if not self._lanes[envelope.sender] and (envelope.to is not None or envelope.message.proposes() is None):
                 return
             if envelope.to is None:
@@ -121,10 +120,10 @@ class Recorder(Observer):
         if self._held > self._most_held:
             self._make_room()
 
-    # What is kept
+    # The recorded sample
 
     def messages(self) -> tuple[pyarrow.Table, IntArray]:
-        """The table of messages, one row for each receiver, and the rows of the blocks whose messages are all there."""
+        """Return the table of messages (one row per receiver) and the ledger rows of the fully recorded blocks."""
         import pyarrow as pa
 
         kept, rows = self._choose(MOST_KEPT)
@@ -160,30 +159,30 @@ class Recorder(Observer):
         return table, rows
 
     def account(self, messages: int, blocks: int) -> KeptMessages:
-        """Say how much of the run a table of so many messages holds."""
+        """Describe the recorded sample, given its numbers of messages and of fully recorded blocks."""
         lanes = self._ledger.n if self._lanes is None else MOST_LANES
         return KeptMessages(messages=messages, of=self._messages, blocks=blocks, replicas=lanes)
 
     def _subject(self, message: Message) -> tuple[int, int]:
-        """The view that a message is of and the row of the block that it is about; -1 where there is none."""
+        """Return a message's view and the ledger row of the block that it refers to. Each is -1 if there is none."""
         block = message.proposes()
         if block is not None:
             return block.view, self._ledger.row(block.id)
         view: int = getattr(message, "view", -1)
         try:
             return view, self._ledger.row(getattr(message, "block", GENESIS.id))
-        except (KeyError, TypeError):  # a block that nobody has proposed, or something else of that name
+        except (KeyError, TypeError):  # the block was never proposed, or `block` is not a block id
             return view, -1
 
     def _arrivals_ns(self, sent: Sent) -> IntArray:
-        """When a message arrives at each of its targets; below 0 where it does not."""
+        """Return a message's arrival time at each target; negative if it did not arrive."""
         return sent.due_ns
 
     # Choosing
 
     def _make_room(self) -> None:
-        """Forget half of what is held: the messages of blocks that others stand for. The newest quarter stays, as its
-        blocks are still on their way."""
+        """Evict about half of the buffered messages. Keep those of the most interesting blocks, and the newest quarter,
+        whose blocks are still in progress."""
         kept, _ = self._choose(MOST_HELD // 4)
         kept[-len(kept) // 4 :] = True
         self._sent = [each for each, stays in zip(self._sent, kept.tolist(), strict=True) if stays]
@@ -191,7 +190,8 @@ class Recorder(Observer):
         self._most_held = self._held + MOST_HELD // 2
 
     def _choose(self, room: int) -> tuple[BoolArray, IntArray]:
-        """The messages of as many blocks as there is room for, bool[sent], and the rows of these blocks."""
+        """Select the messages of as many blocks as fit into `room` rows. Return a mask over the buffered messages and
+        the ledger rows of the selected blocks."""
         self._sent.sort(key=lambda each: each.now_ns)  # hosts' own clocks run ahead
         copies = np.array([len(each.targets) for each in self._sent], dtype=np.int64)
         begin_ns, end_ns, took_ns = self._lives()
@@ -207,13 +207,13 @@ class Recorder(Observer):
                 kept[life] = True
                 room -= more
                 rows.append(row)
-        if not rows:  # nothing was final: the beginning has to do
+        if not rows:  # no block was final: keep the earliest messages
             kept = np.cumsum(copies) <= room
         return kept, np.array(sorted(rows), dtype=np.int64)
 
     def _lives(self) -> tuple[IntArray, IntArray, IntArray]:
-        """Of each block, int64[blocks]: when it was proposed, until when it is followed, and how long it took to get to
-        the median replica, or `NEVER_NS`."""
+        """Return three int64[blocks] arrays: the proposal time, the end of the recording window, and the time that the
+        block took to reach the median replica (`NEVER_NS` if it never did)."""
         ledger = self._ledger
         begin_ns = ledger.proposed_ns
         times_ns = ledger.held_ns if self._mined else ledger.committed_ns
@@ -228,7 +228,7 @@ class Recorder(Observer):
         )
 
     def _by_interest(self, begin_ns: IntArray, end_ns: IntArray, took_ns: IntArray) -> list[int]:
-        """The rows of all blocks that got to the median replica, each once, the most interesting first."""
+        """Return the rows of the blocks that reached the median replica, in order of priority for the sample."""
         done = np.flatnonzero(took_ns != NEVER_NS)
         if not len(done):
             return []
@@ -237,20 +237,20 @@ class Recorder(Observer):
         changed = np.searchsorted(changes_ns, begin_ns[done]) < np.searchsorted(changes_ns, end_ns[done], side="right")
         rows = [ranked[-1], ranked[(len(ranked) - 1) // 2], done[0], *done[changed]]
         step = 1 << len(done).bit_length()
-        while step := step // 2:  # ever closer together, so that they are spread over the run wherever it stops
+        while step := step // 2:  # halve the spacing, so that any prefix is spread over the run
             rows += done[::step].tolist()
         return list(dict.fromkeys(int(row) for row in rows))
 
 
 class ListeningRecorder(Recorder):
-    """Also notes when messages arrive: for networks in which nobody knows that when they leave."""
+    """A recorder that also records arrival times, for networks that do not know them at the time of sending."""
 
     def __init__(self, ledger: Ledger, *, mined: bool) -> None:
         super().__init__(ledger, mined=mined)
         self._came_ns: dict[int, dict[int, int]] = {}
-        """Times of arrival by replica, by the identity of the envelope."""
+        """Arrival times, keyed by `id(envelope)` and then by replica."""
         self._noted_ns: dict[int, IntArray] = {}
-        """The same as int64[replicas], for messages whose arrivals were noted all at once."""
+        """Arrival times from `received_by_all`, as int64[replicas], keyed by `id(envelope)`."""
 
     def received(self, now_ns: int, replica: ReplicaId, envelope: Envelope) -> None:
         came_ns = self._came_ns.get(id(envelope))
@@ -258,7 +258,7 @@ class ListeningRecorder(Recorder):
             came_ns.setdefault(replica, now_ns)
 
     def received_by_all(self, envelope: Envelope, came_ns: IntArray) -> None:
-        """Note at once when a message arrived at each replica, int64[replicas]; below 0 where it did not."""
+        """Record a message's arrival times at all replicas, int64[replicas]; negative if it did not arrive."""
         if id(envelope) in self._came_ns:
             self._noted_ns[id(envelope)] = came_ns
 

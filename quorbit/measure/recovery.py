@@ -1,4 +1,5 @@
-"""Recovery from a fault that ends: what was decided while it lasted, what it cost, and how soon everybody went on."""
+"""Measures recovery from a temporary fault: blocks committed and lost during it, and the time to resume and
+catch up."""
 
 from __future__ import annotations
 
@@ -17,17 +18,16 @@ class FaultRecovery(ReportPart, frozen=True, kw_only=True):
     """Progress of the honest replicas during a fault and after it."""
 
     committed_blocks: Annotated[int, MORE]
-    """Number of blocks that an honest replica committed while the fault lasted, and none before."""
+    """Number of blocks whose first commit by an honest replica happened during the fault."""
     lost_blocks: int
-    """Number of blocks of honest replicas that were under way when the fault began, or proposed while it lasted, and
-    are stale when the run ends: the final chain has passed them by."""
+    """Number of blocks by honest proposers that were pending when the fault began, or proposed during it, and are stale
+    when the run ends."""
     resumed_ms: Annotated[float | None, Unit("ms")]
     """Time from the fault's end until an honest replica committed a block that none had committed before; null if that
     never happened."""
     level_ms: Annotated[float | None, Unit("ms")]
-    """Time from the fault's end until every honest replica had committed a block that was proposed after the end.
-    Replicas that were cut off are then level with the others. Replicas that were down when the fault ended do not
-    count. It is null if that never happened."""
+    """Time to catch up: from the fault's end until every honest replica had committed a block proposed after that end.
+    Replicas that were down when the fault ended are excluded. It is null if some replica never caught up."""
 
 
 def recovery(metrics: BlockMetrics, honest: BoolArray, begin_ns: int, end_ns: int) -> FaultRecovery:
@@ -40,7 +40,7 @@ def recovery(metrics: BlockMetrics, honest: BoolArray, begin_ns: int, end_ns: in
     committed_ns = np.where(ledger.committed_ns == NOT_YET, NEVER_NS, ledger.committed_ns)
     first_ns = committed_ns[:, honest].min(axis=1, initial=NEVER_NS)
     final = np.isin(np.arange(len(proposed_ns)), metrics.chain.rows)
-    # Whatever is younger than all blocks that were final when the fault began was still under way.
+    # A block was pending if it is newer than all blocks that were final when the fault began.
     settled_ns = proposed_ns[final & (first_ns < begin_ns)].max(initial=NOT_YET)
     proposers = np.array([block.proposer for block in ledger.blocks], dtype=np.int64)
     heights = np.array([block.height for block in ledger.blocks], dtype=np.int64)

@@ -1,9 +1,5 @@
-"""The parts of a result: structs whose numbers each have a definition, a unit and a source that code can read.
-
-An attribute's docstring is its definition, its annotation names unit and source. `result.json`, its JSON Schema and
-`docs/reference/metrics.md` are made from these structs, so a number is declared once, beside the function that
-computes it.
-"""
+"""The base class and annotations of result structs, which make each number's definition, unit and source
+machine-readable."""
 
 from __future__ import annotations
 
@@ -28,14 +24,14 @@ class Source(NamedTuple):
 
 
 class Beside(NamedTuple):
-    """Names another attribute in an annotation: where that one has a value, this one is reported even if it is None."""
+    """Annotation that reports this attribute, even if it is None, whenever the named other attribute has a value."""
 
     attribute: str
 
 
 class Better(NamedTuple):
-    """Says in an annotation which values of a number are better. It holds for all that a part consists of, but for what
-    says otherwise itself."""
+    """Annotation that says whether lower or higher values are better. Nested attributes inherit it unless they have
+    their own."""
 
     which: str
 
@@ -46,26 +42,27 @@ NEITHER: Final = Better("")
 
 
 class AtMost(NamedTuple):
-    """Names the greatest value that an attribute can have: a number, or the key of another one of the same run."""
+    """Annotation for an attribute's upper limit: a number, or the key of another attribute of the same run."""
 
     limit: float | str
     unit: str = ""
-    """Where the limit is in another unit: the key of the attribute in that unit."""
+    """If the limit has a different unit: the key of the attribute that expresses this quantity in that unit."""
 
 
 class OutOf(NamedTuple):
-    """Names the number of all things, of which a summary has only those that got so far."""
+    """Annotation for a summary that covers only completed items, such as final transactions. `key` names the total
+    number of items, and `things` is their plural noun."""
 
     key: str
     things: str
     got: str = ""
-    """The number of those that got so far; left out where it is the summary's own count."""
+    """Key of the number of completed items; empty if the summary's own `count` gives it."""
 
 
 SIGNED: Final = "may be negative"
-"""Says in an annotation that a number may be below 0."""
+"""Annotation for a number that may be negative."""
 OR_INF: Final = "or inf"
-"""Says in an annotation that a number may be infinite, which is the text "inf" in `result.json`."""
+"""Annotation for a number that may be infinite. `result.json` stores infinity as the string "inf"."""
 OF_BLOCKS: Final = OutOf("consensus.proposed_blocks", "blocks")
 OF_TRANSACTIONS: Final = OutOf("workload.submitted", "transactions", "workload.final")
 DW13 = Source("Decker and Wattenhofer, IEEE P2P 2013")
@@ -74,26 +71,27 @@ GKL15 = Source("Garay, Kiayias and Leonardos, Eurocrypt 2015")
 
 
 class ReportPart(msgspec.Struct, frozen=True):
-    """Base of everything a result consists of.
+    """Base class of all structs in a result.
 
-    An attribute with the default None is about some runs only: `result.json` leaves it out where it is None.
+    An attribute whose default is None applies to some runs only. `result.json` omits it when it is None.
     """
 
     def reported(self) -> Iterator[tuple[str, object]]:
-        """The keys and values that this run has."""
+        """Yield the (JSON key, value) pairs of this part, skipping optional attributes that are None."""
         for name, key, optional, beside in _keys(type(self)):
             value = getattr(self, name)
             if value is not None or not optional or (beside and getattr(self, beside) is not None):
                 yield key, value
 
     def to_dict(self) -> dict[str, Any]:
-        """This part as plain dictionaries, lists, texts and numbers, fit for JSON."""
+        """Return this part as JSON-compatible dictionaries, lists, strings and numbers."""
         return {key: plain(value) for key, value in self.reported()}
 
 
 @cache
 def _keys(part: type[ReportPart]) -> tuple[tuple[str, str, bool, str], ...]:
-    """Name, JSON key, whether it may be left out, and what it stands beside, of each attribute."""
+    """Return, for each attribute, its name, its JSON key, whether it is optional, and the name in its `Beside`
+    annotation."""
     return tuple(
         (
             field.name,
@@ -106,7 +104,8 @@ def _keys(part: type[ReportPart]) -> tuple[tuple[str, str, bool, str], ...]:
 
 
 def plain(value: object) -> Any:
-    """A value fit for JSON, which has no number for infinity: that becomes the text "inf"."""
+    """Convert a value to JSON-compatible types. Infinity becomes the string "inf", because JSON has no number
+    for it."""
     if isinstance(value, ReportPart):
         return value.to_dict()
     if isinstance(value, float) and not math.isfinite(value):

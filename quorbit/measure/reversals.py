@@ -1,4 +1,4 @@
-"""Blocks that a longest chain took back, by how deep they were confirmed, and what Byzantine miners earned."""
+"""Measures how often a longest chain reverses blocks, by confirmation depth, and the revenue of Byzantine miners."""
 
 from __future__ import annotations
 
@@ -13,35 +13,35 @@ from quorbit.measure.statistics import Rate, proportion
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 
 MOST_UNREACHED: Final = 1000
-"""Number of confirmations up to which there is a rate for each, whether a block had so many or not."""
+"""Rates for confirmation depths that no block reached are reported only up to this depth."""
 
 
 class ReversalRate(ReportPart, frozen=True, kw_only=True):
-    """How often blocks with so many confirmations were reversed."""
+    """How often blocks with a given number of confirmations were reversed."""
 
     confirmations: int
-    """Number of blocks, itself included, from a block to the tip of a chain that holds it."""
+    """Confirmation depth: the number of blocks from a block to the tip of its chain, inclusive."""
     rate: Rate
     """Share of reversed blocks among those that had at least that many confirmations on the chain of an honest replica,
     up to the highest final height. It has a predicted value if a theory fits the scenario."""
 
 
 class MinerRevenue(ReportPart, frozen=True, kw_only=True):
-    """What a Byzantine miner earned for its power."""
+    """A Byzantine miner's share of the final chain, compared with its hash power."""
 
     replica: int
     """Number of the miner."""
     power: float
-    """Its share of all hash power."""
+    """The miner's share of all hash power."""
     revenue: Rate
-    """Its share of the blocks on the final chain. It has a predicted value if a theory fits the scenario."""
+    """The miner's share of the blocks on the final chain. It has a predicted value if a theory fits the scenario."""
 
 
 def reversal_rates(ledger: Ledger, final: IntArray, deepest: int) -> list[ReversalRate]:
-    """The rates for 1 to `deepest` confirmations, or to more if a block with more was reversed.
+    """Compute the reversal rates for 1 to `deepest` confirmations, or further if a deeper block was reversed.
 
-    Beyond `MOST_UNREACHED` they end with the most confirmations that a block had. `final` holds the rows of the final
-    chain, by height.
+    Beyond `MOST_UNREACHED`, the list ends at the greatest depth that a block reached. `final` has the ledger rows of
+    the final chain, by height.
     """
     reached, branch = _confirmations(ledger, final)
     reversed_ = branch >= 0
@@ -52,7 +52,7 @@ def reversal_rates(ledger: Ledger, final: IntArray, deepest: int) -> list[Revers
     for row in np.flatnonzero(reversed_).tolist():
         gone_at.setdefault(int(reached[row]), []).append(int(branch[row]))
     rates = []
-    # From the deepest on, as whoever had so many confirmations had all smaller numbers of them too.
+    # Accumulate from the greatest depth, because a block at some depth has also reached all smaller depths.
     sizes, gone, squares = Counter[int](), 0, 0
     for confirmations in range(deepest, 0, -1):
         for each in gone_at.get(confirmations, ()):
@@ -66,8 +66,8 @@ def reversal_rates(ledger: Ledger, final: IntArray, deepest: int) -> list[Revers
 
 
 def _confirmations(ledger: Ledger, final: IntArray) -> tuple[IntArray, IntArray]:
-    """For each block the most confirmations that it had on some replica's chain, 0 for those above the final chain;
-    and the row of the lowest block of its branch, -1 on the final chain. Both int64[blocks]."""
+    """Return two int64[blocks] arrays: each block's greatest confirmation depth on any replica's chain (0 above the
+    final chain), and the row of the first block of its branch (-1 on the final chain)."""
     blocks = ledger.blocks
     heights = np.array([block.height for block in blocks], dtype=np.int64)
     tips = np.zeros(len(blocks), dtype=np.int64)
@@ -87,7 +87,7 @@ def _confirmations(ledger: Ledger, final: IntArray) -> tuple[IntArray, IntArray]
 
 
 def miner_revenues(proposers: IntArray, weights: FloatArray, honest: BoolArray) -> list[MinerRevenue]:
-    """The revenue of each Byzantine miner that has power. `proposers` is int64[final chain], by height."""
+    """Compute the revenue of each Byzantine miner with hash power. `proposers` is int64[final chain], by height."""
     found = []
     for miner in np.flatnonzero(~honest & (weights > 0)).tolist():
         own = np.concatenate([[False], proposers == miner, [False]])
@@ -99,5 +99,5 @@ def miner_revenues(proposers: IntArray, weights: FloatArray, honest: BoolArray) 
 
 
 def _mean_bunch(sizes: IntArray) -> float:
-    """The size of the bunch to which a thing belongs, mean over things; 1 if there are none."""
+    """Return the size-weighted mean of cluster sizes, or 1 if there are no clusters."""
     return float((sizes**2).sum() / sizes.sum()) if sizes.any() else 1.0

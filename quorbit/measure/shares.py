@@ -1,4 +1,4 @@
-"""Shares of the final chain: of honest replicas, of each replica for its power, and of orbital planes."""
+"""Measures who proposed the final chain: chain quality, fairness among replicas, and shares of orbital planes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from quorbit.scenario.places import group_of, plane_of
 WINDOW = 10
 """Number of neighbouring blocks in a window of chain quality."""
 MOST_GROUPS = 200
-"""Number of groups up to which the share of each is reported; of more, only the summary is."""
+"""Maximum number of groups (planes, shells, locations) whose shares are reported individually."""
 GINI = Source("Gini 1912; G = Σᵢⱼ|xᵢ-xⱼ|/(2n²x̄)")
 
 
@@ -23,7 +23,7 @@ class ChainQuality(ReportPart, frozen=True, kw_only=True):
     """Shares of blocks that honest replicas proposed."""
 
     k: Annotated[int, NEITHER]
-    """Number of blocks in a window; any k neighbours on the final chain are one."""
+    """Number of consecutive blocks in each sliding window over the final chain."""
     min: float | None
     """Share of honest blocks in the worst window; null if the chain is shorter than a window."""
     mean: float | None
@@ -33,7 +33,7 @@ class ChainQuality(ReportPart, frozen=True, kw_only=True):
 
 
 class ShareRatios(ReportPart, frozen=True, kw_only=True):
-    """The range of shares of blocks divided by shares of power."""
+    """The minimum and maximum of (share of final blocks) ÷ (share of stake or hash power)."""
 
     min: Annotated[float | None, MORE]
     """Smallest share of the final chain divided by the share of power; null if there is no final block."""
@@ -45,18 +45,18 @@ class PlaneShare(ReportPart, frozen=True, kw_only=True):
     """Division of the final chain among orbital planes."""
 
     planes: Annotated[int, NEITHER]
-    """Number of orbital planes with members."""
+    """Number of orbital planes that host replicas."""
     ratio: ShareRatios
     """A plane's share of the final chain divided by its share of power; 1 is fair."""
     gini: Annotated[float | None, GINI, AtMost(1.0)]
     """Gini coefficient, over planes, of their share of the final chain divided by their share of power; 0 is fair."""
     share: Annotated[Mapping[str, float | None] | None, NEITHER] = None
-    """Share of the final chain by plane (SHELL/PLANE), by shell for element sets, and by place for members that are not
-    in orbit; left out if there are more than 200 of them."""
+    """Share of the final chain by plane (SHELL/PLANE), by shell for element sets, and by location for replicas that are
+    not in orbit. Omitted if there are more than 200 such groups."""
 
 
 def chain_quality(honest: BoolArray) -> ChainQuality:
-    """Share of blocks by honest proposers: of the whole chain, and over all windows of `WINDOW` blocks in a row.
+    """Compute the share of blocks by honest proposers, overall and in sliding windows of `WINDOW` blocks.
 
     `honest` is bool[final chain], by height. Source: Garay, Kiayias and Leonardos, Eurocrypt 2015, definition 4.
     """
@@ -71,7 +71,7 @@ def chain_quality(honest: BoolArray) -> ChainQuality:
 
 
 def fairness(proposers: IntArray, weights: FloatArray) -> tuple[ShareRatios, float | None]:
-    """The range and the Gini coefficient of each replica's share of the final chain over its share of power.
+    """Return the range and Gini coefficient of each replica's share of final blocks divided by its share of power.
 
     `proposers` is int64[final chain], `weights` float64[replicas]; replicas without power do not count.
     """
@@ -80,9 +80,10 @@ def fairness(proposers: IntArray, weights: FloatArray) -> tuple[ShareRatios, flo
 
 
 def plane_share(proposers: IntArray, weights: FloatArray, endpoints: Sequence[str]) -> PlaneShare | None:
-    """The division of the final chain among planes; None where no member is in one.
+    """Compute each orbital plane's share of the final chain. Return None if no replica is in a plane.
 
-    Members outside planes form a group of their shell or place, which has a share but does not enter the ratios.
+    Replicas outside planes are grouped by shell or location. These groups have a share but are excluded from the
+    ratios.
     """
     groups = [group_of(endpoint) for endpoint in endpoints]
     names = sorted(set(groups))
@@ -106,7 +107,8 @@ def plane_share(proposers: IntArray, weights: FloatArray, endpoints: Sequence[st
 
 
 def _ratios(blocks: IntArray, weights: FloatArray, of: BoolArray | None = None) -> FloatArray:
-    """Share of blocks over share of power, of those that have any; all zero without blocks."""
+    """Return (share of blocks) ÷ (share of power) for each entry with power, optionally only for those selected by
+    `of`."""
     chosen = weights > 0 if of is None else of & (weights > 0)
     ratios: FloatArray = blocks[chosen] / max(1, blocks.sum()) / (weights[chosen] / weights.sum())
     return ratios

@@ -1,4 +1,5 @@
-"""The statistics of every table, defined once."""
+"""Statistics shared by all metrics: summaries, percentiles, rates with confidence intervals, and the Gini
+coefficient."""
 
 from __future__ import annotations
 
@@ -13,13 +14,13 @@ from quorbit.measure.report_part import NEITHER, ReportPart
 from quorbit.network.arrays import FloatArray, IntArray
 
 MS: Final = 1e6
-"""Nanoseconds in a millisecond: the engine counts the former, results are in the latter."""
+"""Nanoseconds per millisecond. Engines count in nanoseconds, and results are in milliseconds."""
 NORMAL_95: Final = NormalDist().inv_cdf(0.975)
-"""Standard errors on either side of an estimate in its 95 % interval, where it is normally distributed: 1.96."""
+"""Half-width of a normal 95 % confidence interval, in standard errors: 1.96."""
 
 
 class Summary(ReportPart, frozen=True, kw_only=True):
-    """Statistics of some values. A percentile of m values is the ⌈p·m⌉-th smallest."""
+    """Summary statistics of a sample. Percentile p of m values is the ⌈p·m⌉-th smallest."""
 
     count: Annotated[int, NEITHER]
     """Number of values."""
@@ -36,7 +37,7 @@ class Summary(ReportPart, frozen=True, kw_only=True):
 
 
 class Rate(ReportPart, frozen=True, kw_only=True):
-    """A share of things that have a property, with its 95 % interval (Wilson's)."""
+    """A proportion with its 95 % Wilson confidence interval."""
 
     value: float | None
     """Share p = `count` ÷ `of`; null if there was nothing to count."""
@@ -45,20 +46,20 @@ class Rate(ReportPart, frozen=True, kw_only=True):
     high: float | None
     """Upper end of the 95 % interval."""
     count: int
-    """Number of things that have the property."""
+    """Number of items that have the property."""
     of: Annotated[int, NEITHER]
-    """Number of things in all."""
+    """Total number of items."""
     predicted: Annotated[float | None, NEITHER] = None
-    """Share that theory expects, where it expects one."""
+    """Share that theory predicts, if a theory applies."""
 
 
 def percentile(ascending: FloatArray, share: float) -> float:
-    """The ⌈share·m⌉-th smallest of m values that are already in ascending order."""
+    """Return the ⌈share·m⌉-th smallest of m sorted values."""
     return float(ascending[max(1, math.ceil(share * len(ascending) - 1e-9)) - 1])
 
 
 def summary(values: FloatArray, digits: int = 6) -> Summary | None:
-    """The statistics of some values, rounded; None when there are none."""
+    """Return the rounded summary statistics of the values, or None if there are no values."""
     if not len(values):
         return None
     ascending = np.sort(values)
@@ -73,9 +74,10 @@ def summary(values: FloatArray, digits: int = 6) -> Summary | None:
 
 
 def reached_at(times: IntArray, votes: int, stakes: Sequence[int] | None = None) -> IntArray:
-    """The times, along the last axis, by which those with at least so many votes have come, int64[...].
+    """Return the earliest time by which replicas with at least `votes` votes in total have had their event.
 
-    `times` are by replica, int64[..., replicas]; `stakes` are the votes of each, as in `Committee`: one without them.
+    `times` is int64[..., replicas], and the result is int64[...]. `stakes` gives each replica's votes; None means one
+    each.
     """
     if stakes is None:
         come: IntArray = np.partition(times, votes - 1, axis=-1)[..., votes - 1]
@@ -87,16 +89,16 @@ def reached_at(times: IntArray, votes: int, stakes: Sequence[int] | None = None)
 
 
 def median_width(values: Summary) -> float:
-    """Rough width of the 95 % interval of a median of independent values: 2 · 1.96 · 1.25 σ/√m, where σ is taken from
-    p90 - p50 = 1.28 σ."""
+    """Estimate the width of the 95 % interval of a median of independent values: 2 · 1.96 · 1.25 σ/√m, where σ is taken
+    from p90 - p50 = 1.28 σ."""
     return 3.8 * (values.p90 - values.p50) / math.sqrt(values.count)
 
 
 def proportion(hits: int, of: int, bunch: float = 1.0) -> Rate:
-    """The rate of `hits` among `of` things.
+    """Return the rate of `hits` among `of` items, with its 95 % interval.
 
-    Where hits come in bunches, only bunches are independent. `bunch` is the size of the one to which a hit belongs,
-    mean over hits: the interval is that of so many times fewer things.
+    If hits come in clusters, only the clusters are independent. `bunch` is the size-weighted mean cluster size. The
+    interval is computed for a sample that is `bunch` times smaller.
     """
     if not of:
         return Rate(value=None, low=None, high=None, count=hits, of=of)
@@ -105,20 +107,21 @@ def proportion(hits: int, of: int, bunch: float = 1.0) -> Rate:
 
 
 def wilson(hits: float, of: float) -> tuple[float, float]:
-    """The 95 % interval of a share of which a sample has `hits` among `of` (Wilson, JASA 1927).
+    """Return the 95 % Wilson interval for `hits` among `of` trials (Wilson, JASA 1927).
 
-    `scipy.stats` has it too, but takes a second to load, at the end of every run; a test compares the two.
+    `scipy.stats` has the same function, but importing it would add a second to every run. A test compares the two.
     """
     share, z = hits / of, NORMAL_95
     middle = share + z * z / (2 * of)
     half = z * math.sqrt(share * (1 - share) / of + (z / (2 * of)) ** 2)
     scale = 1 + z * z / of
-    # Rounding must not part an interval from the end on which it stands.
+    # Return exactly 0 or 1 at the extremes, so that rounding cannot put the share outside its interval.
     return (middle - half) / scale if hits else 0.0, (middle + half) / scale if hits < of else 1.0
 
 
 def gini(shares: FloatArray) -> float | None:
-    """The Gini coefficient G = Σᵢⱼ|xᵢ-xⱼ| / (2n²x̄): 0 when all are equal; None when all are zero."""
+    """Return the Gini coefficient G = Σᵢⱼ|xᵢ-xⱼ| / (2n²x̄). It is 0 if all values are equal, and None if all
+    are zero."""
     total = shares.sum()
     if not total:
         return None

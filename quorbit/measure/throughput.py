@@ -1,7 +1,7 @@
-"""The fate of transactions: how many are final, after how long, at what cost, and whether the load was stable.
+"""Transaction metrics: how many became final, their latency and goodput, and whether the load was stable.
 
-An unstable load has no latency to speak of: the longer the run, the longer everybody waits. So its growth is measured,
-and the latency of those that got through is marked as theirs.
+Under an unstable load, latency grows with the length of the run. The growth of the backlog is therefore measured, and a
+warning says that the latency covers only the transactions that became final.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from quorbit.time_units import three_digits
 
 FULL = "mempool_full"
 SEGMENTS = 10
-"""Number of pieces of equal length into which the second half of a run is cut."""
+"""Number of equal segments into which the second half of a run is divided to estimate backlog growth."""
 CONFIDENCE = 2.262
 """Standard errors above which growth is significant: Student's t, 9 degrees of freedom, 0.975."""
 RFC2647 = Source("goodput as in RFC 2647, section 3.17")
@@ -35,12 +35,12 @@ LAW_KELTON = Source("batch means, Law and Kelton, Simulation Modeling and Analys
 
 @dataclass(frozen=True)
 class Growth:
-    """Growth of the transactions without finality in the second half of a run, those refused among them."""
+    """Growth rate of the transaction backlog in the second half of a run. Refused transactions count as backlog."""
 
     per_s: float
     se: float
     stable: bool | None
-    """True if the growth is not significant; None if such a run cannot tell."""
+    """True if the growth is not statistically significant; None if the run is inconclusive."""
 
 
 class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
@@ -52,8 +52,8 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
     submitted_per_s: Annotated[float | None, Unit("1/s"), NEITHER]
     """Number of transactions submitted per second of virtual time: the offered load."""
     dropped: Annotated[Mapping[str, int], LESS]
-    """Number of transactions that no mempool took in, by reason: mempool_full, or a reason of `network.drops` for
-    transactions that were lost on their way."""
+    """Number of transactions that entered no mempool, by reason: mempool_full, or a reason of `network.drops` for
+    transactions lost in the network."""
     final: Annotated[int, MORE, AtMost("workload.submitted")]
     """Number of transactions on the final chain that the median replica committed."""
     final_share: Annotated[float | None, MORE, AtMost(1.0)]
@@ -75,12 +75,12 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
     """Number of transactions that are neither dropped nor final when the run ends."""
     backlog_growth_per_s: Annotated[float | None, Unit("1/s"), LITTLE61, LESS, SIGNED]
     """Growth of the number of transactions that are neither lost nor final, including transactions that full mempools
-    refused: mean over ten equal pieces of the run's second half."""
+    refused: mean over ten equal segments of the run's second half."""
     backlog_growth_se: Annotated[float | None, Unit("1/s"), LAW_KELTON, NEITHER]
-    """Standard error of the backlog's growth, from the scatter of the ten pieces."""
+    """Standard error of the backlog's growth, from the scatter of the ten segments."""
     stable: Annotated[bool | None, LAW_KELTON, NEITHER]
     """True if the backlog grows by at most 2.262 standard errors (Student's t, 97.5 %, 9 degrees of freedom). It is
-    null if no block was final before the second half, or if not even a standstill would be significant."""
+    null if no block was final before the second half, or if the data is too noisy to detect even a complete stall."""
     steady_transactions_per_s: Annotated[float | None, Unit("1/s"), MORE] = None
     """Throughput after a warm-up: transactions that became final per second, from the first commit after a third of
     the run. A stall at the end of the run counts."""
@@ -91,7 +91,7 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
 
 
 def workload_metrics(metrics: BlockMetrics, pool: Pool, reached_ns: int, bytes_sent: int) -> WorkloadMetrics:
-    """The `workload` part of a result."""
+    """Compute the `workload` part of a result."""
     seconds = reached_ns / 1e9
     final = int(metrics.final_counts.sum())
     submitted = final if isinstance(pool, FullBlocks) else pool.arrived(reached_ns)
@@ -120,7 +120,7 @@ def workload_metrics(metrics: BlockMetrics, pool: Pool, reached_ns: int, bytes_s
 
 
 def workload_warnings(found: WorkloadMetrics, cause: str | None = None) -> Iterator[str]:
-    """Warn of a growing backlog. Without another `cause`, the load is too high."""
+    """Yield a warning if the backlog grows. The warning blames the load unless another `cause` is given."""
     if found.stable is False:
         refused = found.dropped.get(FULL, 0)
         more = f", and full mempools refused {refused:,}" if refused else ""
@@ -133,18 +133,18 @@ def workload_warnings(found: WorkloadMetrics, cause: str | None = None) -> Itera
 
 
 def growth_in_words(found: WorkloadMetrics) -> str:
-    """The growth of the backlog with its 95 % interval."""
+    """Format the growth of the backlog with its 95 % interval."""
     growth, most = found.backlog_growth_per_s or 0.0, CONFIDENCE * (found.backlog_growth_se or 0.0)
     value, low, high = map(three_digits, (growth, growth - most, growth + most))
     return f"{value} a second (95 % interval {low} to {high})"
 
 
 def _parts(metrics: BlockMetrics, pool: Pool) -> FloatArray:
-    """Times in ms of each final transaction, float64[3, transactions]: to its replica's mempool, from there to a
-    proposal, from there to finality."""
+    """Split each final transaction's latency into submission to mempool, mempool to proposal, and proposal to finality.
+    Return float64[3, transactions] in ms."""
     if isinstance(pool, FullBlocks):
         return np.zeros((3, 0))
-    # Made at once: there may be a hundred million transactions, and pieces would be there beside the whole.
+    # Allocate once: with a hundred million transactions, concatenating pieces would double the memory.
     parts = np.zeros((3, int(metrics.final_counts.sum())))
     end = 0
     for block, proposed_ns, at_ns in metrics.blocks(*metrics.final_ns):
@@ -180,9 +180,9 @@ def _steady_state(
 
 
 def _growth(metrics: BlockMetrics, pool: Pool, reached_ns: int) -> Growth | None:
-    """Mean and standard error of the growth per second over the segments; None if nothing happened.
+    """Estimate the backlog's growth per second and its standard error. Return None if no transaction was submitted.
 
-    Neighbouring segments of a stable load make up for each other, so its error is too large rather than too small. Of
+    Under a stable load, neighbouring segments are negatively correlated, so the standard error is conservative. Of
     400 queues with Poisson arrivals and blocks of 100 every 0.1 s for 60 s, none was called unstable at 98 % of what
     the blocks can take, 2 % at 100 %, 86 % at 102 % and all at 105 %.
     """
@@ -199,6 +199,6 @@ def _growth(metrics: BlockMetrics, pool: Pool, reached_ns: int) -> Growth | None
     growths = np.diff(arrived - lost - finished) / lengths_s
     mean, se = float(growths.mean()), float(growths.std(ddof=1)) / math.sqrt(SEGMENTS)
     rate = float(arrived[-1] - arrived[0]) / float(lengths_s.sum())
-    # Before the first block is final a backlog must grow; and where not even a standstill would show, nothing does.
+    # Inconclusive if no block was final yet (the backlog must grow then), or if noise would hide even a full stall.
     telling = len(final_ns) > 0 and int(final_ns.min()) <= edges[0] and CONFIDENCE * se < rate
     return Growth(mean, se, mean <= CONFIDENCE * se if telling else None)

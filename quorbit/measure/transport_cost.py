@@ -1,4 +1,4 @@
-"""What TCP or QUIC connections added to the delay of messages and to the traffic."""
+"""Measures the delay and traffic that TCP or QUIC connections add to messages."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The tables of a result: what each column means, and how it comes from what was measured.
+"""Defines the columns of a result's tables, and builds the tables from the measurements.
 
 Times are integer nanoseconds since the start of the run.
 """
@@ -98,11 +98,11 @@ COLUMNS: Final[Mapping[str, Mapping[str, str]]] = {
         "record": "The event as its node wrote it down, in MessagePack; `quorbit trace` reads it.",
     },
 }
-"""The meaning of each column, by table. Each table is a Parquet file of its name in a run's folder."""
+"""The description of each column, by table. A run's folder stores each table as NAME.parquet."""
 
 
 def blocks_table(metrics: BlockMetrics, bounds: BlockBounds, recorded: IntArray) -> Table:
-    """The table `blocks`; `recorded` are the rows of blocks whose messages were kept."""
+    """Build the table `blocks`. `recorded` has the rows of the blocks whose messages were recorded."""
     import pyarrow as pa
 
     ledger, blocks = metrics.ledger, metrics.ledger.blocks
@@ -114,7 +114,7 @@ def blocks_table(metrics: BlockMetrics, bounds: BlockBounds, recorded: IntArray)
     every = range(len(blocks))
     return _table(
         "blocks",
-        # With their types, which pyarrow cannot tell where there are no blocks.
+        # Types are explicit, because pyarrow cannot infer them for a run without blocks.
         pa.array([block.id.hex() for block in blocks], pa.string()),
         pa.array([block.parent.hex() for block in blocks], pa.string()),
         pa.array([block.height for block in blocks], pa.int64()),
@@ -132,7 +132,7 @@ def blocks_table(metrics: BlockMetrics, bounds: BlockBounds, recorded: IntArray)
 
 
 def arrivals_table(ledger: Ledger) -> Table:
-    """The table `arrivals`."""
+    """Build the table `arrivals`: when each replica received and committed each block."""
     import pyarrow as pa
 
     shape = ledger.held_ns.shape
@@ -147,7 +147,7 @@ def arrivals_table(ledger: Ledger) -> Table:
 
 
 def links_table(carried: NetworkUsage) -> Table:
-    """The table `links`."""
+    """Build the table `links`: the total traffic of each directed link."""
     import pyarrow as pa
 
     uses = list(carried.links.values())
@@ -166,7 +166,7 @@ def links_table(carried: NetworkUsage) -> Table:
 
 
 def loads_table(carried: NetworkUsage) -> Table:
-    """The table `loads`."""
+    """Build the table `loads`: the traffic of each link per time window."""
     loads = carried.loads
     row = {link: number for number, link in enumerate(carried.links)}
     rows = np.array([row[link] for link in loads.links], dtype=np.int32)
@@ -175,7 +175,7 @@ def loads_table(carried: NetworkUsage) -> Table:
 
 
 def replicas_table(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage) -> Table:
-    """The table `replicas`."""
+    """Build the table `replicas`: each replica's endpoint, weight, final blocks and traffic."""
     import pyarrow as pa
 
     n = setup.committee.n
@@ -195,7 +195,7 @@ def replicas_table(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage) -
 
 
 def messages_table(recorded: Table, end_ns: int) -> Table:
-    """Build the table `messages` from recorded messages: one that is due after the run's end has not arrived."""
+    """Build the table `messages` from the recorded messages. Arrival times after `end_ns` become null."""
     import pyarrow as pa
 
     # Through a list: pyarrow's own functions for nulls take longer to import than a short run lasts.
@@ -205,7 +205,7 @@ def messages_table(recorded: Table, end_ns: int) -> Table:
 
 
 def events_table(disturbances: Sequence[Disturbance], turns: Mapping[int, ReconfigurationCounts] | None) -> Table:
-    """The table `events`, in order of time; `turns` are the choices of links."""
+    """Build the table `events`, in order of time. `turns` has the link reconfigurations, by time."""
     import pyarrow as pa
 
     of_links = [(at_ns, event, None, None, count) for at_ns, event, count in _new_links(turns or {})]
@@ -215,7 +215,7 @@ def events_table(disturbances: Sequence[Disturbance], turns: Mapping[int, Reconf
 
 
 def records_table(records: Sequence[tuple[int, bytes]]) -> Table:
-    """The table `records`, replica by replica, each in order of time."""
+    """Build the table `records` from (replica, encoded event) pairs, which are ordered by replica and then by time."""
     import pyarrow as pa
 
     kinds = (pa.int32(), pa.binary())
@@ -231,7 +231,7 @@ def _new_links(turns: Mapping[int, ReconfigurationCounts]) -> Iterator[tuple[int
 
 
 def _table(name: str, *columns: Any) -> pyarrow.Table:
-    """A table with the columns that are declared for its name."""
+    """Build a table from column arrays, given in the order of `COLUMNS[name]`."""
     import pyarrow as pa
 
     return pa.table(dict(zip(COLUMNS[name], columns, strict=True)))

@@ -1,4 +1,4 @@
-"""Results of earlier formats, and what later ones have that they lack."""
+"""Migrations that upgrade stored results from earlier formats to the current format."""
 
 from __future__ import annotations
 
@@ -15,17 +15,18 @@ if TYPE_CHECKING:
 
 
 def _table(found: Mapping[str, Any], name: str) -> Table:
-    """Return a table of a run, also if it is large and has not been read yet."""
+    """Return a stored table by name, loading it first if it is a lazily read table."""
     return found[name].read() if isinstance(found[name], LaterTable) else found[name]
 
 
 def _from_first_format(found: dict[str, Any]) -> dict[str, Any]:
-    """From 1 to 2. Format 1 gained keys and columns while it was in use, so each is added only where it is missing."""
+    """Migrate format 1 to 2. Format 1 gained keys and columns while it was in use, so each is added only where it is
+    missing."""
     return _with_messages(_with_block_bounds(_with_intervals(found)))
 
 
 def _with_intervals(found: dict[str, Any]) -> dict[str, Any]:
-    """Give rates their 95 % interval, where they have a standard error in its place."""
+    """Add 95 % intervals to the fork and stale rates that were stored with only a standard error."""
     consensus = {**found["consensus"]}
     for key in ("fork_rate", "stale_rate"):
         rate = consensus[key]
@@ -35,7 +36,7 @@ def _with_intervals(found: dict[str, Any]) -> dict[str, Any]:
 
 
 def _with_block_bounds(found: dict[str, Any]) -> dict[str, Any]:
-    """Add the bounds of single blocks as unknown, and take the outcome of their check from its words."""
+    """Add null columns for the bounds of single blocks, and derive `bound.ok` from the text of the check."""
     import pyarrow as pa
 
     blocks, check = _table(found, "blocks"), found["bound"]["check"]
@@ -47,7 +48,7 @@ def _with_block_bounds(found: dict[str, Any]) -> dict[str, Any]:
 
 
 def _with_messages(found: dict[str, Any]) -> dict[str, Any]:
-    """Add the tables of loads, messages, events and records, which were not stored, without rows."""
+    """Add empty `loads`, `messages`, `events` and `records` tables, which format 1 did not store."""
     import pyarrow as pa
 
     whole, text = pa.int64(), pa.string()
@@ -75,12 +76,12 @@ def _with_messages(found: dict[str, Any]) -> dict[str, Any]:
 
 
 def _with_protocol(found: dict[str, Any]) -> dict[str, Any]:
-    """From 2 to 3: the source of a protocol that is not Quorbit's own was not kept, and repeating needs it."""
+    """Migrate format 2 to 3. The data is unchanged: format 3 only adds the source file of a user's protocol."""
     return found
 
 
 def _with_checks_that_apply(found: dict[str, Any]) -> dict[str, Any]:
-    """From 3 to 4: only a check's words told whether it applied."""
+    """Migrate format 3 to 4: derive each check's `applies` flag from its `detail` text."""
     checks = [
         {**check, "applies": not check["detail"].startswith("not applicable")} for check in found["safety"]["checks"]
     ]
@@ -88,7 +89,8 @@ def _with_checks_that_apply(found: dict[str, Any]) -> dict[str, Any]:
 
 
 def _without_future_arrivals(found: dict[str, Any]) -> dict[str, Any]:
-    """From 4 to 5: a message that was under way at the end had a later arrival, or one of 2^62 - 1 ns for never."""
+    """Migrate format 4 to 5: set the arrival time of messages still in flight at the end of the run to null. Format 4
+    stored a time after the end, or 2^62 - 1 ns."""
     end_ns = round(found["engine"]["virtual_s"] * 1e9)
     return {**found, "messages": messages_table(_table(found, "messages"), end_ns)}
 
@@ -99,4 +101,4 @@ MIGRATIONS: Final[Mapping[int, Migration]] = {
     3: _with_checks_that_apply,
     4: _without_future_arrivals,
 }
-"""For each earlier number of `quorbit/result/…`, the migration to the next."""
+"""Maps each earlier version of the result format to the function that upgrades it by one version."""

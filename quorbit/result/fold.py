@@ -1,4 +1,4 @@
-"""The result of a run, computed from what watched it and from what its engine says of itself."""
+"""Builds the `Result` of a run from its observers and its engine's report."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ from quorbit.world.run_settings import Setup, protocol_parameters, view_ns_of
 
 @dataclass(frozen=True, kw_only=True)
 class EngineReport:
-    """The account that an engine gives when a run is over."""
+    """The counters and statistics that an engine reports at the end of a run."""
 
     bus: str
     reached_ns: int
@@ -76,12 +76,13 @@ class EngineReport:
     work: Sequence[Work]
     """Work of each replica's modelled CPU."""
     receiver_down: int
-    """Messages that found their receiver down."""
+    """Number of messages that arrived while their receiver was down."""
     effects: Sequence[FaultEffect]
     carried: NetworkUsage
     warnings: Sequence[str] = ()
     records: Sequence[tuple[int, bytes]] = ()
-    """Events of nodes, each a replica and an encoded record, where repeating the run would not bring them back."""
+    """(replica, encoded event) pairs of real nodes. They are stored because repeating the run would not
+    reproduce them."""
     more: Mapping[str, object] = field(default_factory=dict)
     """Keys of the result's `engine` part that only this engine has, with their values."""
 
@@ -92,7 +93,7 @@ class EngineReport:
 
 
 def fold(setup: Setup, watch: Watch, mempool: Pool, account: EngineReport) -> Result:
-    """Everything a run reports."""
+    """Compute all metrics, checks, warnings and tables of a finished run, and return them as a `Result`."""
     scenario, ledger = setup.scenario, watch.ledger
     honest = np.isin(np.arange(ledger.n), sorted(setup.honest))
     metrics = BlockMetrics(ledger, honest, np.array(setup.committee.weights), account.reached_ns)
@@ -162,12 +163,12 @@ def _engine(account: EngineReport) -> EngineMetrics:
         "peak_rss_mb": None if account.peak_rss_mb is None else round(account.peak_rss_mb, 1),
         **account.more,
     }
-    # What only one engine knows comes as a dictionary: this checks its keys and types.
+    # Engine-specific values come as a dictionary; the conversion validates their keys and types.
     return msgspec.convert(found, EngineMetrics)
 
 
 def _propagation(setup: Setup, metrics: BlockMetrics) -> PropagationMetrics:
-    """The `propagation` part of a result, with the satellites that are no replicas."""
+    """Compute the `propagation` part of a result, including the time to reach satellites without a replica."""
     found, ledger = metrics.propagation([place_of(endpoint) for endpoint in setup.world.plan.endpoints]), metrics.ledger
     if not ledger.blocks:
         return found
@@ -176,7 +177,7 @@ def _propagation(setup: Setup, metrics: BlockMetrics) -> PropagationMetrics:
 
 
 def _consensus(setup: Setup, metrics: BlockMetrics, mempool: Pool, bound: BoundComparison) -> ConsensusMetrics:
-    """The `consensus` part of a result, with the predicted rates beside the measured ones."""
+    """Compute the `consensus` part of a result, and add the predicted rates to the measured ones."""
     ledger = metrics.ledger
     led = not isinstance(setup.facts.shape, Lottery)
     found = metrics.consensus(
@@ -193,7 +194,7 @@ def _consensus(setup: Setup, metrics: BlockMetrics, mempool: Pool, bound: BoundC
         found = replace(found, view_timeout_ms=view_ns_of(setup.scenario, setup.facts) / 1e6)
     if not led:
         found = add_reversals(found, setup, metrics, bound.stale_rate)
-    # Theory knows the forks of honest miners.
+    # The predicted fork rates apply only to honest miners.
     if found.byzantine_revenue or bound.fork_rate is None or bound.stale_rate is None:
         return found
     return replace(
@@ -204,7 +205,7 @@ def _consensus(setup: Setup, metrics: BlockMetrics, mempool: Pool, bound: BoundC
 
 
 def fault_report(fault: FaultEffect, recovered: FaultRecovery | None = None) -> FaultReport:
-    """What a fault did, for a result."""
+    """Convert a fault's recorded effect, and the recovery from it, into the fault's entry in a result."""
     return FaultReport(
         kind=fault.kind,
         target=fault.target,
@@ -218,7 +219,8 @@ def fault_report(fault: FaultEffect, recovered: FaultRecovery | None = None) -> 
 
 
 def _recovered(fault: FaultEffect, metrics: BlockMetrics, honest: BoolArray) -> FaultRecovery | None:
-    """How the run went on after a fault that was over before its end; None if it struck nobody."""
+    """Measure the recovery from a fault. Return None if the fault affected no target or lasted until the end of the
+    run."""
     if fault.struck_ns == ():
         return None
     begin_ns, *end_ns = map(seconds, fault.window_s)
@@ -228,7 +230,7 @@ def _recovered(fault: FaultEffect, metrics: BlockMetrics, honest: BoolArray) -> 
 
 
 def _idle_faults(account: EngineReport) -> Iterator[str]:
-    """A sentence for each fault that found nothing to do: without it the run would have been the same."""
+    """Yield a warning for each fault that began but had no effect on the run."""
     for fault in account.begun:
         if fault.struck_ns == ():
             yield f"fault {fault.name} changed nothing: it struck nobody"
@@ -239,7 +241,7 @@ def _idle_faults(account: EngineReport) -> Iterator[str]:
 
 
 def _standstill(setup: Setup, metrics: BlockMetrics, workload: WorkloadMetrics) -> Iterator[str]:
-    """A sentence if the run went on without new blocks, unless leaders had nothing to propose."""
+    """Yield a warning if the run ended in a stall, unless leaders merely had no transactions to propose."""
     idle = not getattr(protocol_parameters(setup.scenario, setup.protocol), "propose_empty", True)
     if workload.backlog or not idle:
         timeout_ns = view_ns_of(setup.scenario, setup.facts)
@@ -288,7 +290,7 @@ def _safety(
 
 
 def _recovery(setup: Setup, ledger: Ledger, account: EngineReport, after_ns: int) -> Verdict:
-    """The verdict on all honest replicas that are up when the run ends."""
+    """Check that every honest replica that is up at the end of the run committed a block after `after_ns`."""
     up = ledger.up_within(account.reached_ns, account.reached_ns)
     last_ns = ledger.committed_ns.max(axis=0, initial=NOT_YET)
     return recovery_verdict({i: int(last_ns[i]) for i in sorted(setup.honest) if up[i]}, after_ns, account.reached_ns)

@@ -1,4 +1,4 @@
-"""The result of a run: what happened, whether it was safe, what it cost, and how near the bound it came."""
+"""The `Result` class and its parts: the metrics, check outcomes and tables of one run."""
 
 from __future__ import annotations
 
@@ -32,11 +32,11 @@ if TYPE_CHECKING:
 
     from quorbit.world.build import World
 else:
-    # Takes 30 MB, which a run does not need before it is over; annotations are read at runtime and need a name.
+    # Importing pyarrow takes 30 MB, so it waits until the run is over. Annotations still need the name at runtime.
     Table = object
 
 TABLES: Final = tuple(COLUMNS)
-"""The tables of a result, which are not in `result.json` but each in a Parquet file of its name."""
+"""Names of a result's tables. Each is stored as NAME.parquet, not in `result.json`."""
 FILES: Final = RunFiles("result.json", StoredFormat("result", 5, MIGRATIONS), TABLES, "quorbit run")
 SCHEMA: Final = FILES.format.name
 
@@ -56,7 +56,7 @@ class EngineMetrics(ReportPart, frozen=True, kw_only=True):
     """The `engine` part of a result."""
 
     bus: str
-    """Carrier of the messages: virtual, or mqtt."""
+    """How messages were transported: virtual or mqtt."""
     virtual_s: Annotated[float, Unit("s"), NEITHER]
     """Virtual time that passed; over MQTT, emulated time."""
     wall_s: Annotated[float, Unit("s")]
@@ -64,13 +64,14 @@ class EngineMetrics(ReportPart, frozen=True, kw_only=True):
     cpu_s: Annotated[float, Unit("s")]
     """CPU time of the run on one core; over MQTT, of all nodes together."""
     deliveries: Annotated[int, NEITHER]
-    """Number of messages that arrived, also where the receiver was down."""
+    """Number of messages that arrived, including those whose receiver was down."""
     deliveries_per_s: Annotated[int | None, Unit("1/s"), MORE]
     """Number of deliveries per second of CPU time."""
     signatures_verified: Annotated[int, NEITHER]
     """Number of distinct signatures that were verified, each once."""
     peak_rss_mb: Annotated[float | None, Unit("MB")]
-    """Largest memory of the process so far; over MQTT, of any node. It is null where the system does not tell."""
+    """Peak resident memory of the process; over MQTT, of the largest node. It is null if the system does not
+    report it."""
     name: str | None = None
     """Engine that ran: events, batched_votes, batched_mining or nodes. The first three give the same results. Runs
     that were stored by 0.2.0 or earlier do not have it."""
@@ -85,11 +86,11 @@ class EngineMetrics(ReportPart, frozen=True, kw_only=True):
     """Time in emulated ms by which messages reached their replicas late, over deliveries. A message is due when its
     delay has passed and its receiver's modelled CPU is free. Only over MQTT."""
     invalid: Annotated[str | None, Beside("broker")] = None
-    """Reason why the run says nothing about its network: too many messages were later than `mqtt.lateness_budget_ms`.
+    """Reason why the run's measurements are invalid: too many messages were later than `mqtt.lateness_budget_ms`.
     It is null for a valid run. Only over MQTT."""
     undelivered: int | None = None
-    """Number of messages that never came, though they were due at a node that ran from then on; `lateness_ms` counts
-    them as later than all others. Only over MQTT."""
+    """Number of messages that never arrived, although their node was running from their due time to the end.
+    `lateness_ms` counts them as infinitely late. Only over MQTT."""
     frames_refused: Mapping[str, int] | None = None
     """Number of frames that nodes dropped, by reason. Only over MQTT."""
     frames_resent: int | None = None
@@ -108,57 +109,57 @@ class CheckOutcome(ReportPart, frozen=True, kw_only=True):
     ok: bool
     """True if the check found nothing wrong."""
     applies: bool
-    """False if the check has nothing to say about this run: then the run has not passed it either."""
+    """False if the check does not apply to this run. Such a check does not count as passed."""
     detail: str
     """Scope of the check, or the reason why it does not apply."""
 
 
 class SafetyReport(ReportPart, frozen=True, kw_only=True):
-    """Outcome of all checks, beside what the scenario expects."""
+    """Outcome of all checks, compared with the scenario's expectations."""
 
     ok: bool
     """True if every check found what the scenario expects."""
     checks: Sequence[CheckOutcome]
     """Outcome of each check."""
     violations: Sequence[str]
-    """Violations in words: the first few of each check."""
+    """Descriptions of the first few violations of each check."""
     first_violation: Violation | None = None
-    """The first violation of the first check that failed. Only where one has a place in the run."""
+    """The first violation of the first check that failed. Only if the violation can be located in the run."""
 
 
 class EffectCount(ReportPart, frozen=True, kw_only=True):
     """The effect of a fault, as a count."""
 
     count: int
-    """Number of things that the fault affected, such as messages or crashes."""
+    """Number of items that the fault affected, such as messages or crashes."""
     unit: str
-    """Kind of things that the fault affected."""
+    """Kind of items that the fault affected."""
 
 
 class FaultReport(ReportPart, frozen=True, kw_only=True):
-    """A fault of the scenario."""
+    """The description and measured effect of one of the scenario's faults."""
 
     kind: str
     """Kind of the fault."""
     target: Sequence[str]
     """Targets of the fault, as the scenario names them."""
     window_s: Annotated[Sequence[float], Unit("s")]
-    """Begin of the fault and, if it ends before the run, its end."""
+    """Start time of the fault, and its end time if it ends before the run does."""
     effect: EffectCount
     """Effect of the fault. If the fault changed nothing, `warnings` names it. If it can have no effect at all, such as
     an outage of a laser that does not exist, the check `something happened` fails."""
     behaviour: str | None = None
     """Behaviour of Byzantine replicas; only for faults of the kind `byzantine`."""
     during: str | None = None
-    """Condition under which the fault strikes; only for faults that follow the orbit."""
+    """Condition under which the fault is active; only for faults that follow the orbit."""
     struck_s: Annotated[Sequence[tuple[float, float]] | None, Unit("s")] = None
-    """Times at which the fault struck, each from begin to end; only for faults that follow the orbit and crashes that
-    are drawn."""
+    """Intervals [start, end] in which the fault was active; only for faults that follow the orbit and for random
+    crashes."""
     recovery: Annotated[FaultRecovery | None, LESS] = None
     """Progress of the honest replicas during the fault and after it; only for faults that end before the run does."""
 
     def times_s(self, until_s: float) -> Sequence[tuple[float, float]]:
-        """The times at which the fault was on, each from its begin to its end, in a run that lasted `until_s`."""
+        """Return the (start, end) intervals in which the fault was active, in a run that lasted `until_s`."""
         begin_s, end_s = (*self.window_s, until_s)[:2]
         return [(begin_s, end_s)] if self.struck_s is None else self.struck_s
 
@@ -177,37 +178,37 @@ class Result(TabledReport, frozen=True, kw_only=True, eq=False, dict=True):
     scenario: Scenario
     """The scenario with every default filled in, in human units."""
     seed: Annotated[int, NEITHER]
-    """The root seed, from which all chance is split by name."""
+    """The root seed, from which every random stream is derived by name."""
     digest: str
-    """BLAKE2b hash over everything that happened, 64 hex digits; equal for equal scenario and seed."""
+    """BLAKE2b hash of all events of the run, as 64 hex digits. The same scenario and seed give the same digest."""
     partial: bool
     """True if the run was stopped before its end."""
     engine: Annotated[EngineMetrics, LESS]
     """How the run was carried out, and its cost on this machine."""
     safety: Annotated[SafetyReport, NEITHER]
-    """Outcome of all checks, beside what the scenario expects."""
+    """Outcome of all checks, compared with the scenario's expectations."""
     consensus: ConsensusMetrics
-    """Decisions: how many, how fast, and by whom."""
+    """Finality, forks, throughput and fairness of blocks."""
     compute: Annotated[ComputeMetrics, LESS]
     """Work of the replicas' modelled CPUs."""
     propagation: Annotated[PropagationMetrics, LESS]
-    """Spread of blocks. A replica holds a block when it has the full valid block and all its ancestors."""
+    """Block propagation. A block counts as received once the replica has the full valid block and all its ancestors."""
     network: Annotated[NetworkMetrics, LESS]
     """Messages and their bytes: who sent them, over which links, and how many were lost."""
     workload: WorkloadMetrics
     """Transactions: how many became final, after how long, and whether the load was stable."""
     bound: Annotated[BoundComparison, LESS]
-    """Measured finality beside the least that the network's delays allow."""
+    """Measured finality compared with the lower bound that the network's delays impose."""
     faults: Annotated[Sequence[FaultReport], NEITHER]
     """Each fault of the scenario, and what it did."""
     warnings: Sequence[str]
-    """Sentences about this run that a reader of its result must not overlook."""
+    """Warnings that affect how this result should be read."""
     recorded: Annotated[KeptMessages, NEITHER]
-    """Messages that are kept with the result."""
+    """The sample of messages that is stored with the result."""
     blocks: Table
     """One row for each block."""
     arrivals: Table
-    """One row for each block and replica, with the times at which the replica held and committed the block."""
+    """One row for each block and replica, with the times at which the replica received and committed the block."""
     links: Table
     """One row for each directed link that carried anything."""
     loads: Table
@@ -217,29 +218,29 @@ class Result(TabledReport, frozen=True, kw_only=True, eq=False, dict=True):
     messages: Table
     """One row for each receiver of a message that was kept."""
     events: Table
-    """One row for each view change, crash and restart of a replica, and for each choice of new links."""
+    """One row for each view change, crash and restart of a replica, and for each reconfiguration with new links."""
     records: Table
-    """One row for each event of a real node. In virtual time there are none: they come back by repeating the run."""
+    """One row for each event of a real node. Empty in virtual time, where repeating the run reproduces the events."""
 
     def __repr__(self) -> str:
-        """One line: at a prompt, all of the numbers and tables would fill the screen."""
+        """Return a one-line summary, because all numbers and tables would fill the screen."""
         state = "FAILED" if not self.ok else "INVALID" if self.invalid else "ok"
         run = f"{self.scenario.consensus.protocol}, {length_text(self.engine.virtual_s)}, seed {self.seed}"
         return f"<Result: {run}, {'partial, ' * self.partial}{state}, digest {self.digest[:16]}>"
 
     def _repr_html_(self) -> str:
-        """What notebooks show: the answer, a table and a figure."""
+        """Return the HTML that notebooks show: the answer, a table and a figure."""
         html: str = _report("notebook").notebook_html(self)
         return html
 
     @property
     def plot(self) -> Any:
-        """The figures of this run: `result.plot.finality()` and its like return matplotlib's `Figure`."""
+        """The figures of this run. Methods such as `result.plot.finality()` return a matplotlib `Figure`."""
         return _report("figures.gallery").Gallery(self)
 
     @cached_property
     def sky(self) -> World:
-        """The network of the run, built again when something first asks for it."""
+        """The network of the run, rebuilt from the scenario on first use."""
         from quorbit.world.build import build_world
 
         return build_world(self.scenario, to_run=False, warn=False)
@@ -251,20 +252,20 @@ class Result(TabledReport, frozen=True, kw_only=True, eq=False, dict=True):
 
     @property
     def invalid(self) -> str | None:
-        """Reason why a run over real processes says nothing about its network; None if it does."""
+        """Reason why the measurements of a run over real processes are invalid; None if they are valid."""
         return self.engine.invalid
 
     def to_dict(self) -> dict[str, Any]:
-        """The content of `result.json`: numbers, texts, lists and dictionaries only."""
+        """Return the content of `result.json` as numbers, strings, lists and dictionaries."""
         parts = {key: plain(part) for key, part in self.reported() if key not in TABLES}
         return parts | {"scenario": self.scenario.resolved()}
 
     def write(self, folder: str | Path) -> None:
-        """Write the artefacts: result.json, the Parquet tables, and scenario.toml with all that it names, even the
-        user's own protocol.
+        """Write result.json, the Parquet tables, and scenario.toml with the files that it names, including a user's
+        protocol.
 
-        They replace those of an earlier run together, once all are written: one run's numbers never stand beside
-        another's tables. Raises OSError.
+        The files replace those of an earlier run together, once all are written, so that a folder never mixes two runs.
+        Raises OSError.
         """
         folder, tables = Path(folder), {name: getattr(self, name) for name in TABLES}
         if FILES.write(folder, self.to_dict(), tables, self.scenario).has_protocol:
@@ -272,11 +273,11 @@ class Result(TabledReport, frozen=True, kw_only=True, eq=False, dict=True):
 
     @classmethod
     def read(cls, folder: str | Path) -> Result:
-        """Read what `write` has written, in this release or an earlier one.
+        """Read a run's folder that this release or an earlier one has written.
 
-        No code is executed, and the scenario is not checked: only `sky`, and whatever repeats the run, asks for a
-        protocol and for memory. Raises OSError where there is no run, and ValueError with a sentence for one that is
-        not whole or was written by a later release.
+        No code is executed and the scenario is not validated. Only `sky` and repeating the run need the protocol and
+        enough memory. Raises OSError if the folder has no run, and ValueError if the run is damaged or from a later
+        release.
         """
         folder = Path(folder)
         found = FILES.read(folder)
@@ -287,5 +288,5 @@ class Result(TabledReport, frozen=True, kw_only=True, eq=False, dict=True):
 
 
 def _report(module: str) -> ModuleType:
-    """A module of `quorbit.report`, which stands above this one: it is found by name, and only when it is needed."""
+    """Import a module of `quorbit.report` lazily and by name, because that package is a higher layer than this one."""
     return import_module(f"quorbit.report.{module}")

@@ -1,7 +1,4 @@
-"""The meaning of every key of `result.json`, from the structs of a result.
-
-`quorbit schema` and `docs/reference/metrics.md` print it.
-"""
+"""Generates the JSON Schema of `result.json` and the page `docs/reference/metrics.md` from the result structs."""
 
 from __future__ import annotations
 
@@ -79,7 +76,7 @@ class Definition(NamedTuple):
     source: str
     infinite: bool
     better: str | None
-    """Whether less or more of it is better, or neither (an empty text); None if nothing says so."""
+    """Which values are better: "less", "more", or "" for neither. None if no annotation says."""
     limit: AtMost | None
     signed: bool
     among: tuple[OutOf, ...]
@@ -92,7 +89,8 @@ class Definition(NamedTuple):
 
 
 def definitions(part: type[ReportPart], *, tables: bool = False) -> Iterator[Definition]:
-    """The definition of each attribute of a struct, in order: of a result its `tables`, or all that is none."""
+    """Yield the definition of each attribute of a struct, in order. For `Result`, yield only the tables if `tables` is
+    true, and only the other attributes otherwise."""
     meanings = field_docstrings(part)
     for field in msgspec.structs.fields(part):
         if part is Result and (field.name in TABLES) != tables:
@@ -117,7 +115,8 @@ def definitions(part: type[ReportPart], *, tables: bool = False) -> Iterator[Def
 
 
 def all_keys(part: type[ReportPart] = Result, above: str = "") -> Iterator[Definition]:
-    """Every key of a struct and of all that it holds, with the whole way to it; summaries and rates are not opened."""
+    """Yield the definitions of a struct's keys recursively, with full dotted paths. Summaries and rates are not
+    expanded."""
     for definition in definitions(part):
         whole = definition._replace(key=above + definition.key)
         yield whole
@@ -127,7 +126,7 @@ def all_keys(part: type[ReportPart] = Result, above: str = "") -> Iterator[Defin
             inner = get_args(inner)[-1]
         if _opens(inner):
             for part_of_it in all_keys(inner, f"{way}."):
-                # Numbers are in the unit of what they are part of, counts are not.
+                # Measurements inherit the unit of their parent key; counts do not.
                 measured = part_of_it.type in (float, Summary) and not part_of_it.unit
                 yield part_of_it._replace(
                     unit=definition.unit if measured else part_of_it.unit,
@@ -144,7 +143,7 @@ def _opens(kind: object) -> TypeGuard[type[ReportPart]]:
 
 
 def result_schema() -> JsonSchema:
-    """JSON Schema of `result.json`, with each definition and its source as the description."""
+    """Return the JSON Schema of `result.json`. Each key's description has its definition and source."""
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "description": _BLOCKS,
@@ -195,7 +194,7 @@ SCHEMAS: Final = {"scenario": scenario_schema, "result": result_schema}
 
 
 def schema_text(which: str | None) -> str:
-    """One schema, or all of them under their names. Raises KeyError for a name that is not in `SCHEMAS`."""
+    """Return the named schema as JSON text, or all schemas if `which` is None. Raises KeyError for an unknown name."""
     found = SCHEMAS[which]() if which is not None else {name: schema() for name, schema in SCHEMAS.items()}
     return json.dumps(found, indent=2, ensure_ascii=False)
 
@@ -204,7 +203,7 @@ def schema_text(which: str | None) -> str:
 
 
 def metrics_markdown() -> str:
-    """`docs/reference/metrics.md`."""
+    """Generate the text of `docs/reference/metrics.md`."""
     parts = [definition for definition in definitions(Result) if _opens(definition.type)]
     names = tuple(f"{part.key}." for part in parts)
     keys = [key for key in all_keys() if key.key not in {part.key for part in parts}]
@@ -216,7 +215,7 @@ def metrics_markdown() -> str:
 
 
 def _columns(table: Definition) -> str:
-    """The section about one table."""
+    """Format the Markdown section that lists the columns of one table."""
     rows = [f"| `{name}` | {meaning} |" for name, meaning in COLUMNS[table.key].items()]
     return "\n".join([f"### `{table.key}`\n\n{table.meaning}\n", "| column | meaning |", "|---|---|", *rows, ""])
 

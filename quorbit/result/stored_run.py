@@ -1,6 +1,6 @@
-"""A run's folder: what is written there is whole and belongs together, and opens whatever release wrote it.
+"""Writes a run's folder atomically, and reads and validates folders of this and earlier releases.
 
-A folder has the run's numbers as JSON, a Parquet file for each table, and the scenario with all that it names.
+A folder has the run's numbers as JSON, a Parquet file for each table, and the scenario with the files that it names.
 """
 
 from __future__ import annotations
@@ -28,14 +28,16 @@ if TYPE_CHECKING:
     from pyarrow import Table
 
 LARGE_BYTES: Final = 2**20
-"""Size of a file from which on a table is read only when it is used."""
+"""Tables in files of at least this size are read lazily, on first use."""
 
 
 class LaterTable:
-    """A large table that is read when it is first used, also if its file has been replaced or deleted by then."""
+    """A large table that is read on first use. Its file is memory-mapped, so it may be replaced or deleted
+    meanwhile."""
 
     def __init__(self, file: Path, damaged: Callable[[str], Exception]) -> None:
-        """`damaged` makes the error for a description of damage. Raises OSError and pyarrow's errors."""
+        """Open the file and read its metadata. `damaged` turns a description of damage into an exception. Raises
+        OSError and pyarrow's errors."""
         import pyarrow
         from pyarrow import parquet
 
@@ -57,7 +59,7 @@ class LaterTable:
         return table
 
     def __reduce__(self) -> tuple[object, tuple[Table]]:
-        """In another process it is the table itself."""
+        """Pickle as the loaded table, so that another process does not need the file."""
         return _itself, (self.read(),)
 
 
@@ -80,7 +82,7 @@ class TabledReport(ReportPart, frozen=True):
 
 
 class RunFiles(msgspec.Struct, frozen=True):
-    """The layout of one kind of run's folder: the file with its numbers, and their format."""
+    """The layout of a run's folder: the name of its JSON file (`numbers`), its format and its tables."""
 
     numbers: str
     format: StoredFormat
@@ -89,21 +91,22 @@ class RunFiles(msgspec.Struct, frozen=True):
     """The command that makes such runs."""
 
     def not_whole(self, folder: Path, why: str) -> UnreadableRunError:
-        """The error about a folder in which something is missing or broken."""
+        """Return the error for a folder with a missing or damaged file."""
         again = command_line(*self.command.split(), folder / SCENARIO_FILE)
         return UnreadableRunError(f"{folder}: is not whole: {why}; make it again: {again}")
 
     def write(
         self, folder: Path, content: Mapping[str, Any], tables: Mapping[str, Table], scenario: Scenario
     ) -> Portable:
-        """Write everything, which replaces the files of an earlier run together, once all are written.
+        """Write the JSON file, the tables and the scenario. They replace an earlier run's files together, once all are
+        written.
 
         Returns the scenario as it was written. Raises OSError.
         """
         from pyarrow import parquet
 
         text = json.dumps(content, indent=2, ensure_ascii=False, allow_nan=False)
-        if "digest" not in content:  # what real programs do has none, but tables must belong to it all the same
+        if "digest" not in content:  # emulations have no digest, but their tables need one to identify the run
             content = {"digest": blake2b(text.encode()).hexdigest(), **content}
             text = json.dumps(content, indent=2, ensure_ascii=False, allow_nan=False)
         about = {
@@ -125,9 +128,10 @@ class RunFiles(msgspec.Struct, frozen=True):
         return portable
 
     def read(self, folder: Path) -> dict[str, Any]:
-        """The numbers as today's format has them, the tables by their names, and the scenario.
+        """Read a run's folder into one dictionary: the JSON content migrated to the current format, the tables, and the
+        scenario.
 
-        Raises OSError where there is no run, `UnreadableRunError` for one that is not whole, and `NewerFormatError`.
+        Raises OSError if there is no run, `UnreadableRunError` if the run is damaged, and `NewerFormatError`.
         """
         file = folder / self.numbers
         try:
@@ -168,7 +172,8 @@ class RunFiles(msgspec.Struct, frozen=True):
                 raise self.not_whole(folder, damage)
 
     def _scenario(self, folder: Path, copy: object) -> Scenario:
-        """Read a run's scenario. Its `copy` among the numbers shows if the file has lost something."""
+        """Read a run's scenario.toml, and check it for lost keys against `copy`, the scenario stored in the
+        JSON file."""
         file = folder / SCENARIO_FILE
         try:
             scenario, tables = stored_scenario(file), tomllib.loads(file.read_text(encoding="utf-8-sig"))
@@ -179,7 +184,8 @@ class RunFiles(msgspec.Struct, frozen=True):
         return scenario
 
     def _table(self, folder: Path, name: str, digest: object) -> Table | LaterTable | None:
-        """The table in a run's folder; None if it is not there. Raises `UnreadableRunError` for one of another run."""
+        """Open a table in a run's folder, or return None if it is missing. Raises `UnreadableRunError` if the table is
+        damaged or belongs to another run."""
         from pyarrow import ArrowException, parquet
 
         file, damaged = folder / f"{name}.parquet", partial(self.not_whole, folder)
@@ -209,9 +215,10 @@ def _find_lost_key(copy: object, written: object, key: str = "") -> str | None:
 
 
 def attributes(kind: type[msgspec.Struct], found: Mapping[str, Any], typed: Sequence[str]) -> dict[str, Any]:
-    """The attributes of a struct from what was read, but for those that are `typed` already.
+    """Convert stored JSON values into the constructor arguments of a struct. Attributes named in `typed` are passed
+    unchanged.
 
-    The text "inf" becomes a number again. Keys that a release did not know yet are None. Raises
+    The string "inf" becomes a number again. Keys that an earlier release did not write become None. Raises
     msgspec.ValidationError.
     """
     made = {}
