@@ -1,1 +1,1 @@
-"""The engine in virtual time: one process, deterministic, thousands of replicas."""
+"""The virtual-time engine: a deterministic discrete-event simulation of thousands of replicas in one process."""

@@ -1,4 +1,4 @@
-"""From a scenario and its world to a machine that is ready to run: explicit wiring, no registry, no branches later."""
+"""Builds and connects all components of a virtual-time run: clock, hosts, mempools, messaging and observers."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ if TYPE_CHECKING:
     from quorbit.world.build import World
 
 COUNTED_FROM = 100
-"""Number of replicas from which on it is faster to count votes than to bring each of them."""
+"""Committee size from which batching votes is faster than delivering each vote as an event."""
 DOMAIN = b"quorbit"
-"""The domain of all signatures in a run in virtual time."""
+"""Domain-separation tag for all signatures in a virtual-time run."""
 
 
 @dataclass(frozen=True, eq=False)
 class Machine:
-    """Everything one run in virtual time consists of."""
+    """All components of one virtual-time run, connected and ready to start."""
 
     setup: Setup
     watch: Watch
@@ -49,16 +49,17 @@ class Machine:
     faults: dict[int, NetworkFault]
     """The network's faults, by their number."""
     misbehaviours: Counter[int]
-    """Number of an adversary's misbehaviours, by the number of its fault."""
+    """Count of Byzantine actions, keyed by the number of the fault that causes them."""
     messaging: Messaging
     ballots: Ballots | None
-    """The votes that are counted instead of being brought one by one; None if all are brought."""
+    """The batched-votes engine; None if every vote is delivered as an event."""
 
 
 def assemble(world: World, protocol: type[Replica] | None = None, observers: Sequence[Observer] = ()) -> Machine:
-    """Wire a run of `world.scenario`. `protocol` stands in for its own, for tests of deliberately broken ones.
+    """Build the components for a run of `world.scenario`, and power on its hosts.
 
-    `observers` watch beside the run's own.
+    `protocol` replaces the scenario's protocol, for example with a deliberately broken one in tests. `observers` are
+    added to the run's own observers.
     """
     name = world.scenario.consensus.protocol if protocol is None else f"{protocol.__module__}:{protocol.__qualname__}"
     protocol = protocol or load_protocol(name)
@@ -112,7 +113,8 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
 
 
 def why_votes_need_events(setup: Setup, observers: Sequence[Observer]) -> str | None:
-    """Return the reason why a large committee needs an event for each vote; None if it does not, or is small."""
+    """Return the reason why this run's votes cannot be batched. Return None if they can, or if the committee is too
+    small to gain from batching."""
     if setup.committee.n < COUNTED_FROM:
         return None
     if unsupported := setup.features.outside(SUPPORTS):

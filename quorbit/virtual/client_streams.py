@@ -1,4 +1,4 @@
-"""The clients of a run in virtual time: the transactions that each submits, and the replicas that take them in."""
+"""Sets up the clients of a virtual-time run: their transaction streams, target replicas and mempools."""
 
 from __future__ import annotations
 
@@ -22,18 +22,19 @@ from quorbit.world.submissions import Submission, SubmissionRules
 
 _CHUNK = 1024
 _FIRST_CHUNK = 8
-"""Number of gaps that are drawn at once, and at first: most of many clients need only a few."""
+"""Size of the first chunk of random inter-arrival times. It is small because, with many clients, most need
+only a few."""
 
 
 def lanes_of(rules: SubmissionRules, n: int) -> Lanes:
-    """The mempools of n replicas."""
+    """Create the mempools of n replicas."""
     if rules.batches is not None:
         return BatchedLanes(n, rules.mempool_max_bytes)
     return Lanes(n, rules.mempool_max_bytes, side_by_side=rules.side_by_side)
 
 
 def intake_of(setup: Setup, lanes: Lanes, hosts: Sequence[Host], clock: Clock, trace: Trace) -> Intake:
-    """Make the intake, which takes transactions in and passes them on. The run must have clients or batches."""
+    """Create the `Intake`, which accepts and forwards transactions. The run must have clients or batches."""
     rules, config = setup.submissions, setup.config
     assert rules is not None, "lanes exist only with clients or batches"
     if isinstance(lanes, BatchedLanes) and rules.batches is not None:
@@ -64,8 +65,8 @@ def intake_of(setup: Setup, lanes: Lanes, hosts: Sequence[Host], clock: Clock, t
 
 
 def clients_of(rules: SubmissionRules, seed: int, plan: DelayMap, n: int) -> list[tuple[Stream, ChooseReplica]]:
-    """The transactions of each client, and the replica that it submits them to; the plan has the clients' places after
-    those of the n replicas."""
+    """Return each client's transaction stream and the function that chooses its replica. In `plan`, the clients'
+    endpoints follow those of the n replicas."""
     return [
         (_stream(client, seed, number, rules.transaction_bytes), _aim(client, plan, n + number, n))
         for number, client in enumerate(rules.clients)
@@ -79,14 +80,14 @@ def _stream(client: Submission, seed: int, number: int, size_bytes: int) -> Stre
 
 
 def replay(read: Transactions) -> Stream:
-    """The transactions of a trace, some at a time: as Python's own numbers they are large."""
+    """Yield (time, size) for each transaction of a transaction file. Converting in chunks keeps memory use low."""
     for begin in range(0, len(read.at_ns), _CHUNK):
         some = slice(begin, begin + _CHUNK)
         yield from zip(read.at_ns[some].tolist(), read.size_bytes[some].tolist(), strict=True)
 
 
 def poisson(rng: np.random.Generator, rate_per_s: float, size_bytes: int) -> Stream:
-    """Endless transactions with exponential gaps."""
+    """Yield (time, size) for an endless Poisson stream of transactions."""
     at_ns, chunk = 0, _FIRST_CHUNK
     while True:
         drawn_ns = np.minimum(rng.exponential(1e9 / rate_per_s, chunk), AFTER_ANY_RUN_NS)
@@ -103,8 +104,10 @@ def _aim(client: Submission, plan: DelayMap, source: int, n: int) -> ChooseRepli
 
 
 def _nearest(plan: DelayMap, source: int, n: int) -> Callable[[int], int]:
-    """The replica with the least delay now, the lowest of several. If no replica is reachable: replica 0, and the
-    transaction is lost."""
+    """Return a function that gives the replica with the lowest delay from `source` at a given time.
+
+    Ties go to the lowest number. If no replica is reachable, the function gives replica 0 and the transaction is lost.
+    """
     seen: Snapshot | None = None
     chosen = 0
 

@@ -1,4 +1,4 @@
-"""A replica that votes alone waits for nobody, so that its blocks may come at the pace of its computing."""
+"""Stops a run whose only replica would produce too many blocks, because no network delay slows it down."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from quorbit.world.resource_estimate import LIMITS
 from quorbit.world.run_settings import Setup
 
 MOST_BLOCKS: Final = 100_000
-"""Number of blocks that a run of one replica may make, which takes about a minute."""
+"""Maximum number of blocks in a run with one replica. Simulating them takes about a minute."""
 TELLING: Final = 1_000
-"""Number of blocks whose pace says how many there will be."""
+"""Number of blocks after which the total is extrapolated from the rate so far."""
 
 
 def check_pace(setup: Setup, ledger: Ledger, environment: Mapping[str, str] = os.environ) -> None:
-    """Raise `ScenarioError` if the only replica of a run goes on to make too many blocks, unless `LIMITS` is off or the
-    scenario sets their pace."""
+    """Raise `ScenarioError` if a run with one replica is on course to exceed `MOST_BLOCKS`. The check is skipped if
+    limits are switched off or the scenario sets a block interval."""
     if setup.committee.n > 1 or len(ledger.blocks) < TELLING or environment.get(LIMITS) == "off":
         return
     if any(setup.scenario.consensus.parameters.get(key) for key in INTERVALS):

@@ -1,5 +1,4 @@
-"""What carries messages in virtual time, wired by the rules of a world: the network's delivery, and how broadcasts
-spread."""
+"""Builds the message path of a virtual-time run: point-to-point delivery and the dissemination of broadcasts."""
 
 from __future__ import annotations
 
@@ -40,25 +39,25 @@ class Messaging:
     dissemination: Dissemination
     meter: Meter
     channel: Channel
-    """The outermost channel, which every passage enters."""
+    """The outermost channel of the stack, through which every transmission passes."""
     compact: Compact | None
     transport: TransportAccount | None
 
 
 class ProposalMeter:
-    """The bus that hosts speak into. It counts how much each proposer itself sends at once of each proposal, and leaves
-    the rest to another bus."""
+    """A wrapper around the hosts' bus that records how many bytes a proposer sends immediately for each proposal."""
 
     def __init__(self, bus: VirtualBus, dissemination: Dissemination, compact: Compact | None) -> None:
         self.per_proposal = array("q")
-        """Bytes that its proposer sent at once, for each proposal."""
+        """For each proposal, the bytes that its proposer sent immediately."""
         self.send = bus.send
         self._bus = bus
         self._dissemination = dissemination
         self._compact = compact
 
     def broadcast(self, source: int, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
-        """See `network.bus.Bus.broadcast`."""
+        """Broadcast a message on the wrapped bus and return its due times. For a proposal, also record the sender's
+        bytes."""
         if type(parcel) is not Envelope or parcel.message.proposes() is None:
             return self._bus.broadcast(source, size_bytes, parcel, now_ns)
         spared_before = self._spared_bytes()
@@ -82,9 +81,10 @@ def messaging_of(
     intake: Intake | None = None,
     ballots: Ballots | None = None,
 ) -> Messaging:
-    """Build what carries messages between hosts, and clients if there are some, who stand after them in the plan.
+    """Build the components that carry messages between hosts, and from clients, whose endpoints follow those of the
+    hosts.
 
-    `intake` stands before the hosts where there are clients, and `ballots` takes the votes where they are counted.
+    If `intake` is given, it receives messages before the hosts do. If `ballots` is given, it batches votes.
     """
     meter = Meter(len(network.delays.endpoints))
 
@@ -124,13 +124,14 @@ def messaging_of(
 
 def _compact(blocks: CompactBlocks, seed: int, transport: Forwarding, hosts: Sequence[Host]) -> Compact:
     def sizes(parcel: object, size_bytes: int) -> tuple[int, int]:
-        """Sizes in bytes of what travels of a message and of what is left out."""
+        """Return the bytes sent and the bytes omitted in the compact form of a message or gossip copy."""
         # A copy of gossip is (rumour, sender).
         return sizes_of(parcel[0].parcel if type(parcel) is tuple else parcel, size_bytes)
 
-    @lru_cache(maxsize=64)  # of messages under way: each has hundreds of copies
+    @lru_cache(maxsize=64)  # each message in flight has hundreds of copies
     def sizes_of(parcel: object, size_bytes: int) -> tuple[int, int]:
-        """The sizes. Only blocks have anything to leave out, and only where references are smaller."""
+        """Return (bytes sent, bytes omitted). Only blocks omit anything, and only if references are smaller than
+        transactions."""
         if type(parcel) is not Envelope or not parcel.message.payload_count:
             return size_bytes, 0
         message = parcel.message

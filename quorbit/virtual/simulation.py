@@ -1,4 +1,4 @@
-"""One run in virtual time: assemble, let the clock run, fold the trace into a result."""
+"""Runs a scenario in virtual time: assembles the components, runs the clock, and builds the result from the trace."""
 
 from __future__ import annotations
 
@@ -37,10 +37,10 @@ if TYPE_CHECKING:
     from quorbit.world.build import World
 
 _SLICE = 2_000
-"""Deliveries between two looks at the wall clock."""
+"""Number of deliveries between two checks of progress and wall time."""
 _STANDSTILL = 100_000
 _STANDSTILL_ROUNDS = 20
-"""Deliveries without time passing after which it never will: a fixed number, and so many rounds from all to all."""
+"""Virtual time counts as stuck after `_STANDSTILL` deliveries plus this many all-to-all rounds in one instant."""
 
 
 @dataclass(frozen=True)
@@ -53,9 +53,9 @@ class Progress:
     deliveries: int
     wall_s: float
     watch: Watch
-    """What the run's observers know so far; it grows on."""
+    """The run's observers. Their data keeps growing as the run continues."""
     over: bool = False
-    """True once the clock stands, while the result is worked out."""
+    """True once the clock has stopped and the result is being computed."""
 
 
 def simulate(
@@ -69,15 +69,18 @@ def simulate(
     patience_s: float = HANDLER_TIMEOUT_S,
     last_resort: Callable[[str], None] | None = None,
 ) -> Result:
-    """Run a scenario in virtual time and return what happened.
+    """Run a scenario in virtual time and return its result.
 
-    `sky` reuses one that was built before for the same network, and is a `ValueError` if it was built for another;
-    `protocol` runs a class that has no name yet; `observers` are told of everything that happens. Ctrl-C, or `enough`
-    once it is true, ends the run early: the result holds what was measured so far and is marked partial. Raises
-    `ScenarioError` for mistakes that only the geometry shows, such as a committee larger than its shell, and for a
-    replica that votes alone and makes far too many blocks, `TimeStandsStillError` where nothing takes time, and
-    `ProtocolError` for a protocol that breaks, or one of whose handlers takes longer than `patience_s` on the wall;
-    `last_resort` is told, in another thread, if the handler cannot be interrupted either.
+    - `sky` reuses a world that was built earlier. One that was built for another network raises `ValueError`.
+    - `protocol` runs the given class instead of the scenario's protocol.
+    - `observers` receive every event of the run.
+    - `enough` ends the run early once it returns True, as Ctrl-C does. The result is then marked partial.
+    - `patience_s` limits the wall time of each handler call. If a handler cannot be interrupted, `last_resort` is
+      called in another thread.
+
+    Raises `ScenarioError` for mistakes that only the geometry shows, such as a committee larger than its shell, and for
+    a single replica that makes far too many blocks. Raises `TimeStandsStillError` if virtual time cannot advance, and
+    `ProtocolError` if the protocol fails or a handler times out.
     """
     from quorbit.world.build import build_world, world_for
 
@@ -99,16 +102,17 @@ def simulate(
     with _interrupt_stops(machine), no_collection():
         with watched(machine.hosts, patience_s, last_resort):
             partial = _run(machine, machine.setup.config.duration_ns, progress, enough, wall_s)
-        # Still uninterrupted: a second Ctrl-C must not lose what the first one saved.
+        # Ctrl-C is still deferred here, so that a second one cannot lose the partial result.
         engine = "batched_votes" if machine.ballots is not None and machine.ballots.used else "events"
         account = _account(machine, partial, wall_s, cpu_s, {"name": engine, "ruled_out": ruled_out})
         return fold(machine.setup, machine.watch, machine.mempool, account)
 
 
 def _mine_lazily(machine: Machine, progress: Callable[[Progress], None] | None, wall_s: float, cpu_s: float) -> Result:
-    """Run a longest chain without an event for each arrival. Raises `NeedsEventsError` if it turns out to need them."""
+    """Run a longest chain with batched mining. Raises `NeedsEventsError` if the run turns out to need the
+    event engine."""
     end_ns = machine.setup.config.duration_ns
-    machine.setup.world.whole_plan.forget()  # from here on regions say how long messages take
+    machine.setup.world.whole_plan.forget()  # free the delay matrices: from here on, delays come from regions
 
     def tell(now_ns: int, blocks: int) -> None:
         if progress is not None:
@@ -152,7 +156,7 @@ def _account(
 
 
 def _peak_memory_mb() -> float | None:
-    """The largest memory of this process so far; None where Python cannot tell, as on Windows."""
+    """Return the peak resident memory of this process, or None if it is unavailable, as on Windows."""
     try:
         import resource
     except ImportError:
@@ -168,7 +172,7 @@ def _run(
     enough: Callable[[], bool] | None,
     began_s: float,
 ) -> bool:
-    """Run to the end; returns whether it was stopped before."""
+    """Run the clock until `end_ns`. Return True if the run was stopped early."""
     clock = machine.clock
     patience = _STANDSTILL + _STANDSTILL_ROUNDS * len(machine.hosts) ** 2
     before_ns, idle, known = -1, 0, 0
@@ -178,7 +182,7 @@ def _run(
         if clock.now_ns != before_ns:
             before_ns, idle, known = clock.now_ns, 0, clock.reserve(0)
         elif clock.turn >= known:
-            # Much may be due at one instant, and that is done some time; here it made more for the same instant.
+            # A large backlog at one instant is finite. Count only events that were created during this instant.
             idle += at_most
         if idle > patience:
             raise TimeStandsStillError(clock.now_ns)
@@ -224,16 +228,17 @@ def _interrupt_stops(machine: Machine) -> Iterator[None]:
 
 
 def keep_freed_memory() -> None:
-    """Let the next array have the memory of the last: handing it back to Linux in between costs a tenth of a run.
+    """Make glibc reuse freed memory for new arrays. Returning it to the kernel each time costs a tenth of a run.
 
-    glibc keeps freed memory up to the size of the largest block that was ever freed, if that had less than 32 MiB.
+    glibc keeps freed memory up to the size of the largest block that was ever freed, if that was under 32 MiB.
     """
     np.empty(31 * 2**20, dtype=np.uint8)
 
 
 @contextmanager
 def no_collection() -> Iterator[None]:
-    """Events make millions of short-lived tuples and no cycles: looking for some costs a tenth of the run."""
+    """Disable the garbage collector inside the `with` block. Events create no reference cycles, and collecting costs a
+    tenth of the run."""
     enabled = gc.isenabled()
     gc.disable()
     try:
@@ -244,7 +249,7 @@ def no_collection() -> Iterator[None]:
 
 
 def carried_by(machine: Machine, reached_ns: int) -> NetworkUsage:
-    """The account of everything that a run in virtual time carried until `reached_ns`."""
+    """Collect the network's traffic counters for a virtual-time run that ended at `reached_ns`."""
     messaging = machine.messaging
     usage, meter, n = messaging.delivery.usage(reached_ns), messaging.meter, len(machine.hosts)
     return replace(

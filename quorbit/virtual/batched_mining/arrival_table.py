@@ -1,4 +1,4 @@
-"""What the miners of a longest chain know at any time, looked up in the times at which blocks reach them."""
+"""Stores when each block reaches each miner, and derives from this the tip that a miner builds on at any time."""
 
 from __future__ import annotations
 
@@ -9,13 +9,14 @@ from quorbit.network.arrays import FAR_NS, IntArray
 
 
 class NeedsEventsError(Exception):
-    """Something happens in a run that only events can show, so it has to be repeated with them. Says what."""
+    """Raised when batched mining cannot reproduce a run exactly, so the event engine must repeat it. The message gives
+    the reason."""
 
 
 class ArrivalTable:
-    """All blocks in the order in which they are mined, and when each reaches each miner.
+    """All blocks in mining order (one row each), with the time at which each block reaches each miner.
 
-    What happens at a miner is ordered by when it is due and, within one nanosecond, by `turns`.
+    Arrivals at a miner are ordered by time. `turns` breaks ties within one nanosecond.
     """
 
     def __init__(self, delta_ns: int, end_ns: int) -> None:
@@ -23,22 +24,23 @@ class ArrivalTable:
         self.parents: list[int] = []
         """The row of each block's parent; -1 for genesis."""
         self.came_ns: list[IntArray] = []
-        """For each block when it reaches each miner, int64[miners], or `FAR_NS`; for its own, when it is mined."""
+        """For each block, its arrival time at each miner, int64[miners], or `FAR_NS`. Its own miner has the mining
+        time."""
         self.turns: list[IntArray] = []
         self.joined_ns: list[IntArray] = []
-        """When each miner has it and all its ancestors: an orphan joins them when the last one comes."""
+        """For each block, the time at which each miner has both the block and all its ancestors."""
         self.by: list[IntArray] = []
-        """The row of the block whose arrival that was, int64[miners]."""
+        """For each block and miner, the row of the last of the block and its ancestors to arrive, int64[miners]."""
         self.last_ns: list[int] = []
-        """When the last arrival of all blocks up to each row was."""
+        """For each row, the latest arrival time of any block up to that row."""
         self._highest: list[int] = []
-        """The greatest height up to each row."""
+        """For each row, the greatest height of any block up to that row."""
         self._delta_ns = delta_ns
         self._end_ns = end_ns
 
     def add(self, block: Block, parent: int, came_ns: IntArray, turns: IntArray) -> None:
-        """Add the block that is mined next. Raises `NeedsEventsError` if somebody asks for its parent, as miners do
-        when they have waited for it for Δ."""
+        """Append the next mined block, whose parent is in row `parent`. Raises `NeedsEventsError` if a miner would
+        request the parent, which it does after waiting Δ for it."""
         row = len(self.blocks)
         joined_ns, by = came_ns, np.full(len(came_ns), row)
         if parent >= 0:
@@ -60,13 +62,14 @@ class ArrivalTable:
         self._highest.append(max(block.height, self._highest[-1] if row else 0))
 
     def forget_from(self, row: int) -> None:
-        """Forget this block and all later ones."""
+        """Delete the block in `row` and all later blocks."""
         for column in (self.blocks, self.parents, self.came_ns, self.turns, self.joined_ns, self.by, self.last_ns):
             del column[row:]
         del self._highest[row:]
 
     def tip(self, miner: int, now_ns: int) -> int:
-        """The row of the block that a miner builds on: the highest, and of several the one it has had for longest."""
+        """Return the row of the block that `miner` builds on at `now_ns`: its highest block, with ties going to the
+        first received."""
         best, height = -1, GENESIS.height
         for row in range(len(self.blocks) - 1, -1, -1):
             if self._highest[row] < height:
@@ -79,8 +82,10 @@ class ArrivalTable:
         return best
 
     def order(self, row: int, miner: int) -> tuple[int, ...]:
-        """What decides which of two blocks of one height joins a miner's others first: when it or the last ancestor
-        came; and of orphans, which wait side by side for their parents, what decided for these, and then when they
-        came."""
+        """Return a sort key that decides which of two blocks of equal height a miner connects to its chain first.
+
+        The key is the block's arrival time and tie-breaker. A block that arrived before its parent has the parent's key
+        in front.
+        """
         came = int(self.came_ns[row][miner]), int(self.turns[row][miner])
         return came if self.by[row][miner] == row else (*self.order(self.parents[row], miner), *came)

@@ -1,6 +1,6 @@
-"""Waves: blocks that spread from member to member, many of them at once and without an event for each message.
+"""The interface for spreading a batch of mined blocks to all miners without an event per message.
 
-How they do is up to a `Spreading`: by gossip (`gossip.py`) or over links (`flood.py`).
+`gossip.py` and `flood.py` implement it.
 """
 
 from __future__ import annotations
@@ -15,48 +15,49 @@ from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
 
 
 class ToSpread(NamedTuple):
-    """Blocks that spread, each int64[blocks]."""
+    """A batch of mined blocks to spread. Each field is int64[blocks]."""
 
     row: IntArray
-    """The place of each block among all of the run."""
+    """Each block's index among all blocks of the run."""
     miner: IntArray
     mined_ns: IntArray
-    """When each block's miner is due to find it: its CPU may be busy then."""
+    """Time at which each block's mining timer is due. The miner's CPU may delay the block further."""
     at_ns: IntArray
     """When each block leaves its miner."""
     whole_bytes: IntArray
     left_out_bytes: IntArray
-    """What a compact copy leaves out."""
+    """Bytes that the compact form of each block omits."""
     group: IntArray
-    """A number that waves which share uplinks or links have in common, ascending."""
+    """Ascending group numbers. Blocks that spread at overlapping times compete for links, and are in the same group."""
 
 
 class Reached(NamedTuple):
-    """When blocks have reached their receivers."""
+    """The arrival times of a batch of blocks at all miners."""
 
     came_ns: IntArray
-    """When each member has each block, int64[blocks, members], or `FAR_NS`."""
+    """Arrival time of each block at each miner, int64[blocks, miners], or `FAR_NS`."""
     turns: IntArray
-    """The order of what comes to members in one nanosecond, int64[blocks, members]."""
+    """Tie-breakers that order arrivals within one nanosecond, int64[blocks, miners]."""
     over_ns: IntArray
-    """When each block keeps no other waiting any more, int64[blocks]."""
+    """Time after which each block can no longer delay another block, int64[blocks]."""
 
 
 class Spreading(Protocol):
-    """A way in which blocks spread, with an account of all that was sent."""
+    """A method of spreading batches of blocks (gossip or flooding), which also records the traffic that it causes."""
 
     @property
     def least_ns(self) -> int:
-        """Less than any message takes."""
+        """A lower bound on the delay of any message."""
 
     def sizes(self, envelope: Envelope) -> tuple[int, int]:
-        """The size of a whole block in bytes, and what a compact copy of it leaves out."""
+        """Return a block's full size, and the number of bytes that its compact form omits."""
 
     def spread(self, mined: ToSpread) -> Reached:
-        """Spread some blocks to everybody."""
+        """Spread a batch of blocks to all miners and return the arrival times."""
 
     def forget(self, rows: BoolArray) -> None:
-        """Forget what was sent of some of the run's blocks: they will spread anew, or are not mined."""
+        """Discard the recorded traffic of the blocks selected by `rows`, because they will be spread again or never
+        mined."""
 
     def account(self, known: ArrivalTable, mined_blocks: Sequence[MinedBlock], end_ns: int) -> None:
-        """Enter everything that was sent by the end in the books of the run."""
+        """Add all traffic sent by `end_ns` to the run's counters."""

@@ -1,4 +1,5 @@
-"""The CPUs of lazy miners: when they get to their timers, and when they have done with each block."""
+"""Models miners' CPUs in batched mining: when each handles its mining timer, and when it finishes processing each
+block."""
 
 from __future__ import annotations
 
@@ -15,12 +16,15 @@ from quorbit.virtual.batched_mining.arrival_table import ArrivalTable, NeedsEven
 from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
 
 _QUEUE: Final = 64
-"""Number of messages that may wait for a CPU. Where more do, that shows later, and events are needed."""
+"""Assumed maximum length of a CPU's queue. A longer queue is detected later, and the run falls back to events."""
 
 
 def free_ns(cpu: Cpu, known: ArrivalTable, me: ReplicaId, due_ns: int) -> int:
-    """When a miner's CPU has done with all that came before its timer. Raises `NeedsEventsError` where only events can
-    tell what came before: CPUs that do the same from the same time on wait for each other in no certain order."""
+    """Return the time at which miner `me` can handle a timer due at `due_ns`, after its CPU has finished all earlier
+    work.
+
+    Raises `NeedsEventsError` if a job coincides with the timer, because only the event engine can order the two.
+    """
     busy_ns = 0
     if not cpu.takes_time:
         return due_ns
@@ -40,7 +44,7 @@ def free_ns(cpu: Cpu, known: ArrivalTable, me: ReplicaId, due_ns: int) -> int:
 
 
 def work(machine: Machine, known: ArrivalTable, mined_blocks: Sequence[MinedBlock], end_ns: int) -> IntArray:
-    """Let each miner's CPU check and sign; returns when it has done with each block, int64[blocks, miners]."""
+    """Charge each miner's CPU for verifying and signing blocks. Return the completion times, int64[blocks, miners]."""
     done_ns, cpu = np.stack(known.came_ns), machine.setup.config.cpu
     if not cpu.takes_time:
         return done_ns

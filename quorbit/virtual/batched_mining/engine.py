@@ -1,14 +1,14 @@
-"""Lazy miners: a longest chain without an event for each arrival of a block.
+"""Batched mining: runs a longest chain without an event for each arrival of a block.
 
-An honest miner who hears of a block does nothing but know it, and what it knows matters only when it mines next. When
-that is does not depend on what it knows. So blocks are mined one after the other, and what each miner builds on is
-looked up in the times at which earlier ones reached it (`arrival_table.py`).
+A block's arrival matters to an honest miner only when that miner mines next, and mining times do not depend on
+arrivals. Blocks are therefore mined in order, and each miner's tip is looked up in the arrival times of earlier blocks
+(`arrival_table.py`).
 
-- Where each copy's arrival is known when it leaves, the network itself is asked for it, block by block.
-- By gossip, and over links with queues, many blocks spread at once, and what miners build on is guessed until all fits
-  (`fixed_point.py`).
+- If arrival times are known at the time of sending, the network model computes them block by block.
+- With gossip, or links with queues, blocks spread in batches. Their parents are guessed and corrected until parents and
+  arrival times are consistent (`fixed_point.py`).
 
-What happened then follows (`replay.py`). A run has the same digest and the same result as with events.
+`replay.py` then derives the trace. The digest and the result are identical to those of the event engine.
 """
 
 from __future__ import annotations
@@ -35,9 +35,9 @@ from quorbit.world.features import Feature
 from quorbit.world.run_settings import Setup, protocol_parameters
 
 LAZY_FROM: Final = 2
-"""Number of miners from which on they are lazy."""
+"""Minimum number of miners for batched mining."""
 FEW: Final = 5_000
-"""Number of arrivals below which events are faster than waves."""
+"""Number of block arrivals below which events are faster than batched gossip or flooding."""
 TOO_MANY_MESSAGES: Final = "the run has more messages than the recorder keeps"
 
 SUPPORTS_UNICAST: Final = frozenset(
@@ -71,7 +71,7 @@ def why_mining_needs_events(setup: Setup) -> str | None:
 
 
 def _announces(setup: Setup) -> bool:
-    """Return True if gossip announces blocks to all peers, in small messages, on an Internet that connects all."""
+    """Return True if gossip announces blocks to all peers, in small messages, over the Internet model."""
     rules, small_bytes = setup.messaging, setup.world.network.idle_below_bytes
     gossip = rules.spreading
     if not isinstance(gossip, GossipRules) or Feature.INTERNET not in setup.features:
@@ -84,8 +84,10 @@ def _announces(setup: Setup) -> bool:
 
 
 def mine(machine: Machine, tell: Tell) -> None:
-    """Run a machine to its end, or until its clock is stopped. Raises `NeedsEventsError` where only events can show
-    what happens: the machine is then of no further use."""
+    """Run batched mining until the end of the run, or until the clock is stopped.
+
+    Raises `NeedsEventsError` if only the event engine can reproduce the run. The machine cannot be reused after that.
+    """
     end_ns = machine.setup.config.duration_ns
     timers = Timers(machine)
     if not machine.setup.messaging.arrivals_known:
@@ -109,7 +111,8 @@ def mine(machine: Machine, tell: Tell) -> None:
 def _ask_network(
     machine: Machine, timers: Timers, end_ns: int, tell: Tell
 ) -> tuple[ArrivalTable, list[MinedBlock], int]:
-    """Mine block after block, each sent as its miner's host would; returns when the last event was."""
+    """Mine blocks one by one, and get each block's arrival times from the network model. Return the arrival table, the
+    mined blocks, and the time at which the run ended."""
     config, mined_blocks = machine.setup.config, list[MinedBlock]()
     known = ArrivalTable(config.delta_ns, end_ns)
     while (timer := timers.next)[0] <= end_ns:
@@ -124,7 +127,7 @@ def _ask_network(
         )
         came_ns = np.insert(np.where(mined_block.due_ns < 0, FAR_NS, mined_block.due_ns), me, due_ns)
         turns = np.full(len(came_ns), 2 * len(mined_blocks) + 1)
-        turns[me] -= 1  # even without any delay it comes after it has left
+        turns[me] -= 1  # a block leaves before it arrives, even with zero delay
         known.add(mined_block.block, tip, came_ns, turns)
         mined_blocks.append(mined_block)
         timers.go_on(now_ns)

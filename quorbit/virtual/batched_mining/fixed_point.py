@@ -1,9 +1,9 @@
-"""Miners whose blocks spread in waves: what they build on and how blocks spread depend on each other.
+"""Finds consistent parents and arrival times for batched gossip and flooding, by fixed-point iteration.
 
-How long a block travels depends on its size, that on its parent, and that on what had reached its miner. So the chain
-is first mined as if everybody knew each block at once, then spread, and mined again. Blocks whose size was wrong, and
-those that share uplinks or links with them, are spread again until nothing changes. What is before the first mistake is
-right for good.
+A block's travel time depends on its size, its size on its parent, and its parent on what had reached its miner. The
+chain is first mined as if blocks arrived instantly, then spread, and then mined again. Blocks whose size changed, and
+blocks that compete with them for links, are spread again until nothing changes. Blocks before the first changed block
+are settled.
 """
 
 from __future__ import annotations
@@ -23,47 +23,49 @@ from quorbit.virtual.batched_mining.cpu_times import free_ns
 from quorbit.virtual.batched_mining.mined_blocks import MinedBlock, make_block
 
 Tell = Callable[[int, int], None]
-"""Is told now and then how far the run has come: the time in ns, and the number of blocks by then."""
+"""Progress callback. Its arguments are the virtual time reached in ns, and the number of blocks mined by then."""
 ROOM: Final = 400_000
-"""Number of arrivals that are spread together: more do not fit a processor's cache."""
+"""Maximum number of arrivals in one batch. Larger batches do not fit the processor's cache."""
 ROUND: Final = 20
-"""Number of arrivals that take as long with events as a round of waves does."""
+"""Cost of one round of batched spreading, as the number of arrivals that the event engine handles in the same time."""
 _GUESSES: Final = 40
-"""Number of guesses after which a run is left to events."""
+"""Maximum number of iterations before the run falls back to the event engine."""
 
 
 class FixedPoint:
-    """All blocks of a run, and when they reach everybody."""
+    """Alternates between mining and spreading all blocks of a run until their parents and arrival times are
+    consistent."""
 
     def __init__(
         self, machine: Machine, spreading: Spreading, timers: list[tuple[int, ReplicaId, int]], end_ns: int
     ) -> None:
-        """`timers` says when who mines, where no CPU is busy then."""
+        """Start the iteration. `timers` lists (due time, miner, draw number) for each block, assuming idle CPUs."""
         self._machine = machine
         self._spreading = spreading
         self._timers = timers
         self.end_ns = end_ns
-        """When the run ends: earlier than planned if somebody stops it."""
+        """End time of the run. It moves earlier if the run is interrupted."""
         count, n = len(timers), machine.setup.committee.n
         self._at_ns = np.array([at_ns for at_ns, _, _ in timers], np.int64)
         self._miner = np.array([me for _, me, _ in timers], np.int64)
-        # The first guess: everybody has each block at once.
+        # The first guess: every block reaches every miner instantly.
         self._came_ns = np.repeat(self._at_ns[:, None], n, axis=1)
         self._turns = np.zeros((count, n), np.int64)
         self._over_ns = self._at_ns.copy()
-        """See `Reached.over_ns`."""
+        """Time after which each block can no longer delay another block."""
         self._left = np.zeros((count, 3), np.int64)
-        """How each block left its miner when it was last spread: when, its size, and what compact copies leave out."""
+        """(send time, full size, bytes omitted by the compact form) with which each block was last spread."""
         self._group = np.full(count, -1)
         self._right = 0
-        """Number of blocks that need not be looked at again."""
+        """Number of leading blocks that are settled and need no further iteration."""
         self._reached = 0
-        """The last block that has been spread at least once."""
+        """Row of the latest block that has been spread at least once."""
         self.mined_blocks: list[MinedBlock] = []
         self.known = ArrivalTable(machine.setup.config.delta_ns, end_ns)
 
     def settle(self, tell: Tell) -> None:
-        """Guess, spread and look again until all fits, and account for what was sent."""
+        """Iterate until no block changes, then record the traffic. Raises `NeedsEventsError` if the iteration does not
+        converge."""
         for _ in range(_GUESSES):
             self._mine()
             if not self.mined_blocks:
@@ -78,7 +80,7 @@ class FixedPoint:
         raise NeedsEventsError("too many blocks depend on when others arrive")
 
     def _mine(self) -> None:
-        """Let each miner build on what has reached it."""
+        """Mine all unsettled blocks again, choosing each parent from the current arrival times."""
         before, self.mined_blocks = self.mined_blocks, self.mined_blocks[: self._right]
         if self._right:
             self.known.forget_from(self._right)
@@ -95,7 +97,8 @@ class FixedPoint:
             self.known.add(mined_block.block, tip, self._came_ns[row], self._turns[row])
 
     def _to_spread(self) -> BoolArray:
-        """The blocks that leave otherwise than before or in other company, with all that share links with them."""
+        """Return which blocks must be spread again: every group in which a send time, a size or the membership has
+        changed."""
         news = [
             (mined_block.sent_ns, *self._spreading.sizes(mined_block.envelope))
             for mined_block in self.mined_blocks[self._right :]
@@ -112,7 +115,7 @@ class FixedPoint:
         return np.isin(group, group[changed])
 
     def _spread(self, again: BoolArray, tell: Tell) -> None:
-        """Spread some blocks anew, in parts."""
+        """Spread the blocks selected by `again`, in batches of about `ROOM` arrivals."""
         self._spreading.forget(again)
         heads = np.unique(self._group[again])
         parts = -(-int(again.sum()) * self._came_ns.shape[1] // ROOM)
@@ -131,7 +134,7 @@ class FixedPoint:
             tell(int(self._at_ns[self._reached]), self._reached + 1)
 
     def _cut(self, count: int) -> None:
-        """End the run before the first block that has not been spread."""
+        """Truncate an interrupted run to its first `count` blocks."""
         self.end_ns, self._right, self._reached = int(self._at_ns[count]) - 1, 0, 0
         self._spreading.forget(np.arange(len(self._timers)) >= count)
         self._timers = self._timers[:count]
@@ -140,8 +143,8 @@ class FixedPoint:
         self._left, self._group = self._left[:count], self._group[:count]
 
     def _check_timers(self) -> None:
-        """A miner sets its next timer when it has got to the one before. That changes nothing unless its CPU is so busy
-        that the next one would be due by then."""
+        """Raise `NeedsEventsError` if a busy CPU delayed one of a miner's blocks until its next timer was due. The
+        precomputed timers would be wrong in that case."""
         sign_ns, reached_ns = self._machine.setup.config.cpu.sign_ns, dict[int, int]()
         for (at_ns, me, _), mined_block in zip(self._timers, self.mined_blocks, strict=True):
             if reached_ns.get(me, at_ns - sign_ns) > at_ns - sign_ns:

@@ -1,4 +1,4 @@
-"""Floods in waves: spreads blocks over links, where each node passes on what it has not seen."""
+"""Batched flooding: spreads mined blocks over links, with each node forwarding the blocks that are new to it."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
 
 
 class BatchedFlood:
-    """Spreads a run's blocks over all links; see `Spreading`."""
+    """Implements `Spreading` by flooding batches of blocks over all links."""
 
     def __init__(self, machine: Machine) -> None:
         fabric = machine.messaging.delivery.fabric
@@ -32,15 +32,15 @@ class BatchedFlood:
 
     @property
     def least_ns(self) -> int:
-        """See `Spreading.least_ns`."""
+        """A lower bound on the time for a block to cross a link and be validated."""
         return max(1, int(self._links.least_ns(np.zeros(1, np.int64))[0]) + self._validation_ns)
 
     def sizes(self, envelope: Envelope) -> tuple[int, int]:
-        """See `Spreading.sizes`: a flood has no compact copies."""
+        """Return the block's full size and 0 omitted bytes, because flooding does not use compact blocks."""
         return envelope.size_bytes, 0
 
     def spread(self, mined: ToSpread) -> Reached:
-        """See `Spreading.spread`."""
+        """Flood a batch of blocks and return their arrival times at all miners."""
         flooding = FloodArrays(self._links, self._validation_ns, mined, self._senders[mined.miner])
         crossed = flooding.spread()
         self._crossed.append(crossed._replace(block=mined.row[crossed.block].astype(np.int32)))
@@ -48,7 +48,7 @@ class BatchedFlood:
         came_ns = flooding.passed_ns.reshape(shape)[:, self._receivers]
         turns = flooding.turns.reshape(shape)[:, self._receivers]
         for block, (me, at_ns) in enumerate(zip(mined.miner.tolist(), mined.at_ns.tolist(), strict=True)):
-            # Who is beside the miner has it from there, and who is cut off when it leaves gets none later.
+            # Miners on the sender's node get the block locally. Miners unreachable at sending never get it.
             beside = np.flatnonzero(self._senders == self._senders[me])
             came_ns[block, beside], turns[block, beside] = at_ns + self._within_ns[me], FIRST_TURN - 1
             came_ns[block, self._links.cut_off(at_ns, int(self._senders[me]))] = FAR_NS
@@ -56,11 +56,11 @@ class BatchedFlood:
         return Reached(came_ns, turns, flooding.over_ns)
 
     def forget(self, rows: BoolArray) -> None:
-        """See `Spreading.forget`."""
+        """Discard the recorded link crossings of the blocks selected by `rows`."""
         self._crossed = [some.only(~rows[some.block]) for some in self._crossed]
 
     def account(self, known: ArrivalTable, mined_blocks: Sequence[MinedBlock], end_ns: int) -> None:
-        """See `Spreading.account`."""
+        """Add all link crossings that began by `end_ns` to the run's traffic counters."""
         crossed = Crossed.together([some.only(some.now_ns <= end_ns) for some in self._crossed])
         books = FloodCounters(self._machine, self._links, known, mined_blocks, crossed, end_ns)
         books.enter()

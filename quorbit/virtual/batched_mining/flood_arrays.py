@@ -1,10 +1,9 @@
-"""Many blocks that flood links at once, without an event for each copy.
+"""Computes the flooding of many blocks over links with numpy arrays, without an event per copy.
 
-A node passes a block on once: when it has found the first copy of it valid. So there is one event for each block and
-node, and all of them stand in arrays. They are handled in rounds. What is due before a wave's earliest event plus the
-least time in which a copy is across a link and valid is handled together, as none of it can cause another; only links
-serve what comes to them in its order. Waves that overlap in time share links: they are one group and have one earliest
-event.
+A node forwards a block once, after validating its first copy. There is thus one event per block and node, stored in
+arrays and handled in rounds. A round handles all events due before the earliest event plus the minimum time to cross a
+link and validate, because none of these can cause another. Each link still serves its copies in arrival order. Blocks
+that overlap in time compete for links, so they form one group with one earliest event.
 """
 
 from __future__ import annotations
@@ -22,71 +21,72 @@ from quorbit.virtual.batched_mining.batch import ToSpread
 from quorbit.virtual.batched_mining.link_arrays import LinkArrays
 
 FIRST_TURN: Final = 2
-"""The turn of the first copy that crosses a link: before it come a miner's own block and those beside the miner."""
+"""Tie-breaker of the first copy that crosses a link. Lower values are for the miner itself and miners on its node."""
 
 
 class Crossed(NamedTuple):
-    """Copies that came to a link. There are millions, so columns are as narrow as they can be."""
+    """Columns of block copies that were handed to a link. Dtypes are narrow, because there are millions of copies."""
 
     block: npt.NDArray[np.int32]
     life: npt.NDArray[np.int32]
-    """The link that each of them crossed; see `LinkArrays`."""
+    """The link that each copy crossed, as an index of link lifetimes in `LinkArrays`."""
     now_ns: IntArray
     wait_ns: IntArray
-    """How long it waited for others of the run."""
+    """Time that each copy queued behind other copies of the run."""
     free_ns: FloatArray
-    """When the link had sent it."""
+    """Time at which the link finished transmitting each copy."""
     due_ns: IntArray
-    """When it was across, or would have been on a link that goes away before; or `Drop.BUFFER_FULL`."""
+    """Time at which each copy reaches the far end, even if the link disappears earlier; or `Drop.BUFFER_FULL`."""
 
     def only(self, some: BoolArray) -> Crossed:
-        """Some of them."""
+        """Return the copies selected by a boolean mask."""
         return self if some.all() else Crossed._make(column[some] for column in self)
 
     @staticmethod
     def together(parts: Sequence[Crossed]) -> Crossed:
-        """The copies of several parts."""
+        """Concatenate several sets of copies."""
         return Crossed._make(np.concatenate(column) for column in zip(*parts, strict=True))
 
 
 class FloodArrays:
-    """The state of some blocks' waves. A cell is a block and a node: block * nodes + node."""
+    """The state of one batch of blocks during flooding. A *cell* is a (block, node) pair with index block * nodes +
+    node."""
 
     def __init__(self, links: LinkArrays, validation_ns: int, mined: ToSpread, source: IntArray) -> None:
-        """`source` is the node at which each block begins, int64[blocks]."""
+        """Prepare to flood the `mined` blocks. `source` is the node at which each block starts, int64[blocks]."""
         self._links = links
         self._validation_ns = validation_ns
         self._mined = mined
         blocks, self._nodes = len(source), links.nodes
         self.passed_ns = np.full(blocks * self._nodes, FAR_NS)
-        """When each node passes each block on."""
+        """Time at which each node forwarded each block, by cell."""
         self.turns = np.zeros(blocks * self._nodes, np.int64)
-        """The place among all copies of the one by which a node has each block."""
+        """Sequence number of the first copy that reached each cell, which breaks ties in time."""
         self._next_ns = np.full(blocks * self._nodes, FAR_NS)
-        """When each node will pass each block on, by the copies that are on their way; `FAR_NS` once it has."""
+        """Time at which each node will forward each block, given the copies in flight; `FAR_NS` once it has done so."""
         self._from = np.full(blocks * self._nodes, NOWHERE)
         """The node that sent the first copy."""
         self._next_ns[np.arange(blocks) * self._nodes + source] = mined.at_ns
         self._live = np.arange(blocks)
-        """The blocks that still spread."""
+        """Indices of the blocks that are still spreading."""
         lives = (int(mined.group[-1]) + 1) * len(links.links)
         self._free_ns, self._clear_ns = np.zeros(lives), np.zeros(lives, np.int64)
-        """See `Link`, for each group and life."""
+        """`Link.free_ns` and `Link.clear_ns`, for each group of blocks and link lifetime."""
         self._fastest_ns = int(mined.whole_bytes.min() * links.ns_per_byte.min(initial=0))
-        """Less than any link takes to send a block."""
+        """A lower bound on the time that any link takes to transmit a block."""
         self._count = FIRST_TURN
         self._crossed: list[Crossed] = []
         self.over_ns = mined.at_ns.copy()
-        """When the last copy of each block is across."""
+        """Time at which the last copy of each block has crossed its link."""
 
     def spread(self) -> Crossed:
-        """Let all blocks spread to their end."""
+        """Flood all blocks to completion, and return every copy that was handed to a link."""
         while len(cells := self._due()):
             self._pass_on(cells)
         return Crossed.together(self._crossed)
 
     def _due(self) -> IntArray:
-        """The cells whose events are due and cannot cause one another."""
+        """Return the (block, node) cells of the next round: those whose events cannot cause one another."""
         next_ns = self._next_ns.reshape(-1, self._nodes)
         if len(self._live) < len(next_ns):
             next_ns = next_ns[self._live]
@@ -106,7 +106,7 @@ class FloodArrays:
         return cells
 
     def _pass_on(self, cells: IntArray) -> None:
-        """Let nodes pass blocks on over all their links but the one by which they came."""
+        """Forward the block of each (block, node) cell over all the node's links, except back to its sender."""
         links, now_ns = self._links, self._next_ns[cells]
         self.passed_ns[cells], self._next_ns[cells] = now_ns, FAR_NS
         order = np.lexsort((self.turns[cells], now_ns))
@@ -125,7 +125,8 @@ class FloodArrays:
         self._count += len(block)
 
     def _cross(self, block: IntArray, life: IntArray, delay_ns: IntArray, now_ns: IntArray) -> Crossed:
-        """Let links send copies, each link one after the other; see `Fabric`."""
+        """Queue and transmit copies on their links in FIFO order, as the event engine does, and return their
+        timings."""
         links, size_bytes = self._links, self._mined.whole_bytes[block]
         takes_ns = size_bytes * links.ns_per_byte[life]
         wait_ns, due_ns, free_ns = np.zeros_like(now_ns), np.empty_like(now_ns), np.empty(len(now_ns))
@@ -136,7 +137,7 @@ class FloodArrays:
             sent_ns = start_ns + takes_ns[some]
             there_ns = np.rint(sent_ns).astype(np.int64) + delay_ns[some]
             full = there_ns - delay_ns[some] - at_ns > links.buffer_ns[life[some]]
-            # Nothing overtakes, though delays fall.
+            # A link never reorders copies, even when its delay falls.
             there_ns = np.where(there_ns < self._clear_ns[by], self._clear_ns[by] + 1, there_ns)
             wait_ns[some] = np.rint(start_ns).astype(np.int64) - at_ns
             free_ns[some], due_ns[some] = sent_ns, np.where(full, int(Drop.BUFFER_FULL), there_ns)
@@ -145,7 +146,8 @@ class FloodArrays:
         return Crossed(block.astype(np.int32), life.astype(np.int32), now_ns, wait_ns, free_ns, due_ns)
 
     def _bring(self, crossed: Crossed, turns: IntArray) -> None:
-        """Have copies arrive, of which the first at each node counts."""
+        """Deliver copies to the far ends of their links. Only the earliest copy of a block at each node has
+        an effect."""
         come = (crossed.due_ns >= 0) & (crossed.due_ns < self._links.ends_ns[crossed.life])
         goals = crossed.block.astype(np.int64) * self._nodes + self._links.head[crossed.life]
         come &= self.passed_ns[goals] == FAR_NS
@@ -153,15 +155,15 @@ class FloodArrays:
         sooner = np.flatnonzero(come & (valid_ns < self._next_ns[goals]))
         goals, valid_ns = goals[sooner], valid_ns[sooner]
         np.minimum.at(self._next_ns, goals, valid_ns)
-        # Of several that come at once the first sent counts: it is written last.
+        # Among simultaneous arrivals the first sent wins, so it is written last.
         first = np.flatnonzero(self._next_ns[goals] == valid_ns)[::-1]
         self._from[goals[first]] = self._links.tail[crossed.life[sooner[first]]]
         self.turns[goals[first]] = turns[sooner[first]]
 
 
 def _in_turn(server: IntArray) -> list[IntArray]:
-    """The jobs that servers take on first, those that they take on next, and so on, given in the order in which they
-    come."""
+    """Split jobs into rounds: round k has the index of each server's k-th job. `server` gives each job's server, in
+    arrival order."""
     order = np.argsort(server, kind="stable")
     begins = np.diff(server[order], prepend=-1) != 0
     if begins.all():

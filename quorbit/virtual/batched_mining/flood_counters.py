@@ -1,4 +1,4 @@
-"""The books of blocks that flooded in waves: what members, fabric and links would have counted, copy by copy."""
+"""Updates the traffic counters of replicas and links after batched flooding, exactly as the event engine would."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
 
 
 class FloodCounters:
-    """Everything that links were given until the end of a run, and what became of it."""
+    """Adds the block copies of a batched flood to the run's counters of traffic, drops and delays."""
 
     def __init__(
         self,
@@ -29,7 +29,8 @@ class FloodCounters:
         crossed: Crossed,
         end_ns: int,
     ) -> None:
-        """`crossed` are the copies that came to a link by `end_ns`."""
+        """Classify each copy as dropped, lost or delivered. `crossed` has the copies that were handed to a link by
+        `end_ns`."""
         fabric = machine.messaging.delivery.fabric
         assert fabric is not None, "a flood goes over links"
         self._machine = machine
@@ -46,20 +47,21 @@ class FloodCounters:
         self._full = crossed.due_ns < 0
         self._lost = ~self._full & (links.ends_ns[crossed.life] <= np.minimum(crossed.due_ns, end_ns))
         self._come = ~(self._full | self._lost) & (crossed.due_ns <= end_ns)
-        # What is neither transmission, processing nor waiting was propagation.
+        # Propagation is the delay that remains after transmission, processing and queueing.
         others_ns, hop_ns = links.others_ns[crossed.life], fabric.processing_ns_per_hop
         self._propagated_ns = crossed.due_ns - self._sent_ns.astype(np.int64) - others_ns - hop_ns
         self._waited_ns = crossed.wait_ns + others_ns
 
     def enter(self) -> None:
-        """Enter all of it in the books of the run."""
+        """Update the run's counters of copies, replicas, delays and links."""
         self._enter_copies()
         self._enter_members()
         self._enter_delays()
         self._enter_links()
 
     def _enter_copies(self) -> None:
-        """Enter what became of each copy. Who is cut off when a block leaves counts as a copy without a route."""
+        """Count delivered, dropped and in-flight copies. A miner that is unreachable at sending counts as a `no_route`
+        drop."""
         account, clock, links = self._fabric.account, self._machine.clock, self._links
         drops = Counter({Drop.BUFFER_FULL: int(self._full.sum()), Drop.LINK_LOST: int(self._lost.sum())})
         for row, mined_block in enumerate(self._letters):
@@ -77,7 +79,8 @@ class FloodCounters:
         self._fabric.aside = len(self._come) + drops[Drop.NO_ROUTE] - drops.total() - delivered
 
     def _enter_members(self) -> None:
-        """Enter what members send and what comes for them: on a satellite, for the first of them."""
+        """Count the bytes that each replica sent and received. A node's relayed traffic is charged to its first
+        replica."""
         links, crossed, meter = self._links, self._crossed, self._machine.messaging.meter
         senders, receivers = (np.array(each) for each in (self._fabric.wiring.senders, self._fabric.wiring.receivers))
         first = np.full(links.nodes, NOWHERE)
@@ -90,7 +93,7 @@ class FloodCounters:
         meter.came_together += _sums(first[head[heard]], self._size_bytes[heard], len(receivers))
 
     def _enter_delays(self) -> None:
-        """Enter the parts of the delays of all copies that have come."""
+        """Add up the propagation, queueing, processing and transmission delays of all delivered copies."""
         delays, come, crossed = self._fabric.account.delays, self._come, self._crossed
         delays.propagation_ns += int(self._propagated_ns[come].sum())
         delays.queueing_ns += int(self._waited_ns[come].sum())
@@ -99,7 +102,7 @@ class FloodCounters:
         delays.longest_queueing_ns = max(delays.longest_queueing_ns, int(self._waited_ns[come].max(initial=0)))
 
     def _enter_links(self) -> None:
-        """Enter what each link has carried, lost and cut off."""
+        """Set each link's counters of messages, bytes, waits and drops, and cut the links that ended during the run."""
         known = self._fabric.wiring.links
         places = {link: place for place, link in enumerate(known)}
         place = np.array([places[link] for link in self._links.links], np.int64)[self._crossed.life]
@@ -128,5 +131,5 @@ class FloodCounters:
 
 
 def _sums(place: IntArray, numbers: IntArray, count: int) -> IntArray:
-    """The sum of the numbers that belong to each place."""
+    """Sum `numbers` by their index, into an array of length `count`."""
     return np.bincount(place, numbers, count).astype(np.int64)

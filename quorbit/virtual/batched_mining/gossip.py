@@ -1,4 +1,4 @@
-"""Gossip in waves: spreads blocks that are announced to all peers, and keeps the books of it."""
+"""Batched gossip: spreads mined blocks by announcing them to all peers, and counts the resulting traffic."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
 
 
 class BatchedGossip:
-    """Spreads a run's blocks by gossip; see `Spreading`."""
+    """Implements `Spreading` by gossiping batches of blocks."""
 
     def __init__(self, machine: Machine, count: int) -> None:
-        """`count` blocks are mined at most."""
+        """Allocate arrays for a run that mines at most `count` blocks."""
         messaging, rules = machine.messaging, machine.setup.messaging.spreading
         assert isinstance(messaging.dissemination, Gossip), "see why_mining_needs_events"
         assert isinstance(rules, GossipRules), "gossip has rules"
@@ -34,22 +34,22 @@ class BatchedGossip:
         cpu, validation_ns = machine.setup.config.cpu, machine.setup.messaging.validation_ns
         self._waves = GossipArrays(messaging.channel, rules, self._gossip.peers, messaging.compact, cpu, validation_ns)
         self._told_ns = np.full((count, len(machine.hosts)), FAR_NS)
-        """See `GossipBatch.told_ns`."""
+        """Time at which each miner announces each block to its peers, int64[blocks, miners]."""
         self._left_out_bytes = np.zeros(count, np.int64)
         self._sent: list[Dispatched] = []
 
     @property
     def least_ns(self) -> int:
-        """See `Spreading.least_ns`."""
+        """A lower bound on the delay of any message in the Internet model."""
         return self._internet.least_ns
 
     def sizes(self, envelope: Envelope) -> tuple[int, int]:
-        """See `Spreading.sizes`."""
+        """Return a block's full size, and the number of bytes that its compact form omits."""
         compact, size_bytes = self._machine.messaging.compact, envelope.size_bytes
         return size_bytes, 0 if compact is None else compact.sizes(envelope, size_bytes)[1]
 
     def spread(self, mined: ToSpread) -> Reached:
-        """See `Spreading.spread`."""
+        """Gossip a batch of blocks and return their arrival times at all miners."""
         wave = self._waves.spread(mined)
         self._left_out_bytes[mined.row] = mined.left_out_bytes
         self._told_ns[mined.row] = wave.told_ns
@@ -58,12 +58,12 @@ class BatchedGossip:
         return wave.reached
 
     def forget(self, rows: BoolArray) -> None:
-        """See `Spreading.forget`."""
+        """Discard the recorded messages of the blocks selected by `rows`."""
         kept = [some.only(~rows[some.block]) for some in self._sent]
         self._sent = [some for some in kept if len(some.block)]
 
     def account(self, known: ArrivalTable, mined_blocks: Sequence[MinedBlock], end_ns: int) -> None:
-        """See `Spreading.account`: these are the books of gossip, transport, meter and clock."""
+        """Add all messages sent by `end_ns` to the counters of gossip, forwarding, the meter and the clock."""
         messaging, clock, account = self._machine.messaging, self._machine.clock, self._gossip.account
         transport, n = messaging.delivery.forwarding, len(self._waves.degree)
         assert isinstance(transport, Direct), "gossip between members needs no links"
@@ -77,7 +77,7 @@ class BatchedGossip:
         sent = Dispatched.together([some.only(some.now_ns <= end_ns) for some in self._sent])
         told_ns = self._told_ns[: len(mined_blocks)]
         tells = told_ns <= end_ns
-        # What a miner says of its own block is on its way from when it gets to it.
+        # A miner's announcement of its own block counts as sent once the miner has handled its timer.
         tells[np.arange(len(mined_blocks)), [mined_block.envelope.sender for mined_block in mined_blocks]] = True
         row, teller = np.nonzero(tells)
         news_bytes, told = self._waves.rules.announcement_bytes, self._waves.degree[teller]
@@ -101,14 +101,18 @@ class BatchedGossip:
         transport.copies += copies
 
     def _check_busy(self, known: ArrivalTable, mined_blocks: Sequence[MinedBlock]) -> None:
-        """A miner that has checked a block, and need not sign its own, tells of both at once. Messages of one size take
-        the same time then, and come in the order in which they were sent."""
+        """Raise `NeedsEventsError` if a busy CPU delayed a mined block, in a run where signing takes no time.
+
+        The miner would announce two blocks in the same instant, and only the event engine can order these
+        announcements.
+        """
         for came_ns, mined_block in zip(known.came_ns, mined_blocks, strict=True):
             if mined_block.proposed_ns > came_ns[mined_block.envelope.sender]:
                 raise NeedsEventsError("a miner tells of two blocks in the same instant")
 
     def _flying_news(self, tells: BoolArray, end_ns: int) -> int:
-        """The number of announcements under way at the end, without those that nobody waited for when they left."""
+        """Count the announcements in flight at `end_ns`, excluding those that were already redundant when they were
+        sent."""
         flying, news_bytes = 0, self._waves.rules.announcement_bytes
         lasts_ns = self._told_ns[: len(tells)].max(axis=1) + self._internet.longest_ns
         for row in np.flatnonzero(lasts_ns > end_ns).tolist():
@@ -126,5 +130,5 @@ class BatchedGossip:
 
 
 def _sums(places: Numbers, numbers: Numbers, count: int) -> IntArray:
-    """The sum of the numbers that belong to each place."""
+    """Sum `numbers` by their index, into an array of length `count`."""
     return np.bincount(places, numbers, count).astype(np.int64)

@@ -1,10 +1,10 @@
-"""Many blocks that spread by gossip at once, without an event for each message.
+"""Computes the gossip of many blocks with numpy arrays, without an event per message.
 
-A member does one thing after the other with a block: it is told of it, asks for it, perhaps lacks a part and asks
-again, and has it. So there is one next event for each block and member, and all of them stand in arrays. They are
-handled in rounds. What is due before a wave's earliest event plus the least delay of any message is handled together,
-as none of it can cause another; only uplinks and CPUs serve what comes to them in its order. Waves that overlap in time
-share both: they are one group and have one earliest event.
+For each block, a miner goes through fixed steps: it hears an announcement, requests the block, perhaps requests missing
+transactions, and has the block. There is thus one pending event per block and miner, stored in arrays and handled in
+rounds. A round handles all events due before the earliest event plus the minimum message delay, because none of these
+can cause another. Uplinks and CPUs still serve their jobs in arrival order. Blocks that overlap in time compete for
+both, so they form one group with one earliest event.
 """
 
 from __future__ import annotations
@@ -25,12 +25,13 @@ from quorbit.virtual.batched_mining.batch import Reached, ToSpread
 
 Numbers = npt.NDArray[np.signedinteger]
 TOLD, REQUESTED, HEADER, ASKED, BODY, HAS = range(6)
-"""What happens between a member and a block: an announcement comes, its request arrives, a compact block comes, its
-question for the rest arrives, the block is complete; and that nothing does any more, as it has the block."""
+"""The steps of fetching a block, in order: an announcement arrives, the request reaches the peer, a compact block
+arrives, the request for missing transactions reaches the peer, the block is complete, and nothing is pending."""
 
 
 class Dispatched(NamedTuple):
-    """Messages other than announcements. There are millions, so columns are as narrow as they can be."""
+    """Columns of gossip requests and replies (no announcements). Dtypes are narrow, because there are millions of
+    messages."""
 
     block: Numbers
     source: Numbers
@@ -39,27 +40,28 @@ class Dispatched(NamedTuple):
     due_ns: Numbers
     size_bytes: Numbers
     causes: Numbers
-    """The event that each of them is when it arrives."""
+    """The step of fetching a block that each message triggers when it arrives."""
     after: Numbers
-    """The event at which each of them was sent."""
+    """The step of fetching a block in which each message was sent."""
 
     def only(self, some: BoolArray) -> Dispatched:
-        """Some of them."""
+        """Return the messages selected by a boolean mask."""
         return self if some.all() else Dispatched(*[column[some] for column in self])
 
     def narrow(self) -> Dispatched:
-        """The same in as little memory as they need."""
+        """Return these messages with each column in its smallest sufficient dtype."""
         kinds = (np.int32, np.int32, np.int32, np.int64, np.int64, np.int64, np.int8, np.int8)
         return Dispatched(*[column.astype(kind, copy=False) for column, kind in zip(self, kinds, strict=True)])
 
     @staticmethod
     def together(parts: Sequence[Dispatched]) -> Dispatched:
-        """The messages of several parts."""
+        """Concatenate several sets of messages."""
         return Dispatched(*[np.concatenate(column) for column in zip(*parts, strict=True)])
 
 
 class GossipArrays:
-    """Spreads blocks by gossip in which members announce to all peers, and ask the first that told them."""
+    """Spreads batches of blocks by gossip: each miner announces to all its peers, and requests from the first
+    announcer."""
 
     def __init__(
         self,
@@ -70,14 +72,15 @@ class GossipArrays:
         cpu: Cpu,
         validation_ns: int,
     ) -> None:
-        """`validation_ns` is how long a block that has come stays before a member's CPU gets it."""
+        """Convert the peer lists and rules to arrays. `validation_ns` is the delay between a block's arrival and its
+        handover to the CPU."""
         self.cpu = cpu
         self.validation_ns = validation_ns
         self.internet = internet
         self.rules = rules
         self.compact = compact
         self.degree = np.array([len(some) for some in peers], np.int64)
-        # Who has fewer peers than others is a peer of its own, whom nothing is news to.
+        # Pad short peer lists with the miner itself, which ignores its own announcements.
         self.peers = np.repeat(np.arange(len(peers))[:, None], int(self.degree.max()), axis=1)
         for member, some in enumerate(peers):
             self.peers[member, : len(some)] = some
@@ -86,7 +89,7 @@ class GossipArrays:
         self.question_bytes = np.array([0 if each is None else each.request_bytes for each in takes], np.int64)
 
     def spread(self, mined: ToSpread) -> GossipBatch:
-        """Spread some blocks to everybody."""
+        """Gossip a batch of blocks to completion and return its final state."""
         wave = GossipBatch(self, mined)
         while len(cells := wave.due()):
             wave.advance(cells)
@@ -94,54 +97,55 @@ class GossipArrays:
 
 
 class GossipBatch:
-    """The state of some blocks' waves. A cell is a block and a member: block * members + member."""
+    """The state of one batch of blocks during gossip. A *cell* is a (block, miner) pair with index block * miners +
+    miner."""
 
     def __init__(self, ways: GossipArrays, mined: ToSpread) -> None:
         self._ways = ways
         self._mined = mined
         blocks, self._n = len(mined.miner), len(ways.degree)
         self.came_ns = np.full((blocks, self._n), FAR_NS)
-        """When each member has each block, int64[blocks, members]."""
+        """Arrival time of each block at each miner, int64[blocks, miners]."""
         self.told_ns = np.full((blocks, self._n), FAR_NS)
-        """When each member has verified each block and tells its peers, int64[blocks, members]."""
+        """Time at which each miner has verified each block and announces it, int64[blocks, miners]."""
         self.turns = np.zeros((blocks, self._n), np.int64)
-        """When the last message that it needed was sent: of two that arrive at once, the first sent comes first."""
+        """Send time of the latest message of each cell. Among simultaneous arrivals, the first sent comes first."""
         self._sent: list[Dispatched] = []
         self._phase = np.zeros(blocks * self._n, np.int8)
         self._next_ns = np.full(blocks * self._n, FAR_NS)
         self._heard_ns = np.full(blocks * self._n, FAR_NS)
-        """When each member gets the first announcement of each block, by what is known so far."""
+        """Earliest known arrival time of an announcement, by cell."""
         self._whom = np.full(blocks * self._n, -1)
         self._live = np.arange(blocks)
-        """The blocks that still spread."""
+        """Indices of the blocks that are still spreading."""
         self._free_ns = np.zeros((int(mined.group[-1]) + 1) * self._n, np.int64)
-        """When each uplink is free, for each group and member."""
+        """Time at which each uplink becomes free, for each group and miner."""
         self._idle_ns = np.zeros_like(self._free_ns if ways.cpu.takes_time else self._free_ns[:0])
-        """When each CPU has nothing to do, in the same way."""
+        """Time at which each CPU becomes idle, for each group and miner."""
         cells = np.arange(blocks) * self._n + mined.miner
-        # What a miner finds need not stay before its CPU gets to it.
+        # A miner's own block has no validation delay.
         self._phase[cells], self._next_ns[cells] = BODY, mined.mined_ns - ways.validation_ns
 
     @property
     def reached(self) -> Reached:
-        """When the blocks have reached everybody."""
+        """The arrival times of this batch's blocks at all miners."""
         return Reached(self.came_ns, self.turns, self.told_ns.max(axis=1))
 
     @property
     def sent(self) -> Dispatched:
-        """All messages but announcements."""
+        """All requests and replies sent so far; announcements are not included."""
         return Dispatched.together(self._sent)
 
     def due(self) -> IntArray:
-        """The cells whose events are due and cannot cause one another."""
+        """Return the (block, miner) cells of the next round: those whose events cannot cause one another."""
         next_ns = self._next_ns.reshape(-1, self._n)
         if len(self._live) < len(next_ns):
             next_ns = next_ns[self._live]
         soonest_ns, group = next_ns.min(axis=1), self._mined.group[self._live]
         until_ns = np.full(int(self._mined.group[-1]) + 1, FAR_NS)
         np.minimum.at(until_ns, group, soonest_ns)
-        # Whoever is asked answers, and the answer is told: that makes two messages until somebody else asks. Only where
-        # a CPU has to get to the answer, something happens after one.
+        # A request causes another only after two messages, a reply and an announcement. If CPUs take time, the reply's
+        # arrival is an event too, so the lookahead is one message.
         ahead_ns = self._ways.internet.least_ns * (1 if self._ways.cpu.takes_time else 2)
         until_ns[until_ns < FAR_NS] += ahead_ns
         some, member = np.divmod(np.flatnonzero(next_ns < until_ns[group][:, None]), self._n)
@@ -150,7 +154,7 @@ class GossipBatch:
         return cells
 
     def advance(self, cells: IntArray) -> None:
-        """Handle the events of some cells. Towards the end of a wave most kinds of events have none."""
+        """Handle the pending event of each (block, miner) cell: answer a request, or accept a complete block."""
         phase, now_ns = self._phase[cells], self._next_ns[cells]
         complete = phase == BODY
         if not complete.all():
@@ -160,14 +164,14 @@ class GossipBatch:
             self._take(cells[complete], now_ns[complete])
 
     def _lack(self, cells: IntArray, now_ns: IntArray) -> BoolArray:
-        """Whether each member lacks a part of the compact block that has come."""
+        """Return, for each cell, whether the miner lacks transactions of the compact block that it received."""
         compact = self._ways.compact
         assert compact is not None, "whole blocks have no header"
         block, member = np.divmod(cells, self._n)
         return compact.lack(self._whom[cells], member, self._mined.left_out_bytes[block], now_ns)
 
     def _ask_again(self, cells: IntArray, now_ns: IntArray) -> None:
-        """Let members ask for what they lack those from whom they have the rest."""
+        """Send requests for missing transactions to the peers that sent the compact blocks."""
         block, member = np.divmod(cells, self._n)
         sizes, whom = self._ways.question_bytes[member], self._whom[cells]
         due_ns = self._ways.internet.small_due_ns(member, whom, sizes, now_ns)
@@ -180,7 +184,7 @@ class GossipBatch:
         self._sent.append(sent.narrow())
 
     def _answer(self, cells: IntArray, now_ns: IntArray, again: BoolArray) -> None:
-        """Send blocks, or `again` what compact ones lacked, to those whose requests have arrived."""
+        """Answer the requests that have arrived: send the block, or its missing transactions where `again` is true."""
         ways, mined = self._ways, self._mined
         # An uplink serves in order of arrival.
         order = np.lexsort((self.turns.ravel()[cells], now_ns))
@@ -201,7 +205,7 @@ class GossipBatch:
         self._look_ahead(cells, due_ns, causes == HEADER)
 
     def _note_requests(self, cells: IntArray, due_ns: IntArray) -> None:
-        """Note the requests that have arrived: until then an earlier announcement could have changed them."""
+        """Record block requests on their arrival. Before that, an earlier announcement could still replace them."""
         block, member = np.divmod(cells, self._n)
         sizes = np.full(len(cells), self._ways.rules.request_bytes)
         causes, after = np.full(len(cells), REQUESTED), np.full(len(cells), TOLD)
@@ -209,8 +213,11 @@ class GossipBatch:
         self._sent.append(sent.narrow())
 
     def _look_ahead(self, cells: IntArray, due_ns: IntArray, compactly: BoolArray) -> None:
-        """Handle what follows from copies that are on their way, and whatever else happens until they come: who lacks a
-        part asks for it, and where CPUs take no time the others have the block."""
+        """Handle early the replies in flight whose outcome no other event can change.
+
+        Miners that lack transactions of a compact block request them. If CPUs take no time, the other miners accept the
+        block.
+        """
         if compactly.any():
             header, came_ns = cells[compactly], due_ns[compactly]
             lacking = self._lack(header, came_ns)
@@ -221,7 +228,8 @@ class GossipBatch:
             self._take(cells[complete], due_ns[complete])
 
     def _take(self, cells: IntArray, now_ns: IntArray) -> None:
-        """Let the CPUs of members that have the block now verify it, or sign it; then they tell their peers."""
+        """Accept complete blocks: charge each miner's CPU for verifying (or signing) the block, then announce it to the
+        peers."""
         cpu, came_ns = self._ways.cpu, now_ns + self._ways.validation_ns
         self._next_ns[cells], self._phase[cells] = FAR_NS, HAS
         self.came_ns.ravel()[cells] = came_ns
@@ -235,9 +243,9 @@ class GossipBatch:
         self._announce(cells, came_ns)
 
     def _announce(self, cells: IntArray, now_ns: IntArray) -> None:
-        """Let members tell their peers of a block, each of whom asks the first to do so."""
+        """Announce the block of each cell to the miner's peers. Each peer requests it from the earliest announcer."""
         ways, n = self._ways, self._n
-        # Of several announcements that come at once the first sent counts: it is written last.
+        # Among simultaneous announcements the first sent wins, so it is written last.
         order = np.argsort(-now_ns, kind="stable")
         cells, now_ns = cells[order], now_ns[order]
         member = cells % n
@@ -245,7 +253,7 @@ class GossipBatch:
         heeded = np.flatnonzero(self._phase[goals] == TOLD)
         goals, teller = goals[heeded], heeded // ways.peers.shape[1]
         source, sent_ns = member[teller], now_ns[teller]
-        # Most would be too late, however short their latency is.
+        # Skip the many announcements that would be too late even at their minimum latency.
         in_time = ways.internet.soonest_ns(source, goals % n, sent_ns) < self._heard_ns[goals]
         goals, source, sent_ns = goals[in_time], source[in_time], sent_ns[in_time]
         sizes = np.full(len(goals), ways.rules.announcement_bytes)
@@ -257,7 +265,7 @@ class GossipBatch:
         self._request(goals[first])
 
     def _request(self, cells: IntArray) -> None:
-        """Let members ask for a block as soon as they hear of it."""
+        """Schedule each cell's block request, sent when its first announcement arrives."""
         heard_ns, sizes = self._heard_ns[cells], np.full(len(cells), self._ways.rules.request_bytes)
         self._next_ns[cells] = self._ways.internet.small_due_ns(cells % self._n, self._whom[cells], sizes, heard_ns)
         self.turns.ravel()[cells] = heard_ns

@@ -1,7 +1,7 @@
-"""The links of a whole run in arrays: which there are at any time, and how long messages cross them.
+"""Stores the links of an entire run in arrays: which links exist at each time, and their delays.
 
-A link that goes away forgets what waits for it, and begins anew if it comes back. So each link has one life or several,
-and each life is a server of its own.
+A link that disappears loses its queue, and starts empty if it returns. Each such lifetime of a link (`life` in the
+code) is therefore a separate queue.
 """
 
 from __future__ import annotations
@@ -18,29 +18,29 @@ from quorbit.network.routes.routing import Graph, ShortestPaths
 from quorbit.virtual.batched_mining.arrival_table import NeedsEventsError
 
 _ROOM: Final = 8_000_000
-"""Number of delays that are remembered."""
+"""Maximum number of link delays in the cache."""
 _MOST_EDGES: Final = 50_000_000
-"""Number of links for which there is room, counted anew whenever some come or go."""
+"""Maximum number of stored edges, summed over all successive link graphs."""
 
 
 class LinkArrays:
-    """All that links do between the start and `until_ns`, whoever sends over them.
+    """The topology, rates and delays of all links from the start until `until_ns`, independent of traffic.
 
-    A step is a time between two changes of the plan, and an edge is the place of a link in its graph.
+    A *step* is the period between two changes of the link plan. An *edge* is a link's index in the graph of a step.
     """
 
     def __init__(self, wiring: LinkTable, until_ns: int) -> None:
-        """`wiring` learns of all links that there are until then."""
+        """Build the arrays. This advances `wiring` through all link changes up to `until_ns`."""
         plan = self._plan = wiring.plan
         self._wiring = wiring
         self.steps_ns = np.array([0, *plan.changes_ns(until_ns), FAR_NS], np.int64)
-        """When each step begins, and the end of the last one."""
+        """Start time of each step, followed by the end of the last step."""
         self._ways: list[ShortestPaths] = []
-        """The ways over the links, whenever others are there."""
+        """The shortest paths of each distinct link graph."""
         self.links: list[Link] = []
-        """The link of each life."""
+        """The `Link` object of each link lifetime."""
         self._whole: dict[int, bool] = {}
-        """Whether all members reach each other, by graph."""
+        """Cache of whether all replicas can reach each other, by graph number."""
         self._find()
         self.nodes = len(plan.node_names)
         self._first = np.stack([ways.graph.first_edge for ways in self._ways])
@@ -52,13 +52,13 @@ class LinkArrays:
         width = max(1, int(self._first[:, -1].max()))
         self._delay_ns = np.empty((max(1, min(len(self.steps_ns), _ROOM // width)), width), np.int64)
         self._measured = 0
-        """Number of steps that stand in `_delay_ns`."""
+        """Number of steps whose delays are cached in `_delay_ns`."""
         self._row = np.full(len(self.steps_ns), -1)
-        """The row there of each step; -1 for none."""
+        """Each step's row in `_delay_ns`; -1 if it is not cached."""
         self._least_ns = np.zeros(len(self.steps_ns), np.int64)
 
     def _find(self) -> None:
-        """Follow the links from change to change."""
+        """Walk through the link plan, and record every distinct graph and every link lifetime."""
         alive: dict[Link, int] = {}
         lives: list[npt.NDArray[np.int32]] = []
         ends_ns: list[int] = []
@@ -83,18 +83,19 @@ class LinkArrays:
         self.graph_at = np.array(graphs, np.int64)
         """The number of the graph in each step."""
         self.ends_ns = np.array(ends_ns, np.int64)
-        """When each life ends, or `FAR_NS`."""
+        """End time of each link lifetime, or `FAR_NS`."""
         self._lives = np.concatenate(lives)
-        """The lives of each graph's edges, one graph after the other."""
+        """The lifetime index of every edge, concatenated over all graphs."""
         self._begin = np.cumsum([0, *map(len, lives[:-1])])
 
     def step(self, now_ns: IntArray) -> IntArray:
-        """The step in force at each time."""
+        """Return the index of the link plan's step that contains each time."""
         following: IntArray = np.searchsorted(self.steps_ns, now_ns, side="right")
         return following - 1
 
     def leaving(self, step: IntArray, node: IntArray) -> tuple[IntArray, IntArray]:
-        """All edges that leave some nodes, each at its step, with the place of its node among these."""
+        """List the outgoing edges of each (step, node) pair. Return two parallel arrays: the pair's index and
+        the edge."""
         graph = self.graph_at[step]
         first = self._first[graph, node]
         count = self._first[graph, node + 1] - first
@@ -102,17 +103,17 @@ class LinkArrays:
         return np.repeat(np.arange(len(node)), count), np.arange(int(count.sum())) - np.repeat(begin - first, count)
 
     def life(self, step: IntArray, edge: IntArray) -> IntArray:
-        """The lives of edges."""
+        """Return the index of the link lifetime for each (step, edge) pair."""
         lives: IntArray = self._lives[self._begin[self.graph_at[step]] + edge].astype(np.int64)
         return lives
 
     def delay_ns(self, step: IntArray, edge: IntArray) -> IntArray:
-        """The delays of edges, at steps of which `least_ns` was asked."""
+        """Return the delay of each (step, edge) pair. Precondition: `least_ns` has just cached these steps."""
         delay_ns: IntArray = self._delay_ns[self._row[step], edge]
         return delay_ns
 
     def least_ns(self, step: IntArray) -> IntArray:
-        """The least delay of any link in each step. All others of these steps are measured with it."""
+        """Return the minimum link delay in each step, and cache all link delays of these steps for `delay_ns`."""
         if (self._row[step] < 0).any():
             needed = np.unique(step)
             new = needed[self._row[needed] < 0]
@@ -130,12 +131,12 @@ class LinkArrays:
         return least_ns
 
     def degree(self, at_ns: int, node: int) -> int:
-        """The number of links that leave a node at some time."""
+        """Return the number of links that leave `node` at `at_ns`."""
         first = self._first[self.graph_at[np.searchsorted(self.steps_ns, at_ns, side="right") - 1]]
         return int(first[node + 1] - first[node])
 
     def cut_off(self, at_ns: int, node: int) -> list[int]:
-        """The members to which no way leads from a node at some time."""
+        """Return the replicas that have no route from `node` at `at_ns`."""
         graph = int(self.graph_at[np.searchsorted(self.steps_ns, at_ns, side="right") - 1])
         wiring = self._wiring
         if graph not in self._whole:

@@ -1,4 +1,4 @@
-"""What miners send, and when they do: as their hosts would, but without events."""
+"""Draws mining times and builds signed blocks exactly as miners' hosts would, but without events."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from quorbit.virtual.assemble import Machine
 
 
 class Timers:
-    """Says who mines next, and when its host's timer is due."""
+    """A priority queue of all miners' mining timers."""
 
     def __init__(self, machine: Machine) -> None:
         config = machine.setup.config
@@ -40,13 +40,13 @@ class Timers:
 
     @property
     def next(self) -> tuple[int, ReplicaId, int]:
-        """When the next timer is due, whose it is, and the number of its instant."""
+        """The earliest timer, as (due time, miner, number of the miner's random draw)."""
         due_ns, me = self._due[0]
         return due_ns, ReplicaId(me), self._drawn[me]
 
     def go_on(self, now_ns: int) -> None:
-        """Set the next timer of the miner whose turn it was, and who got to it at `now_ns`. It does so when it has
-        signed its block."""
+        """Replace the earliest timer with the same miner's next timer. The miner handled the timer at `now_ns`, and
+        sets the next one after signing its block."""
         _, me = self._due[0]
         instant_ns = self._miners[me].draw_instant()
         assert instant_ns is not None, "who has mined has a share"
@@ -54,7 +54,7 @@ class Timers:
         heapreplace(self._due, (max(instant_ns, now_ns) + self._sign_ns, me))
 
     def until(self, end_ns: int) -> list[tuple[int, ReplicaId, int]]:
-        """All that are due by then, where computing takes no time."""
+        """Pop and return all timers due by `end_ns`, assuming that no CPU is busy when its timer is due."""
         found = []
         while self.next[0] <= end_ns:
             found.append(self.next)
@@ -64,19 +64,19 @@ class Timers:
 
 @dataclass(eq=False)
 class MinedBlock:
-    """A block on its way from its miner to all others."""
+    """A mined block with its signed message and the times at which it was proposed and sent."""
 
     block: Block
     proposed_ns: int
-    """When its miner got to it, and began to sign it."""
+    """Time at which the miner created the block and began to sign it."""
     unsigned: Message
     envelope: Envelope
     sent_ns: int
     due_ns: IntArray
-    """See `Observer.sent`."""
+    """Arrival time at each other miner, as passed to `Observer.sent`."""
 
     def tell(self, observers: Sequence[Observer]) -> None:
-        """Tell observers that the block was proposed and sent."""
+        """Report the block's `proposed` and `sent` events to the observers."""
         for observer in observers:
             observer.proposed(self.proposed_ns, self.envelope.sender, self.block, self.unsigned)
         for observer in observers:
@@ -84,7 +84,8 @@ class MinedBlock:
 
 
 def make_block(machine: Machine, parent: Block, me: ReplicaId, instant: int, now_ns: int) -> MinedBlock:
-    """Let a miner find a block at one of its instants, and sign it."""
+    """Build and sign the block that miner `me` mines on `parent` at `now_ns`. `instant` is the number of the miner's
+    random draw."""
     config = machine.setup.config
     payload = machine.mempool.payloads(me)(now_ns, config.block_max_bytes, parent)
     message = mined(parent, me, instant, payload)

@@ -1,7 +1,8 @@
-"""What miners did with their blocks, worked out when all arrivals are known, and told to those who watch the run.
+"""Derives the miners' adoptions and commits from the block arrival times, and reports them to the run's observers.
 
-Observers learn what they would have learned from events, in the same order. But held blocks enter the ledger and the
-digest as arrays, and of replicas that adopted the same blocks in the same order one stands for all before the checks.
+Observers get the same information in the same order as from the event engine, with two shortcuts. Arrivals enter the
+ledger and the digest as arrays. The checks see only one of several replicas that adopted the same blocks in the same
+order.
 """
 
 from __future__ import annotations
@@ -23,24 +24,25 @@ from quorbit.virtual.batched_mining.arrival_table import ArrivalTable, NeedsEven
 from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
 
 _TOGETHER: Final = 50_000
-"""Number of arrivals whose part of the digest is written at once."""
+"""Number of arrivals that are added to the digest in one chunk."""
 _FORGOTTEN: Final = "a block comes that extends a branch which others have forgotten"
 
 
 class Commits(NamedTuple):
-    """Commits, each int64[commits], in the order in which each replica makes them."""
+    """Columns of commits, each int64[commits], in the order in which they happen."""
 
     by: IntArray
-    """The place, among all arrivals, of the one that brings about the commit."""
+    """Index, in the sequence of all arrivals, of the arrival that causes each commit."""
     row: IntArray
     replica: IntArray
 
 
 class Replay:
-    """A run of miners in which all is known."""
+    """Reconstructs the trace of a batched mining run from its complete table of arrivals."""
 
     def __init__(self, known: ArrivalTable, done_ns: IntArray, confirmations: int, end_ns: int) -> None:
-        """`done_ns`, int64[blocks, miners], is when each miner's CPU has done with each block."""
+        """Order all arrivals and derive the adoptions and commits. `done_ns`, int64[blocks, miners], is the time at
+        which each miner's CPU finishes processing each block."""
         self._known = known
         self._n = done_ns.shape[1]
         self._height = np.array([block.height for block in known.blocks], np.int64)
@@ -53,7 +55,7 @@ class Replay:
         self._row, self._replica = self._in_order(cells, joined_ns, by)
         """The block and the replica of each arrival, in the order in which they happen."""
         self._place = np.full(joined_ns.shape, FAR_NS)
-        """The place of each arrival among all, int64[blocks, replicas]."""
+        """Index of each arrival in the sequence of all arrivals, int64[blocks, replicas]."""
         self._place[self._row, self._replica] = np.arange(len(cells))
         self._ids = np.frombuffer(b"".join(block.id for block in known.blocks), "V32")
         self._check_pruned(joined_ns, end_ns)
@@ -72,7 +74,8 @@ class Replay:
         return row, replica
 
     def _sort_orphans(self, row: IntArray, replica: IntArray, by: IntArray) -> None:
-        """Put blocks of one height that one arrival lets a replica hold into the order in which it does."""
+        """Sort, in place, orphan blocks of equal height that one arrival connects, into the order in which the replica
+        connects them."""
         cause, height = by[row, replica], self._height[row]
         follows = (cause[1:] == cause[:-1]) & (replica[1:] == replica[:-1]) & (height[1:] == height[:-1])
         alike = np.split(np.arange(len(row)), np.flatnonzero(~follows) + 1) if follows.any() else []
@@ -82,7 +85,8 @@ class Replay:
                 row[places] = sorted(row[places].tolist(), key=lambda each: self._known.order(each, miner))
 
     def _check_pruned(self, joined_ns: IntArray, end_ns: int) -> None:
-        """Replicas forget branches that lost. Who then hears of a block on one of them asks for its parent."""
+        """Raise `NeedsEventsError` if a replica may receive a block whose parent it has pruned, because it would then
+        request the parent."""
         mined_ns = np.stack(self._known.came_ns).min(axis=1)
         last_ns = np.where(joined_ns <= end_ns, joined_ns, 0).max(axis=1)
         for row in np.flatnonzero(np.bincount(self._height)[np.maximum(self._height - 1, 0)] > 1).tolist():
@@ -95,7 +99,8 @@ class Replay:
                 self._check_descendants(pruned, mined_ns, last_ns)
 
     def _check_descendants(self, pruned: int, mined_ns: IntArray, last_ns: IntArray) -> None:
-        """Where branches go on from a height at which replicas forget, they forget all of one that lost."""
+        """Raise `NeedsEventsError` if a replica may receive a block on a losing branch that it discarded when pruning
+        at height `pruned`."""
         deep = pruned + self._confirmations - 1
         branch, finals = dict[int, int](), list[tuple[int, int]]()
         highest = max(deep, pruned + PRUNE_EVERY)
@@ -110,7 +115,8 @@ class Replay:
                 raise NeedsEventsError(_FORGOTTEN)
 
     def _adopt(self) -> IntArray:
-        """The block that each replica adopts at each height, int64[heights + 1, replicas]; -1 for none."""
+        """Return the row of the block that each replica adopts at each height, int64[heights + 1, replicas]; -1 for
+        none."""
         by_height = np.split(np.argsort(self._height, kind="stable"), np.cumsum(np.bincount(self._height))[:-1])
         adopted = np.full((len(by_height), self._n), -1)
         for height, rows in enumerate(by_height[1:], 1):
@@ -119,7 +125,7 @@ class Replay:
         return adopted
 
     def _commit(self) -> tuple[Commits, set[int]]:
-        """All commits, and the replicas that replaced one."""
+        """Return all commits, and the set of replicas that reversed a commit."""
         deep = np.arange(len(self._parent))
         for _ in range(self._confirmations - 1):
             deep = np.where(deep >= 0, self._parent[deep], -1)
@@ -141,7 +147,8 @@ class Replay:
         return Commits(by[order], row[order], replica[order]), undone
 
     def _path(self, row: int, final: int) -> list[int]:
-        """The blocks up to `row` that are not on the chain up to `final`, lowest first."""
+        """Return the rows of block `row` and its ancestors that are not on the chain ending at `final`,
+        lowest first."""
         path = []
         while row != final:
             if final < 0 or (row >= 0 and self._height[row] >= self._height[final]):
@@ -151,10 +158,10 @@ class Replay:
                 final = int(self._parent[final])
         return path[::-1]
 
-    # What observers are told
+    # Reporting to observers
 
     def tell(self, watch: Watch, mined_blocks: Sequence[MinedBlock]) -> None:
-        """Tell all observers of a run."""
+        """Report the reconstructed run to the digest, the ledger, the checks and the recorder."""
         self._tell_in_order(watch, mined_blocks)
         committed_ns = np.full_like(self.held_ns, FAR_NS)
         commits = self._commits
@@ -189,7 +196,7 @@ class Replay:
             watch.digest.add(records[written:].tobytes())
 
     def _records(self, begin: int, end: int) -> tuple[npt.NDArray[np.void], IntArray]:
-        """What the digest gets of some arrivals, and the place of each arrival's first record."""
+        """Return the digest records of arrivals `begin` to `end`, and the index of each arrival's first record."""
         row, replica, commits = self._row[begin:end], self._replica[begin:end], self._commits
         some = slice(*np.searchsorted(commits.by, (begin, end)).tolist())
         by = commits.by[some] - begin
@@ -205,7 +212,8 @@ class Replay:
         return of_blocks(events, at_ns[which], replica[which], self._ids[blocks]), first
 
     def _show_checks(self, watch: Watch) -> None:
-        """Show the checks one replica of each kind, and those that replaced a commit: the first of them counts."""
+        """Report adoptions and commits to the checks, for one replica of each distinct history and for every replica
+        that reversed a commit."""
         _, ones = np.unique(self._adopted, axis=1, return_index=True)
         shown = np.zeros(self._n, np.bool_)
         shown[[*ones.tolist(), *self._undone]] = True

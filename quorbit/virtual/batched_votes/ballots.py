@@ -1,18 +1,18 @@
-"""Large committees: votes that complete no quorum are counted together instead of being brought one by one.
+"""Batched votes: in large committees, only the vote that completes a replica's quorum is delivered as an event.
 
-Where all vote to all, a phase has n² votes, and each replica acts on one of them: the one that completes its quorum.
-When a vote leaves, all its arrivals are known, and become a column of a table. Two things follow from it:
+An all-to-all phase has n² votes, but each replica acts on only one of them. All arrival times of a vote are known when
+it is sent, and become a column of a table (a `Poll`). The table determines two things:
 
-- *Which replica to wake, and when* (`poll.py`). Votes are counted by the millisecond in which they are due. When a
-  millisecond begins in which a replica may get its quorum, its row tells which vote completes that, and its host gets
-  this vote in the ordinary way. A vote that is sent later and arrives earlier moves the moment forward, so no least
-  delay is assumed. One vote too many does a replica no harm; it must only get the one that counts.
-- *What the others cost.* Only a replica's own events look at its CPU. Before each of them it catches up with the votes
-  that have come since the last one (`cpu.py`).
+- *Which replica to wake, and when* (`poll.py`). Votes are counted by the millisecond in which they are due. At the
+  start of a millisecond in which a replica may reach its quorum, its row shows which vote completes it, and that vote
+  is delivered normally. A vote that is sent later but arrives earlier moves the delivery forward, so no minimum delay
+  is assumed. Delivering an extra vote is harmless, as long as the completing vote is delivered.
+- *The CPU time of the other votes* (`cpu.py`). Only a replica's own events depend on its CPU. Before each event, the
+  CPU is charged for the votes that have arrived since the previous one.
 
-So a run has the same digest and the same result as without all this, but for the number of signatures really verified:
-those of honest replicas are only where a certificate carries them. Votes come as events to replicas that crash or are
-Byzantine, and from Byzantine replicas; so do those that are said again.
+The digest and the result are identical to those of the event engine, except for the number of signatures actually
+verified: honest replicas' signatures are verified only if a certificate carries them. Votes are still delivered as
+events if they are repeated, come from a Byzantine replica, or go to a replica that crashes or is Byzantine.
 """
 
 from __future__ import annotations
@@ -40,11 +40,11 @@ from quorbit.virtual.batched_votes.poll import LOST, STEP_NS, Moment, Poll, Slot
 from quorbit.world.features import Feature
 
 _KEPT: Final = 128
-"""Number of polls of which it is known who has voted. In older ones no replica waits for a quorum any more."""
+"""Number of recent polls whose voters are kept. No replica still waits for a quorum in an older poll."""
 _ANY: Final = BlockId(b"any")
-"""Stands for all blocks, where votes are counted whatever they are for."""
+"""Wildcard block id, used when a poll counts the votes for all blocks together."""
 _NO_MORE: Final = 2**63 - 1
-"""Stands for the next quorum where there is none."""
+"""Sentinel quorum size for a replica that waits for no further quorum."""
 
 SUPPORTS: Final = frozenset(
     {
@@ -56,46 +56,48 @@ SUPPORTS: Final = frozenset(
 
 
 class Ballots:
-    """All polls of a run."""
+    """Manages all polls (tables of batched votes) of a run, and delivers the votes that complete quorums."""
 
     def __init__(self, clock: VirtualClock, n: int, cpu: Cpu, apart: frozenset[int], faulty: frozenset[int]) -> None:
-        """Those `apart`, who crash or are Byzantine, get every vote as an event; all get those of the `faulty` so."""
+        """Create the engine for n replicas. Replicas in `apart` or `faulty` receive every vote as an event. Votes sent
+        by `faulty` replicas are never batched."""
         self.clock = clock
         self.cpu = cpu
         self.members = [ReplicaId(i) for i in range(n)]
         self.open: list[Poll] = []
-        """The polls with votes under way, or whose signatures somebody may remember."""
+        """The polls that have votes in flight, or whose signatures may still be in a CPU's signature cache."""
         self.bringing = False
-        """True while a host gets a vote of the table."""
+        """True while a batched vote is being delivered to a host."""
         self._faulty = faulty
         self._apart = np.isin(np.arange(n), list(apart | faulty))
         self._tallies: list[CountedTally] = []
         self._quorums: list[int] = []
         self._stakes: Sequence[int] | None = None
-        """The number of votes of each replica, as tallies and ballots are told; None if each has one."""
+        """Each replica's voting weight, as given to tallies and ballots; None if each has one vote."""
         self._alike = True
-        """False if they are told different ones. Then all votes are brought."""
+        """False if tallies were given different stakes. Every vote is then delivered as an event."""
         self._counted: Callable[[Vote], bool] | None = None
-        """Says which votes are counted, whatever they are for; None if votes for each block are counted alone."""
+        """Predicate for the votes that are batched regardless of their block; None if each block has its own poll."""
         self._waiting: dict[Slot, list[CountedBallot]] = {}
-        """Ballots that began with a vote that is not in the table."""
+        """Ballots that were started by an unbatched vote before their poll existed, by slot."""
         self._processors: list[BatchedCpu] = []
         self._polls: dict[Slot, Poll] = {}
         self._signed: dict[bytes, tuple[Poll, int]] = {}
-        """The counted vote with each signature, by poll and number."""
+        """Maps the signature of each batched vote to its poll and its number in that poll."""
         self._counted_in: dict[Envelope, list[tuple[Poll, IntArray]]] = {}
         self._serial = 0
         self._ticking = False
 
     @property
     def now(self) -> Moment:
-        """The moment of the event at hand."""
+        """The current event's time, and its position among the events of that instant."""
         return self.clock.now_ns, self.clock.turn
 
-    # What replicas and hosts are given
+    # Factories for replicas and hosts
 
     def tally(self, me: int) -> MakeTally:
-        """See `Seat.tally`."""
+        """Return replica `me`'s factory for tallies (see `Seat.tally`), batched unless the replica crashes or is
+        Byzantine."""
         return Tally if self._apart[me] else partial(self._tally, me)
 
     def _tally(self, me: int, quorum: int, stakes: Sequence[int] | None = None) -> Tally:
@@ -106,7 +108,8 @@ class Ballots:
         return self._tallies[-1]
 
     def ballots(self, me: int) -> MakeBallots:
-        """See `Seat.ballots`."""
+        """Return replica `me`'s factory for ballots (see `Seat.ballots`), batched unless the replica crashes or is
+        Byzantine."""
         return brought_one_by_one if self._apart[me] else partial(self._make_ballots, me)
 
     def _make_ballots(
@@ -132,23 +135,24 @@ class Ballots:
 
     @property
     def used(self) -> bool:
-        """True if any vote was counted here; in many protocols none is."""
+        """True if any vote has been batched. Many protocols send no vote that can be batched."""
         return self._serial > 0
 
     def _slot(self, vote: Vote) -> Slot:
         return vote.phase, vote.view, vote.height, vote.block if self._counted is None else _ANY
 
     def processor(self, me: int) -> Processor:
-        """The CPU of a replica."""
+        """Create replica `me`'s CPU model, which accounts for batched votes if necessary."""
         if self._apart[me] or not self.cpu.takes_time:
             return Processor(self.cpu)
         self._processors.append(BatchedCpu(self, me))
         return self._processors[-1]
 
-    # Votes leave
+    # Sending votes
 
     def take(self, envelope: object, targets: IntArray, due_ns: IntArray, actions: Sequence[KeptAction]) -> bool:
-        """Take over a parcel, if it is a vote that can be counted; returns whether it is."""
+        """Add a broadcast vote to its poll instead of scheduling its deliveries. Return False if the message cannot be
+        batched, in which case the caller must deliver it."""
         if type(envelope) is not Envelope or envelope.to is not None:
             return False
         vote = envelope.message
@@ -186,7 +190,7 @@ class Ballots:
         return True
 
     def poll(self, slot: Slot) -> Poll | None:
-        """The votes for one thing; None if none are counted."""
+        """Return the poll for a (phase, view, height, block) slot, or None if the slot has no batched votes."""
         return self._polls.get(slot)
 
     def _open(self, slot: Slot) -> Poll:
@@ -205,7 +209,8 @@ class Ballots:
         return poll
 
     def _close(self) -> None:
-        """End the polls whose votes have all come, once their signatures are forgotten or there are too many."""
+        """Close the polls whose votes have all arrived, once no CPU needs their signatures or too many polls
+        are open."""
         now_ns, most = self.clock.now_ns, 4 + 4 * SIGNATURE_CACHE_SIZE // len(self.members)
         for poll in [poll for poll in self.open if poll.last_ns < now_ns]:
             behind = [each for each in self._processors if each.needs(poll)]
@@ -225,10 +230,11 @@ class Ballots:
             if self._polls[oldest].over:
                 del self._polls[oldest]
 
-    # Votes complete a quorum
+    # Completing quorums
 
     def recount(self, poll: Poll, receiver: int, sender: ReplicaId, votes: int) -> None:
-        """Note that a vote came as an event, and that there are so many now: another one may complete a quorum."""
+        """Record that `receiver` got `sender`'s vote as an event and now has `votes` votes. Reschedule the vote that
+        completes its quorum."""
         poll.note(receiver, sender)
         if votes >= poll.quorum[receiver]:
             self._pass(poll, receiver, votes)
@@ -244,7 +250,7 @@ class Ballots:
             self.clock.before(now_ns + STEP_NS, self._tick)
 
     def _wake(self, poll: Poll, receivers: Iterable[int]) -> None:
-        """Have the vote that completes the quorum brought to each of these, if it is known which one that is."""
+        """Schedule delivery of the quorum-completing vote to each receiver for which that vote is already known."""
         for receiver in map(int, () if poll.over else receivers):
             number = poll.completing(receiver)
             if number is None:
@@ -264,7 +270,7 @@ class Ballots:
         self.bringing = False
 
     def _pass(self, poll: Poll, receiver: int, votes: int) -> None:
-        """Wait for the next quorum that is larger than so many votes."""
+        """Make `receiver` wait for the smallest quorum that exceeds `votes`."""
         following = bisect_right(self._quorums, votes)
         more = following < len(self._quorums)
         self._wait_for(poll, receiver, self._quorums[following] if more else _NO_MORE)
@@ -277,13 +283,13 @@ class Ballots:
             self._wake(poll, (receiver,))
 
     def go_on(self, poll: Poll, receiver: int, votes: int) -> None:
-        """Bring the next vote after so many, whatever it completes."""
+        """Deliver to `receiver` the next vote after its first `votes` votes, even if that vote completes no quorum."""
         self._wait_for(poll, receiver, votes + 1)
 
     # Signatures
 
     def counted_in(self, envelope: Envelope) -> list[tuple[Poll, IntArray]]:
-        """The counted votes whose signatures a message carries: their numbers, by poll."""
+        """Return the batched votes whose signatures a message carries, as (poll, vote numbers) pairs."""
         found = self._counted_in.get(envelope)
         if found is None:
             numbers: dict[Poll, list[int]] = {}
@@ -297,7 +303,8 @@ class Ballots:
         return found
 
     def settle(self) -> None:
-        """Count what has been delivered until now, where the run ends."""
+        """Add the batched votes that have arrived in open polls to the clock's delivery count. Call this once, when the
+        run ends."""
         for poll in self.open:
             come = sum(int(np.count_nonzero(poll.come(member, self.now))) for member in self.members)
             self.clock.aside -= come
@@ -305,7 +312,7 @@ class Ballots:
 
 
 class CountedTally(Tally):
-    """The votes that one replica has got, most of which are only in the table."""
+    """A replica's `Tally` that also counts the batched votes which have reached the replica."""
 
     def __init__(self, ballots: Ballots, me: int, quorum: int, stakes: Sequence[int] | None) -> None:
         super().__init__(quorum, stakes)
@@ -313,11 +320,14 @@ class CountedTally(Tally):
         self._ballots = ballots
 
     def brought(self, slot: Slot) -> Iterable[ReplicaId]:
-        """Those whose votes came as events."""
+        """Return the senders whose votes for `slot` were delivered as events."""
         return self._votes.get(slot, ())
 
     def add(self, sender: ReplicaId, vote: Vote) -> QuorumCertificate | None:
-        """See `Tally.add`. It gets one's own vote, those that came as events, and those that complete a quorum."""
+        """Add a vote, and return a certificate if it completes the quorum, batched votes included.
+
+        Only the replica's own votes, unbatched votes and quorum-completing votes reach this method.
+        """
         slot = (vote.phase, vote.view, vote.height, vote.block)
         poll = self._ballots.poll(slot)
         if poll is None:
@@ -332,14 +342,14 @@ class CountedTally(Tally):
             votes = self._count_all(poll, come, brought)
             self._ballots.recount(poll, self.me, sender, votes)
         elif poll.over or poll.places[number] + self.me != now[1]:
-            return None  # said again
+            return None  # a repeated vote
         else:
             votes = self._count_all(poll, come, brought)
         completes = votes - poll.stake(sender) < self._quorum <= votes
         return self._certificate(vote, poll, come, brought) if completes else None
 
     def _count_all(self, poll: Poll, come: BoolArray, brought: Iterable[ReplicaId]) -> int:
-        """The number of votes that have come in either way."""
+        """Return the total weight of the votes received, whether batched or as events, counting each sender once."""
         numbers = ((sender, poll.number.get(sender)) for sender in brought)
         alone = sum(poll.stake(sender) for sender, number in numbers if number is None or not come[number])
         return poll.count(come) + alone
@@ -358,7 +368,8 @@ class CountedTally(Tally):
 
 
 class CountedBallot(Ballot):
-    """The votes of one phase of one view that a replica has got. It takes those of the table in when it is asked."""
+    """A replica's `Ballot` for one phase of one view, which loads the batched votes that have arrived whenever it is
+    used."""
 
     __slots__ = ("_ballots", "_quorum", "me", "slot")
 
@@ -370,7 +381,7 @@ class CountedBallot(Ballot):
         self._quorum = quorum
 
     def add(self, sender: ReplicaId, vote: Vote) -> int:
-        """See `Ballot.add`."""
+        """Load the batched votes that arrived earlier, add this vote, and return its count as `Ballot.add` does."""
         poll = self._ballots.poll(self.slot)
         if poll is None:
             return super().add(sender, vote)
@@ -386,7 +397,7 @@ class CountedBallot(Ballot):
         return count
 
     def all_votes(self) -> dict[ReplicaId, Vote]:
-        """See `Ballot.all_votes`."""
+        """Return all votes received so far by sender, including batched votes."""
         poll = self._ballots.poll(self.slot)
         if poll is not None:
             self._take_in(poll, self._ballots.now)
@@ -398,7 +409,7 @@ class CountedBallot(Ballot):
 
 
 class CountingDirect(Direct):
-    """Carries votes of all to all into the table of `ballots`, and everything else in the ordinary way."""
+    """Direct delivery that diverts broadcast votes into `ballots` and delivers all other messages normally."""
 
     def __init__(
         self, ballots: Ballots, clock: VirtualClock, channel: Channel, count: Count | None, meter: Meter

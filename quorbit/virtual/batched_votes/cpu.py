@@ -1,4 +1,5 @@
-"""The CPU of a replica whose votes are mostly counted in tables: it verifies all of them before whatever came later."""
+"""The CPU model for batched votes: before each event, it charges for verifying the votes that have arrived since the
+last."""
 
 from __future__ import annotations
 
@@ -14,26 +15,26 @@ from quorbit.virtual.batched_votes.poll import Moment, Poll
 
 
 class CountedVotes(Protocol):
-    """What a CPU asks the ballots of its run."""
+    """The part of `Ballots` that a `BatchedCpu` needs."""
 
     cpu: Cpu
     open: list[Poll]
-    """The polls with votes under way, or whose signatures somebody may remember."""
+    """The polls that have votes in flight, or whose signatures may still be in a CPU's signature cache."""
     bringing: bool
-    """True while a host gets a vote of the table."""
+    """True while a batched vote is being delivered to a host."""
 
     @property
     def now(self) -> Moment:
-        """The moment of the event at hand."""
+        """The current event's time, and its position among the events of that instant."""
 
     def counted_in(self, envelope: Envelope) -> Sequence[tuple[Poll, IntArray]]:
-        """The counted votes whose signatures a message carries, as numbers in their polls."""
+        """Return the batched votes whose signatures a message carries, as (poll, vote numbers) pairs."""
 
 
 class BatchedCpu(Processor):
-    """A CPU that verifies the votes which were only counted before anything that came after them.
+    """A modelled CPU that charges for the batched votes which have arrived, before it handles any later work.
 
-    Their signatures are not in `_seen`: which of them it remembers follows from when they came.
+    Their signatures are not stored in the cache `_seen`. Whether one counts as cached follows from its arrival time.
     """
 
     __slots__ = ("_ballots", "_early", "_me", "_since", "_since_before", "_until")
@@ -43,15 +44,16 @@ class BatchedCpu(Processor):
         self._ballots = ballots
         self._me = me
         self._until: Moment = (-1, 0)
-        """The moment until which, itself included, all votes have been verified."""
+        """The moment up to which, inclusive, all batched votes have been verified."""
         self._since = self._since_before = self._until
-        """The moments after which signatures belong into `_seen`, and into that or `_seen_before`."""
+        """Signatures that arrived after `_since` count as in `_seen`; those after `_since_before`, as in `_seen` or
+        `_seen_before`."""
         self._early: dict[Poll, dict[int, bytes]] = {}
-        """Signatures of votes, by number, that had come otherwise before: `_seen` and `_seen_before` have them, or they
-        are forgotten."""
+        """Signatures that arrived in another message before their batched vote did, by poll and vote number. They are
+        in `_seen` or `_seen_before`, unless they have been evicted."""
 
     def check(self, envelope: Envelope, due_ns: int, now_ns: int) -> int:
-        """See `Processor.check`."""
+        """Charge for pending batched votes, then verify a message as `Processor.check` does."""
         self._catch_up()
         counted = self._ballots.counted_in(envelope) if self._verifies and not self._ballots.bringing else ()
         for poll, numbers in counted:
@@ -64,33 +66,33 @@ class BatchedCpu(Processor):
         return now_ns
 
     def take(self, size_bytes: int, due_ns: int, now_ns: int) -> int:
-        """See `Processor.take`."""
+        """Charge for pending batched votes, then process incoming transactions as `Processor.take` does."""
         self._catch_up()
         return super().take(size_bytes, due_ns, max(now_ns, self.busy_until_ns))
 
     def ready_ns(self, now_ns: int) -> int:
-        """See `Processor.ready_ns`."""
+        """Charge for pending batched votes, then return the earliest time from `now_ns` at which the CPU is free."""
         self._catch_up()
         return max(now_ns, self.busy_until_ns)
 
     def work(self, by_ns: int) -> Work:
-        """See `Processor.work`."""
+        """Charge for pending batched votes, then return the CPU's total work up to `by_ns`."""
         self._catch_up()
         return super().work(by_ns)
 
     def needs(self, poll: Poll) -> bool:
-        """True if some of these votes are not verified yet, or may be remembered."""
+        """Return True if some of the poll's votes are not verified yet, or may still be in the signature cache."""
         return (self._since_before if self._verifies else self._until)[0] <= poll.last_ns
 
     def part_with(self, poll: Poll) -> None:
-        """Keep for itself what it remembers of a poll that ends."""
+        """Copy the still-cached signatures of a poll that is about to close into this CPU's own signature cache."""
         self._catch_up()
         if self._verifies:
             self._recall(poll, np.arange(len(poll.places)))
             self._early.pop(poll, None)
 
     def _recall(self, poll: Poll, numbers: IntArray) -> None:
-        """Put those of these signatures that it remembers where `Processor.check` looks for them."""
+        """Copy the signatures of the numbered votes into `_seen` or `_seen_before`, if they count as cached."""
         come = poll.come(self._me, self._until)
         if early := self._early.get(poll):
             come[list(early)] = False
@@ -100,7 +102,7 @@ class BatchedCpu(Processor):
             seen.update(poll.envelopes[number].message.signature for number in numbers[which[numbers]].tolist())
 
     def _catch_up(self) -> None:
-        """Verify all votes that came after the last event and before the one at hand."""
+        """Charge for verifying all batched votes that arrived between the previous event and the current one."""
         after, (now_ns, turn) = self._until, self._ballots.now
         by = now_ns, turn - 1
         if by > after:
@@ -123,7 +125,7 @@ class BatchedCpu(Processor):
             if self._early:
                 numbers = [number for number in self._early.get(poll, ()) if come[number]]
                 early |= {int(poll.serials[number]): (poll, number) for number in numbers}
-        # One number for each vote, by which they sort as they came: the time, and below it the order at one instant.
+        # One sort key per vote: the arrival time in the high bits, and the order within that instant in the low bits.
         votes = np.concatenate(found)
         hash_ns = np.zeros_like(votes)
         if self.hashes:
@@ -152,7 +154,7 @@ class BatchedCpu(Processor):
             begin = end
 
     def _place(self, polls: Sequence[Poll], serial: int) -> int:
-        """The place of a vote's copy among the clock's events."""
+        """Return the clock position of this replica's copy of the vote with the given serial number."""
         for poll in polls:
             number = int(np.searchsorted(poll.serials[: len(poll.places)], serial))
             if number < len(poll.places) and poll.serials[number] == serial:

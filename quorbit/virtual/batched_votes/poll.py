@@ -1,12 +1,12 @@
 """One poll: a table of when each replica's vote reaches each other replica.
 
-Rules that hold between calls:
+Invariants:
 
-- A vote enters once, when it leaves its sender; all its arrivals are known then.
+- A vote is added once, when it is sent. All its arrival times are known then.
 - Time runs in steps of a millisecond. `ahead` counts, for each receiver, the votes that are due by the end of the
-  present step, whether or not they have come; `go_on` moves to a later step.
-- A vote has come to a receiver if it is due earlier, or at the same instant with a clock position that is not later.
-- After `end` only who has voted is known, one bit for each copy.
+  present step, whether or not they have arrived; `go_on` moves to a later step.
+- A vote has arrived at a receiver if it is due earlier, or at the same instant with a clock position that is not later.
+- After `end`, only one bit per copy is kept: whether it arrived.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ from quorbit.node.wire import Envelope
 
 STEP_NS: Final = 1_000_000
 LOST: Final = 2**32 - 1
-"""Stands in the table for a copy that never arrives; all others are due sooner after the poll began."""
+"""Table entry for a copy that never arrives. Every real entry is smaller."""
 
 Moment = tuple[int, int]
 """A time in ns, and a position among the clock's events of that instant: see `VirtualClock.turn`."""
 Slot = tuple[str, View, Height, BlockId]
-"""What a poll is about: phase, view, height and block."""
+"""The key of a poll: phase, view, height and block."""
 
 
 class Poll:
@@ -41,7 +41,7 @@ class Poll:
     def __init__(self, n: int, now_ns: int, quorum: int, stakes: IntArray | None) -> None:
         self.begin_ns = now_ns // STEP_NS * STEP_NS
         self.last_ns = now_ns
-        """The time at which the last vote so far is due."""
+        """The latest arrival time of any vote added so far."""
         self.due_ns = np.empty((n, n), np.uint32)
         self.envelopes: list[Envelope] = []
         self.senders = np.empty(n, np.int64)
@@ -50,47 +50,46 @@ class Poll:
         self.signatures = [b""] * n
         """The signature of each sender's vote."""
         self.alone: set[ReplicaId] = set()
-        """Senders whose first vote is not in the table, because some copy arrives too late for its 32 bits."""
+        """Senders whose first vote is not in the table, because some copy's arrival time does not fit into 32 bits."""
         self.places: list[int] = []
         """Clock position reserved for each vote's copy to replica 0. The copy to replica i has position + i."""
         self.serials = np.empty(n, np.int64)
-        """The number of each vote among those of all polls."""
+        """Each vote's serial number, which is unique across all polls."""
         self.sizes = np.empty(n, np.int64)
         """The size of each vote in bytes."""
         self.copies = 0
         self.brought: dict[int, set[ReplicaId]] = {}
-        """By receiver: the senders whose votes came as events, beside those of the table that complete a quorum."""
+        """For each receiver, the senders whose votes arrived as unbatched events."""
         self.quorum = np.full(n, quorum)
-        """The number of votes for which each receiver waits. Like all numbers of votes here, it is one of stakes where
-        these differ."""
+        """The number of votes that each receiver waits for. All vote counts in this class are weighted by stake."""
         self.ahead = np.zeros(n, np.int64)
-        """The most votes that each receiver can have by the end of the step at hand."""
+        """The maximum number of votes that each receiver can have by the end of the current step."""
         self.waking_ns = np.full(n, LOST)
         """The time after `begin_ns` at which each receiver gets the vote that completes its quorum; LOST if unknown."""
         self.waking = np.full(n, -1)
-        """The number of that vote."""
+        """The number of the vote that completes each receiver's quorum; -1 if unknown."""
         self.called: set[int] = set()
-        """The places of all copies that are brought as events."""
+        """Clock positions of the copies that have been scheduled as events."""
         self._step = 0
         self._stakes = stakes
         self._in_step = np.zeros((256, n), np.uint16 if stakes is None else np.int64)
         """Number of votes that are due in each step, [step, receiver]."""
         self.votes: list[Vote] = []
-        """The votes, kept after the poll is over only where a ballot may still read them."""
+        """The votes of a closed poll, kept only if a ballot may still read them."""
         self._arrived: npt.NDArray[np.uint8] | None = None
 
     @property
     def over(self) -> bool:
-        """True once all votes have come, and only who has voted is remembered."""
+        """True once the poll is closed: all votes have arrived, and their arrival times have been discarded."""
         return self._arrived is not None
 
     def stake(self, sender: ReplicaId) -> int:
-        """The number of votes that a replica has."""
+        """Return the voting weight of `sender`."""
         return 1 if self._stakes is None else int(self._stakes[sender])
 
     def enter(self, envelope: Envelope, receivers: IntArray, after_ns: IntArray, place: int, serial: int) -> IntArray:
-        """Add a vote that reaches these receivers so long after the poll began; returns those to whom it may bring a
-        quorum before the step at hand ends."""
+        """Add a vote that reaches `receivers` at `after_ns` after the poll began. Return the receivers whose quorum it
+        may complete in the current step."""
         number, last_ns = len(self.places), int(after_ns.max())
         column = np.full(len(self.quorum), LOST, np.uint32)
         column[receivers] = after_ns
@@ -117,7 +116,8 @@ class Poll:
         return receivers[(self.ahead[receivers] >= self.quorum[receivers]) & (after_ns < self.waking_ns[receivers])]
 
     def go_on(self, now_ns: int) -> IntArray:
-        """Count the votes that are due before the present step ends; returns those who may get a quorum by them."""
+        """Advance to the millisecond step that contains `now_ns`. Return the receivers that may reach a
+        quorum in it."""
         step = (now_ns - self.begin_ns) // STEP_NS
         if step == self._step:
             return self.senders[:0]
@@ -126,14 +126,14 @@ class Poll:
         return np.flatnonzero((self.ahead >= self.quorum) & (self.waking_ns == LOST))
 
     def note(self, receiver: int, sender: ReplicaId) -> None:
-        """Note that a vote came to a receiver as an event."""
+        """Record that `receiver` got `sender`'s vote as an event."""
         brought = self.brought.setdefault(receiver, set())
         if sender not in brought:
             brought.add(sender)
             self.ahead[receiver] += self.stake(sender)
 
     def come(self, receiver: int, by: Moment) -> BoolArray:
-        """The votes that have come to a receiver by a moment, itself included: bool[votes]."""
+        """Return which votes have reached `receiver` by the moment `by`, inclusive, as bool[votes]."""
         if self._arrived is not None:
             return np.unpackbits(self._arrived[receiver], count=len(self.places)).view(np.bool_)
         row = self.due_ns[receiver, : len(self.places)]
@@ -147,13 +147,14 @@ class Poll:
         return come
 
     def count(self, come: BoolArray) -> int:
-        """The number of votes that those which have `come` are."""
+        """Return the total voting weight of the votes selected by a boolean mask."""
         if self._stakes is None:
             return int(np.count_nonzero(come))
         return int(self._stakes[self.senders[: len(come)][come]].sum())
 
     def completing(self, receiver: int) -> int | None:
-        """The vote that completes a receiver's quorum in the step at hand, as far as is known now."""
+        """Return the number of the vote that completes `receiver`'s quorum in the current step, or None if no known
+        vote does."""
         row, brought = self.due_ns[receiver, : len(self.places)], self.brought.get(receiver, ())
         if twice := [self.number[sender] for sender in brought if sender in self.number]:
             row = row.copy()
@@ -174,11 +175,12 @@ class Poll:
         return int(same[before - np.count_nonzero(row < due_ns)] if len(same) > 1 else same[0])
 
     def all_votes(self) -> list[Vote]:
-        """The votes in their order; of a poll that is over, only if they were kept."""
+        """Return the votes in sending order. For a closed poll, the list is empty unless its votes were kept."""
         return self.votes if self.over else [cast(Vote, envelope.message) for envelope in self.envelopes]
 
     def end(self, keep: bool) -> None:
-        """Remember only who has voted, and for what if somebody may `keep` asking."""
+        """Close the poll and free its table, keeping only which copies arrived. If `keep` is true, also keep
+        the votes."""
         votes = self.all_votes() if keep else []
         self._arrived = np.packbits(self.due_ns[:, : len(self.places)] < LOST, axis=1)
         self.due_ns, self._in_step = self.due_ns[:0].copy(), self._in_step[:0].copy()
