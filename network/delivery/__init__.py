@@ -1,1 +1,1 @@
-"""Delivery: channels say whether and when messages arrive; there are faults, and links that carry load."""
+"""Message delivery: the channels, faults and queued links that decide whether and when each message arrives."""

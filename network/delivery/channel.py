@@ -1,7 +1,7 @@
-"""Channels turn a passage into a due time or a reason why it never arrives.
+"""Channels compute the arrival time of each message, or the reason why it is dropped.
 
-A channel answers for all targets of a message at once. Channels wrap channels: each adds one of the four parts of
-one-way delay (propagation, processing, transmission; queueing comes with the `links` model) or takes messages away.
+A channel handles all targets of a message at once. Channels wrap each other: each adds one component of one-way delay
+(propagation, processing, transmission) or drops messages. Queueing is part of the `links` model.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from quorbit.network.delay_map import DelayMap
 
 
 class Drop(IntEnum):
-    """A reason why a message never arrives. It stands in place of the due time, which is never negative."""
+    """The reason why a message is dropped. These negative codes are returned in place of an arrival time."""
 
     NO_ROUTE = -1
     LOSS = -2
@@ -35,21 +35,23 @@ class Channel(ABC):
 
     @abstractmethod
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
-        """Due times, int64[targets], of one message that leaves member `source` at `now_ns`; a `Drop` where none."""
+        """Return the arrival times, int64[targets], of a message that `source` sends at `now_ns`. A dropped copy gets a
+        `Drop` code."""
 
     def carry_few(self, source: int, targets: Sequence[int], size_bytes: int, now_ns: int) -> list[int]:
-        """Due times of a message to a few targets. A channel that can do without arrays, which cost more here,
-        overrides it."""
+        """Return the arrival times of a message to a few targets, as a list. Override it to avoid the overhead of numpy
+        arrays."""
         due_ns: list[int] = self.carry(source, np.array(targets, np.int64), size_bytes, now_ns).tolist()
         return due_ns
 
     def carry_one(self, source: int, target: int, size_bytes: int, now_ns: int) -> int:
-        """Due time of a message to one target: most that is said to one needs no list either."""
+        """Return the arrival time of a message to one target. Override it to avoid allocating a list."""
         return self.carry_few(source, (target,), size_bytes, now_ns)[0]
 
 
 class Entrance(Channel):
-    """Lets every message onto the links at once; delays and losses come from the links."""
+    """The innermost channel of the `links` model: it adds no delay, because the links themselves cause delays and
+    losses."""
 
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
         return np.full(len(targets), now_ns, dtype=np.int64)
@@ -70,16 +72,16 @@ class Propagation(Channel):
         return due_ns
 
     def carry_one(self, source: int, target: int, size_bytes: int, now_ns: int) -> int:
-        """See `Channel.carry_one`."""
+        """Return `now_ns` plus the route's delay, or `Drop.NO_ROUTE`."""
         delay_ns: int = self._plan.at(now_ns).delay_ns.item(source, target)
         return now_ns + delay_ns if delay_ns >= 0 else int(Drop.NO_ROUTE)
 
 
 class RandomDelay(Channel):
-    """Each message's delay is drawn alone, without order between messages: for laboratory networks.
+    """A channel that draws each message's delay independently, so messages can be reordered. Synthetic networks use it.
 
-    `draw(count)` gives float64[count] milliseconds; what is below zero counts as zero. The plan only says who can be
-    reached: an outage cuts random links as well.
+    `draw(count)` returns float64[count] milliseconds, and negative values count as zero. The plan only determines
+    reachability, so outages still apply.
     """
 
     def __init__(self, plan: DelayMap, draw: Callable[[int], FloatArray]) -> None:
@@ -94,9 +96,9 @@ class RandomDelay(Channel):
 
 
 class RouteJitter(Channel):
-    """Adds the random part of the delay (`Jitter`), drawn anew for every copy of a message.
+    """Adds random access jitter to the delay, drawn independently for every copy of a message.
 
-    The plan's delay is the least possible one, so a bound that follows from the plan holds whatever is drawn here.
+    Jitter is never negative, so a lower bound computed from the plan's delays still holds.
     """
 
     def __init__(self, inner: Channel, plan: DelayMap, rng: np.random.Generator) -> None:
@@ -131,7 +133,7 @@ class Transmission(Channel):
         return due_ns
 
     def carry_one(self, source: int, target: int, size_bytes: int, now_ns: int) -> int:
-        """See `Channel.carry_one`."""
+        """Return the inner channel's arrival time plus the transmission time, or the inner channel's `Drop` code."""
         due_ns = self._inner.carry_one(source, target, size_bytes, now_ns)
         ns_per_byte: float = self._plan.at(now_ns).ns_per_byte.item(source, target)
         return due_ns + round(min(ns_per_byte * size_bytes, AFTER_ANY_RUN_NS)) if due_ns >= 0 else due_ns

@@ -1,7 +1,7 @@
-"""The menu of `network.model`: where the delays of a run come from.
+"""The choices for `network.model`, which determine where a run's delays come from.
 
-The first two go by geometry, over routes or over single links. The others are laboratories: they replace all geometry.
-A laboratory of one delay, or one whose messages each draw their own, is no more than its entry here.
+`latency` and `links` use the geometry. The others are synthetic ("laboratory") models that ignore it. A model with a
+fixed or random delay is defined entirely by its entry here.
 """
 
 from __future__ import annotations
@@ -22,30 +22,31 @@ class ModelEntry:
 
     name: str
     does: str
-    """A clause for the reference: where its delays come from."""
+    """Short description of the model for the reference page."""
     laboratory: bool = True
     """True if delays come from the scenario's keys instead of from geometry."""
     keys: tuple[Key, ...] = ()
-    """Its own numbers in `[network]`, in the order in which the functions below take them."""
+    """The model's numeric keys in `[network]`, in the order in which its functions take their values."""
     file: str | None = None
-    """The key of `[network]` that names its table."""
+    """The key of `[network]` that names the model's data file, if it has one."""
     typical_ms: Callable[..., float] | None = None
-    """The one delay that all pairs have, or are taken to have where each message draws its own."""
+    """Function of the key values that returns the nominal delay between any two endpoints."""
     mean_ms: Callable[..., float] | None = None
-    """The exact mean of what is drawn."""
+    """Function of the key values that returns the exact mean of the random delay."""
     draw: Callable[..., FloatArray] | None = None
-    """`draw(rng, count, *values)`: float64[count], each message's own delay in ms; what is below 0 counts as 0."""
+    """`draw(rng, count, *values)` returns float64[count] random message delays in ms. Negative values count as 0."""
     draw_pairs: Callable[..., FloatArray] | None = None
-    """`draw_pairs(rng, count, *values)`: float64[count], the delays in ms from one place to each, for the whole run."""
+    """`draw_pairs(rng, count, *values)` returns float64[count] delays in ms from one location to each other, fixed for
+    the run."""
 
     @property
     def needed(self) -> tuple[str, ...]:
-        """The keys that it cannot do without, and that no other model has."""
+        """The names of the `[network]` keys that this model requires."""
         return (*(key.name for key in self.keys), *((self.file,) if self.file else ()))
 
 
 def _mean_above_zero(mean_ms: float, std_ms: float) -> float:
-    """The mean of max(0, X) for normal X."""
+    """Return the mean of max(0, X) for a normally distributed X."""
     if not std_ms:
         return max(0.0, mean_ms)
     z = mean_ms / std_ms
@@ -116,7 +117,7 @@ MODELS: dict[str, ModelEntry] = {
 
 @dataclass(frozen=True)
 class Draws:
-    """Delays that are drawn for each message alone: the model that does so, and the values of its keys in ms."""
+    """A random delay model: its name, and the values of its keys in ms."""
 
     model: str
     values_ms: tuple[float, ...]

@@ -1,26 +1,25 @@
-"""The fabric: links that carry load. Every message crosses its links one by one, and waits its turn at each.
+"""The `links` network model: every message crosses its links one by one, and queues at each.
 
 Rules of this file:
 
-- A directed link is a server. It transmits at its rate, first come first served, and then light takes its time. What
-  waits for it must fit its buffer.
-- Nothing overtakes on a link. Delays change in steps, which stand for light's way growing longer or shorter little by
-  little. After a step down, a message could arrive before the one ahead of it: then it flies for longer than the plan
-  says now, though hardly longer than the plan said before. That counts as propagation, because it takes no transmitter
-  and no buffer.
-- Each copy under way has exactly one next event in the clock: `_arrive` at the end of a link, `_join` of a packet that
-  a node still waits for, or `_complete` at its member. So the clock tells what is under way, and what is on a link when
-  that vanishes. Such a copy is lost, or goes another way from the node before the link.
-- Each copy that enters is counted once in the account: as delivered, or as dropped with a reason.
+- A directed link is a FIFO queue. It transmits at its rate, and the propagation delay follows. Waiting data must fit
+  its buffer.
+- A link never reorders messages. Delays change in steps that approximate a smoothly changing distance. After a step
+  down, a message that would overtake the one ahead is held back, to hardly more than the previous delay. The extra time
+  counts as propagation, because it uses no transmitter and no buffer.
+- Each copy in flight has exactly one pending event in the clock: `_arrive` at the end of a link, `_join` for a packet
+  that a node still waits for, or `_complete` at its receiver. The clock thus shows which copies are in flight, and
+  which are on a link that disappears. Such a copy is lost, or rerouted from the node before the link.
+- Each copy that enters is counted exactly once: as delivered, or as dropped with a reason.
 
-Routed messages are switched in packets of one MTU: a node passes a message on once the first packet is there. As long
-as packets follow each other without gaps they stay one event per link; where a link is faster than what feeds it, they
-go on one by one, and others pass in between. A relay that needs the whole message before it passes it on sends it over
-one link at a time (`hop`).
+Routed messages are switched in packets of one MTU: a node forwards a message once its first packet has arrived. Packets
+that follow each other without gaps share one event per link. On a link that is faster than the one before it, they
+travel separately and interleave with other traffic. A relay that needs the entire message before forwarding it sends it
+over one link at a time (`hop`).
 
-Access to a ground link can take a random time on top of the link's delay. The link opens at random instants, and all
-messages that wait for it go then. So messages stay in order, those sent together wait together, and yet each wait, seen
-alone, is exponentially distributed, as the instants have no memory: just as in `channel.RouteJitter`.
+Access to a ground link can add a random wait. The link opens at random instants, and all waiting messages leave then.
+Messages thus stay in order, and those sent together wait together. Each wait is still exponentially distributed, as in
+`channel.RouteJitter`, because the instants are memoryless.
 """
 
 from __future__ import annotations
@@ -43,7 +42,7 @@ from quorbit.network.routes.mesh import LinkClass, MeshSource
 
 
 class Fabric:
-    """Carries messages over the links of a plan, from member to member or over single links."""
+    """Simulates messages crossing queued links, either routed between endpoints or over a single link."""
 
     def __init__(
         self,
@@ -59,11 +58,11 @@ class Fabric:
         meter: Meter | None = None,
         lost: Callable[[object, str, int], None] = unheard,
     ) -> None:
-        """`vanished` says what becomes of messages on a link that goes away. Links stay the same after `until_ns`.
+        """Set up the links of `plan`, which stop changing after `until_ns`.
 
-        `processing_ns_per_hop` is the part of every link's delay that the account shows as processing. `dice` draw the
-        times at which links with jitter open.
-        `lost(parcel, reason, now_ns)` is called for every copy that is dropped on its way.
+        `vanished` says whether messages on a link that disappears are lost or rerouted. `processing_ns_per_hop` is the
+        part of each link's delay that is reported as processing. `dice` draws the access times of links with jitter.
+        `lost(parcel, reason, now_ns)` is called for every copy that is dropped in flight.
         """
         self._lost = lost
         self.account = FabricAccount()
@@ -78,11 +77,11 @@ class Fabric:
         self._await_change()
         self.link_loads = LinkLoads(clock, self.wiring, until_ns)
         self.aside = 0
-        """Copies under way that are brought by somebody else, who enters all of them in the books."""
+        """Number of in-flight copies that a batched engine handles and counts outside the fabric."""
 
     def under_way(self) -> int:
-        """Number of copies that are neither delivered nor dropped. Those that the fabric brings are in the clock."""
-        # A message whose packets travel alone is still one copy for each member.
+        """Return the number of copies that are in flight: neither delivered nor dropped."""
+        # A message that is split into packets still counts as one copy per receiver.
         parts: set[tuple[int, int]] = set()
         count = 0
         for flight in (*self._awaiting(self._arrive), *self._awaiting(self._join), *self._awaiting(self._complete)):
@@ -94,14 +93,14 @@ class Fabric:
         return self.aside + count + len(parts)
 
     def loads(self) -> Loads:
-        """Everything that links have carried so far, window by window."""
+        """Return the traffic of each link so far, per time window."""
         return self.link_loads.so_far()
 
-    # What is sent
+    # Sending
 
     def admit(self, targets: IntArray, enters_ns: IntArray) -> list[tuple[int, IntArray]]:
-        """The times at which copies enter, each with their targets. A negative time is the `Drop` of a copy that the
-        channel has lost: it is counted and left out."""
+        """Group a message's targets by the time at which their copies enter the links, as (time, targets) pairs. A
+        negative time is a `Drop` code: that copy is counted as dropped and omitted."""
         times_ns: list[int] = np.unique(enters_ns).tolist()
         for enter_ns in times_ns:
             if enter_ns < 0:
@@ -109,7 +108,8 @@ class Fabric:
         return [(enter_ns, targets[enters_ns == enter_ns]) for enter_ns in times_ns if enter_ns >= 0]
 
     def when(self, at_ns: int, action: Action[Cargo], parcel: Cargo) -> None:
-        """Call an action when its time has come. That may be later, because hosts' own clocks run ahead."""
+        """Call `action` now if `at_ns` has been reached, or else schedule it. A host's local time can be ahead of the
+        clock."""
         if at_ns <= self._clock.now_ns:
             action(parcel, at_ns)
         else:
@@ -118,7 +118,8 @@ class Fabric:
     def send(
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> None:
-        """Route a message from member to member; `actions[target](parcel, due_ns)` takes it."""
+        """Route a message from endpoint `source` to `target`. On arrival, `actions[target](parcel, due_ns)`
+        is called."""
         self.account.entered += 1
         node = self.wiring.senders[source]
         flight = MessageInFlight(
@@ -132,7 +133,7 @@ class Fabric:
     def spread(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> None:
-        """Send a message to several members along a tree of least delays, one copy per link."""
+        """Multicast a message to several endpoints along a shortest-path tree, with one copy per link."""
         node = self.wiring.senders[source]
         branches, alone = self.wiring.tree(node, targets)
         for target in alone:
@@ -141,17 +142,17 @@ class Fabric:
         self._branch(MessageInFlight(parcel, size_bytes, actions, now_ns, branches=branches), node, now_ns)
 
     def hop(self, link: Link, size_bytes: int, parcel: Cargo, action: Action[Cargo], now_ns: int) -> None:
-        """Send a whole message over one link; `action(parcel, due_ns)` takes it at the other end."""
+        """Send an entire message over one link. At the far end, `action(parcel, due_ns)` is called."""
         self.account.entered += 1
-        # The copy is for no member. `NOWHERE` is -1, so that `actions[member]` finds the only action.
+        # The copy has no receiver. `NOWHERE` is -1, so `actions[member]` finds the only action.
         self._cross(
             MessageInFlight(parcel, size_bytes, (action,), now_ns, target=link.head, member=NOWHERE), link, now_ns
         )
 
-    # What happens on the way
+    # Messages in flight
 
     def _stay(self, flight: MessageInFlight, source: int, now_ns: int) -> None:
-        """Hand a message to a member at the sender's own place, to which no link leads."""
+        """Deliver a message to an endpoint on the sender's own node, without crossing a link."""
         within_ns = self.wiring.within_ns(source)
         if within_ns == UNREACHABLE:
             self._drop(flight, Drop.NO_ROUTE, flight.bound_for())
@@ -160,7 +161,7 @@ class Fabric:
         self._clock.at(now_ns + within_ns, self._complete, flight)
 
     def _route(self, flight: MessageInFlight, node: int, now_ns: int) -> None:
-        """Send a copy over the next link of its route, as routes are now."""
+        """Send a copy over the next link of its current route, or drop it if there is no route."""
         link = self.wiring.towards(flight.target)[node]
         if link is None:
             self._drop(flight, Drop.NO_ROUTE, flight.bound_for())
@@ -168,17 +169,17 @@ class Fabric:
             self._cross(flight, link, now_ns)
 
     def _branch(self, flight: MessageInFlight, node: int, now_ns: int) -> None:
-        """Send a copy over each link on which its tree goes on from a node."""
+        """Send a copy over each link of its multicast tree that leaves `node`."""
         assert flight.branches is not None, "it goes along a tree"
         for link in flight.branches.links.get(node, ()):
             self._cross(flight.copy(), link, now_ns)
 
     def _cross(self, flight: MessageInFlight, link: Link, now_ns: int) -> None:
-        """Queue for a link and cross it. The next event is when the first packet is at the other end; at the message's
-        last node, when the last packet is there."""
+        """Queue a copy on a link and schedule its arrival: that of its first packet, or of its last packet at the
+        destination."""
         # This is one function with plain numbers, because every copy comes through here at every hop.
         if not link.present:
-            # The link was there when a tree was made that leads over it, or when this packet began to wait.
+            # The link has disappeared since the multicast tree was built, or since this packet began to wait.
             flight.link = link
             self._divert(flight, link.tail, now_ns)
             return
@@ -239,7 +240,7 @@ class Fabric:
         self._clock.at(due_ns + delay_ns, self._arrive, flight)
 
     def _scatter(self, flight: MessageInFlight, link: Link, now_ns: int) -> None:
-        """Let the packets of a message cross a link one by one, each when it has come in."""
+        """Split a message into packets, and schedule each to join the link's queue when it has arrived at the node."""
         size, mtu = flight.size, self._mtu
         count = -(-size // mtu)
         message = Packets(count)
@@ -248,19 +249,19 @@ class Fabric:
             packet.message = message
             packet.size = min(mtu, size - number * mtu)
             packet.feed = 0.0
-            # The first packet is here; of each other one the last byte comes as much later as there are bytes between.
+            # The first packet is here. Each later packet follows at the rate of the incoming link.
             came_ns = now_ns + round((number * mtu + packet.size - mtu) * flight.feed)
             packet.trail = flight.still_coming(now_ns, came_ns)
             packet.link, packet.begin_ns = link, now_ns
             self._clock.at(came_ns, self._join, packet)
 
     def _join(self, packet: MessageInFlight, now_ns: int) -> None:
-        """Queue a packet for its next link: it has come in."""
+        """Queue a packet that has just arrived at a node on its next link."""
         if packet.link is not None and not packet.gone:
             self._cross(packet, packet.link, now_ns)
 
     def _arrive(self, flight: MessageInFlight, now_ns: int) -> None:
-        """Take a copy off the link that it has crossed, and hand it over or send it on."""
+        """Handle a copy that has crossed a link: deliver it, forward it, or both on a multicast tree."""
         link = flight.link
         if flight.gone or link is None:
             return
@@ -285,7 +286,7 @@ class Fabric:
         self._branch(flight, node, now_ns)
 
     def _complete(self, flight: MessageInFlight, now_ns: int) -> None:
-        """Hand a message to its member, or wait for the other packets if they travel alone."""
+        """Deliver a message to its receiver, unless some of its packets are still missing."""
         if flight.gone:
             return
         if self._meter is not None and flight.member != NOWHERE:
@@ -297,7 +298,7 @@ class Fabric:
         flight.actions[flight.member](flight.parcel, now_ns)
 
     def _drop(self, flight: MessageInFlight, reason: Drop, members: Sequence[int]) -> None:
-        """Count a copy as dropped for each of these members that waits for it."""
+        """Count a copy as dropped, once for each of the receivers in `members`."""
         message = flight.message
         if message is not None:
             # A member that lacks several packets has lost one message.
@@ -308,7 +309,7 @@ class Fabric:
         for _ in members:
             self._lost(flight.parcel, name, self._clock.now_ns)
 
-    # What happens to the links
+    # Link changes
 
     def _await_change(self) -> None:
         change_ns = next(self._changes_ns, None)
@@ -316,7 +317,8 @@ class Fabric:
             self._clock.before(change_ns, self._change)
 
     def _change(self, _: object, now_ns: int) -> None:
-        """Take over the links and delays of the next step, and look for copies on links that have vanished."""
+        """Switch to the links and delays of the plan's next step, and reroute or drop the copies on links that have
+        disappeared."""
         vanished = self.wiring.change(now_ns)
         if vanished:
             for flight in self._awaiting(self._arrive):
@@ -328,8 +330,8 @@ class Fabric:
         self._await_change()
 
     def _strand(self, flight: MessageInFlight, link: Link | None, now_ns: int) -> None:
-        """Take a copy off a vanished link, if it is on one. If it goes on another way, the time since its transmission
-        began counts as waiting."""
+        """Reroute or drop a copy whose `link` has disappeared; do nothing if `link` is None. The time since its
+        transmission began counts as queueing."""
         if link is None:
             return
         flight.queueing_ns += now_ns - flight.begin_ns
@@ -339,9 +341,9 @@ class Fabric:
         flight.gone = True
 
     def _divert(self, flight: MessageInFlight, node: int, now_ns: int) -> None:
-        """Send a copy another way from the node before a missing link, or drop it where messages are not rerouted."""
+        """Reroute a copy from the node before a missing link, or drop it if rerouting is off."""
         members = flight.bound_for()
-        # A copy for no member crosses one link only, as in a flood: there is no other way.
+        # A copy without a receiver crosses one link only, as in a flood, so it has no other route.
         if not self._reroutes or members == (NOWHERE,):
             self._drop(flight, Drop.LINK_LOST, members)
             return
@@ -352,7 +354,7 @@ class Fabric:
             self._route(copy, node, now_ns)
 
     def _awaiting(self, stage: Action[MessageInFlight]) -> list[MessageInFlight]:
-        """The copies whose next event is this one, the earliest first, without those that were given up."""
+        """Return the live copies whose pending event is the handler `stage`, earliest first."""
         return [
             flight
             for action, flight in self._clock.pending()

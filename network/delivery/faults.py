@@ -1,8 +1,8 @@
-"""Faults of the network: what befalls passages inside a window of time, for the members a scenario names.
+"""Network faults: partitions, loss, delay and duplication of messages between chosen endpoints during a time window.
 
-Each is declared by its class (see `FaultKind`): to add one, write the class and put it into `NETWORK_FAULTS`. A passage
-is touched when it leaves inside the window. Each fault counts what it did, so that one which never took effect can be
-reported.
+Each kind is declared by its class (see `FaultKind`). To add one, write the class and add it to `NETWORK_FAULTS`. A
+message is affected if it is sent inside the window. Each fault counts the messages that it affected, so that a fault
+without effect can be reported.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ from quorbit.network.delivery.forwarding import UNDER_WAY, Forwarding
 from quorbit.network.menu import Key
 
 Chance = Callable[[str], np.random.Generator]
-"""`chance(name)` makes the random generator of one consumer, which no other consumer draws from."""
+"""A factory that returns an independent random generator for each stream name."""
 
 
 @dataclass(frozen=True)
 class Window:
-    """[begin_ns, end_ns); `end_ns` None lasts for ever."""
+    """The half-open time interval [begin_ns, end_ns). An `end_ns` of None means no end."""
 
     begin_ns: int
     end_ns: int | None = None
@@ -43,53 +43,56 @@ Dice = Literal["with the others", "alone", "never"]
 
 
 class FaultKind:
-    """All that scenarios, their checks, fuzzing and the launcher need to know of a kind of fault (see
-    `network.menu`)."""
+    """Declares a kind of fault for scenarios, validation, fuzzing and the launcher (see `network.menu`)."""
 
     name: ClassVar[str]
-    """Its name in `fault.kind`."""
+    """The value of `fault.kind` that selects this fault."""
     does: ClassVar[str]
-    """A clause for the reference: the harm it does."""
+    """Short description of the fault's effect for the reference page."""
     harms: ClassVar[Literal["messages", "replicas", "places"]]
-    """The part of a run that it harms."""
+    """The part of a run that the fault affects."""
     on_clients: ClassVar[bool] = False
-    """True if clients at the target's places suffer it too."""
+    """True if the fault also affects clients at the target's endpoints."""
     keys: ClassVar[tuple[Key, ...]] = ()
-    """Its own keys in `[[fault]]`."""
+    """The additional keys that this kind accepts in `[[fault]]`."""
     on_links: ClassVar[bool] = False
-    """True if single links can be its target."""
+    """True if the fault can target individual links."""
     stops_nodes: ClassVar[bool] = False
-    """True if replicas are down while it strikes them."""
+    """True if the targeted replicas are down while the fault is active."""
     divides: ClassVar[bool] = False
-    """True if it keeps members apart from each other for as long as it lasts."""
+    """True if the fault blocks all messages between the affected endpoints while it is active."""
     counted: ClassVar[str] = "messages"
     """The unit in which its effect is counted."""
     vain_because: ClassVar[str] = ""
-    """The reason if such a fault can have no effect as it is described; "" if any may find nothing to do."""
+    """Explanation shown if such a fault had no effect because it is misconfigured; "" if having no effect can be
+    legitimate."""
     certain: ClassVar[bool] = False
-    """True if it takes effect whatever else happens in a run, so that fuzzing can ask whether it did."""
+    """True if the fault always takes effect, so that fuzzing can check that it did."""
     drawn: ClassVar[Dice] = "alone"
-    """The dice with which fuzzing draws it. Kinds that are drawn "alone" have dice of their own, so that a new kind
-    changes no scenario in which it is not drawn. The first kinds share dice "with the others", and must go on doing so
-    for campaigns to repeat."""
+    """Which random stream fuzzing uses to generate this kind.
+
+    "alone" is a separate stream, so that adding a kind does not change scenarios without it. The original kinds share
+    one stream ("with the others"), and must keep it so that campaigns stay repeatable.
+    """
 
     @classmethod
     def draw(cls, dice: random.Random, delta_ms: float, in_time: bool) -> dict[str, float]:
-        """Values for the keys in a scenario of `quorbit fuzz`; with `in_time` nothing may be later than `delta_ms`."""
+        """Draw random values for this kind's keys, for `quorbit fuzz`. With `in_time`, no added delay exceeds
+        `delta_ms`."""
         return {}
 
 
 class Passages:
-    """The passages that a fault is about, as rows bool[target] by source: a matrix of which hardly any two rows differ.
+    """The (source, target) pairs that a fault affects, as a compact boolean matrix indexed by source.
 
-    All sources that are `named` have one row, and all others another.
+    All `named` sources share one row, and all other sources share another.
     """
 
     def __init__(self, named: BoolArray, from_named: BoolArray, from_others: BoolArray) -> None:
         self._named = named
         self._rows = from_others, from_named
         self._own: dict[int, BoolArray] = {}
-        """Rows that are like neither."""
+        """Rows of the sources that differ from both shared rows."""
 
     def __getitem__(self, source: int) -> BoolArray:
         row = self._own.get(source)
@@ -103,42 +106,42 @@ class Passages:
         return column
 
     def add(self, source: int, target: int) -> None:
-        """Add the passages from one member to another."""
+        """Mark messages from `source` to `target` as affected."""
         if not self[source][target]:
             self._own.setdefault(source, self[source].copy())[target] = True
 
 
 @dataclass(frozen=True)
 class Strike:
-    """A time at which a fault is on, and whose passages it touches then."""
+    """One interval in which a fault is active, with the endpoints that it affects."""
 
     begin_ns: int
     end_ns: int | None
     members: tuple[int, ...]
-    """Members whose passages are touched, both ways."""
+    """Endpoints whose incoming and outgoing messages are affected."""
     pairs: tuple[tuple[int, int], ...] = ()
-    """Pairs of members whose passages to each other are touched."""
+    """Pairs of endpoints whose messages to each other are affected."""
 
 
 @dataclass(frozen=True)
 class FaultSpec:
-    """One fault of the network in plain numbers, which can travel."""
+    """A serialisable description of one network fault."""
 
     number: int
-    """Its place among the scenario's faults."""
+    """The fault's index among the scenario's faults."""
     kind: str
     strikes: tuple[Strike, ...]
-    """The times at which it is on, which may overlap; there may be none."""
+    """The intervals in which the fault is active. They may overlap, and there may be none."""
     values: dict[str, float] = field(default_factory=dict)
-    """The keys of its kind, in the scenario's units."""
+    """The values of the keys that are specific to the fault's kind, in the scenario's units."""
 
     def fault(self, count: int, chance: Chance) -> NetworkFault:
-        """The fault itself, in a network of `count` members."""
+        """Build the described fault for a network of `count` endpoints."""
         return NETWORK_FAULTS[self.kind].of(self, count, chance)
 
 
 class Phases:
-    """What a fault with several strikes touches from one edge of a strike to the next."""
+    """Splits time at the starts and ends of a fault's active intervals, and finds the affected pairs in each phase."""
 
     def __init__(self, strikes: Sequence[Strike], touching: Callable[[Sequence[Strike]], Passages]) -> None:
         self._strikes = strikes
@@ -148,7 +151,7 @@ class Phases:
         self.edges_ns = np.unique([self._begins_ns, self._ends_ns])
 
     def at(self, now_ns: int) -> tuple[Window, Passages | None]:
-        """The phase around a time, and what is touched in it, if anything is."""
+        """Return the phase that contains `now_ns`, and the pairs affected in it (None if the fault is inactive)."""
         after = int(self.edges_ns.searchsorted(now_ns, side="right"))
         begin_ns = int(self.edges_ns[after - 1]) if after else 0
         window = Window(begin_ns, int(self.edges_ns[after]) if after < len(self.edges_ns) else None)
@@ -157,7 +160,8 @@ class Phases:
 
 
 class Impairment(NamedTuple):
-    """What a fault does to single packets while it is on. A transport works with this instead of `strike`."""
+    """The loss and delay that an active fault applies to each packet. The transport model uses it instead of
+    `strike`."""
 
     fault: NetworkFault
     touched: Passages
@@ -166,8 +170,8 @@ class Impairment(NamedTuple):
 
 
 class NetworkFault(FaultKind, ABC):
-    """Base of the network's faults: `touched` says which passages the fault is about, as `Passages` or as
-    bool[source, target]."""
+    """Base class of network faults. `touched` gives the affected (source, target) pairs, as `Passages` or bool[source,
+    target]."""
 
     harms = "messages"
     on_clients = True
@@ -176,13 +180,13 @@ class NetworkFault(FaultKind, ABC):
         self._window = window
         self._touched = touched
         self._phases: Phases | None = None
-        """Where the fault comes and goes: what `_window` and `_touched` are at other times."""
+        """For a fault with several active intervals, the source of `_window` and `_touched` at other times."""
         self.affected = 0
         """Number of messages that this fault has changed so far."""
 
     @classmethod
     def of(cls, spec: FaultSpec, count: int, chance: Chance) -> NetworkFault:
-        """The fault that a description stands for."""
+        """Build a fault from its description, for a network of `count` endpoints."""
 
         def touching(strikes: Sequence[Strike]) -> Passages:
             named: BoolArray = np.zeros(count, dtype=np.bool_)
@@ -200,12 +204,13 @@ class NetworkFault(FaultKind, ABC):
 
     @classmethod
     def made(cls, window: Window, touched: Passages | None, spec: FaultSpec, chance: Chance) -> NetworkFault:
-        """The fault with the values that its description gives."""
+        """Construct the fault. Subclasses override this to read their own keys from `spec`."""
         return cls(window, touched)
 
     @classmethod
     def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> Passages:
-        """The passages to and from the members named, and those between the pairs."""
+        """Return the affected pairs: messages to and from the `named` endpoints, and both directions of each of
+        `pairs`."""
         touched = Passages(named, np.ones_like(named), named)
         for one, other in pairs:
             touched.add(one, other)
@@ -213,13 +218,14 @@ class NetworkFault(FaultKind, ABC):
         return touched
 
     def on(self, now_ns: int) -> bool:
-        """True while the fault is on."""
+        """Return True if the fault is active at `now_ns`."""
         if self._phases is not None and now_ns not in self._window:
             self._window, self._touched = self._phases.at(now_ns)
         return self._touched is not None and now_ns in self._window
 
     def unchanged_ns(self, now_ns: int) -> tuple[int, int]:
-        """From when and until when `on` answers as it did at a time, for which it was asked last."""
+        """Return the interval around `now_ns` in which the fault's state is constant. Precondition: `on(now_ns)` was
+        just called."""
         begin_ns, end_ns = self._window.begin_ns, NEVER_NS if self._window.end_ns is None else self._window.end_ns
         if now_ns < begin_ns:
             return 0, begin_ns
@@ -227,7 +233,7 @@ class NetworkFault(FaultKind, ABC):
 
     @property
     def off_ns(self) -> int | None:
-        """When what `on` found changes; None for never."""
+        """The end of the active interval that the last call of `on` found; None if it never ends."""
         return self._window.end_ns
 
     @property
@@ -239,18 +245,19 @@ class NetworkFault(FaultKind, ABC):
 
     @property
     def on_packets(self) -> tuple[float, int]:
-        """The share of touched packets that the fault loses, and the time in ns that it adds to the others."""
+        """The share of affected packets that the fault drops, and the delay in ns that it adds to the rest."""
         return float(self.divides), 0
 
     def impairment(self, now_ns: int) -> Impairment | None:
-        """Return what the fault does to packets at a time; None if nothing."""
+        """Return the loss and delay that the fault applies to packets at `now_ns`, or None if it applies neither."""
         if not any(self.on_packets) or not self.on(now_ns):
             return None
         assert isinstance(self._touched, Passages), "the faults of a run are made by `of`"
         return Impairment(self, self._touched, *self.on_packets)
 
     def strike(self, source: int, targets: IntArray, due_ns: IntArray, now_ns: int) -> None:
-        """Change in place the due times of one message that leaves `source` at `now_ns`; see `Channel.carry`."""
+        """Apply the fault to a message that `source` sends at `now_ns`, changing its arrival times `due_ns`
+        in place."""
         if self.on(now_ns) and self._touched is not None:
             hit = self._touched[source].take(targets) & (due_ns >= 0)
             self.affected += self._change(due_ns, hit)
@@ -261,7 +268,7 @@ class NetworkFault(FaultKind, ABC):
 
 
 class Dividing(NetworkFault):
-    """Base of the faults that let nothing pass between members."""
+    """Base class of partitions, which drop every affected message."""
 
     divides = True
 
@@ -271,7 +278,7 @@ class Dividing(NetworkFault):
 
 
 class Partition(Dividing):
-    """Lets nothing pass between two sides."""
+    """Drops all messages between two sides, in both directions."""
 
     name = "partition"
     does = "the target on one side, the rest on the other"
@@ -279,29 +286,29 @@ class Partition(Dividing):
 
     @classmethod
     def between(cls, window: Window, one_side: BoolArray) -> Partition:
-        """The partition of those marked in `one_side`, bool[member], from all others."""
+        """Build a partition between the endpoints selected by the mask `one_side` and all others."""
         return cls(window, cls.passages(one_side, ()))
 
     @classmethod
     def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> Passages:
-        """See `NetworkFault.passages`."""
+        """Return the affected pairs: messages between the `named` endpoints and all others."""
         return Passages(named, ~named, named)
 
 
 class OneWayPartition(Dividing):
-    """Lets nothing pass from one side to the other, but everything back."""
+    """Drops messages from the target to all others, but delivers those in the opposite direction."""
 
     name = "one_way_partition"
     does = "the rest do not hear the target, which hears them"
 
     @classmethod
     def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> Passages:
-        """See `NetworkFault.passages`."""
+        """Return the affected pairs: messages from the `named` endpoints to all others."""
         return Passages(named, ~named, np.zeros_like(named))
 
 
 class Chancy(NetworkFault):
-    """Base of the faults that strike a share of the touched messages."""
+    """Base class of faults that affect each matching message with a given probability."""
 
     def __init__(
         self, window: Window, touched: Passages | BoolArray | None, probability: float, rng: np.random.Generator
@@ -312,22 +319,22 @@ class Chancy(NetworkFault):
 
     @classmethod
     def made(cls, window: Window, touched: Passages | None, spec: FaultSpec, chance: Chance) -> NetworkFault:
-        """See `NetworkFault.made`."""
+        """Construct the fault with the probability `rate` from `spec`, and a random stream of its own."""
         return cls(window, touched, spec.values["rate"], chance(f"fault/{spec.number}"))
 
     @classmethod
     def draw(cls, dice: random.Random, delta_ms: float, in_time: bool) -> dict[str, float]:
-        """See `FaultKind.draw`."""
+        """Draw a random `rate` for `quorbit fuzz`."""
         return {"rate": round(dice.uniform(0.1, 1.0), 2)}
 
     def _chosen(self, hit: BoolArray) -> BoolArray:
-        """Those of the touched messages that it strikes."""
+        """Select each message in the mask `hit` independently with the fault's probability."""
         chosen: BoolArray = hit & (self._rng.random(len(hit)) < self._probability)
         return chosen
 
 
 class Losing(Chancy):
-    """Loses touched messages with a probability."""
+    """Drops each message to or from the target with a given probability."""
 
     name = "loss"
     does = "messages vanish"
@@ -344,7 +351,7 @@ class Losing(Chancy):
 
     @property
     def on_packets(self) -> tuple[float, int]:
-        """See `NetworkFault.on_packets`."""
+        """The fault's loss probability per packet, and no added delay."""
         return self._probability, 0
 
     def _change(self, due_ns: IntArray, hit: BoolArray) -> int:
@@ -368,7 +375,7 @@ class LosingSent(Losing):
 
     @classmethod
     def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> Passages:
-        """See `NetworkFault.passages`."""
+        """Return the affected pairs: all messages from the `named` endpoints."""
         return Passages(named, np.ones_like(named), np.zeros_like(named))
 
 
@@ -385,12 +392,12 @@ class LosingReceived(Losing):
 
     @classmethod
     def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> Passages:
-        """See `NetworkFault.passages`."""
+        """Return the affected pairs: all messages to the `named` endpoints."""
         return Passages(named, named, named)
 
 
 class Slow(NetworkFault):
-    """Delays touched messages."""
+    """Adds a fixed delay to each message to or from the target."""
 
     name = "slow"
     does = "messages are late"
@@ -404,17 +411,17 @@ class Slow(NetworkFault):
 
     @classmethod
     def made(cls, window: Window, touched: Passages | None, spec: FaultSpec, chance: Chance) -> NetworkFault:
-        """See `NetworkFault.made`."""
+        """Construct the fault with the delay `delay_ms` from `spec`."""
         return cls(window, touched, round(spec.values["delay_ms"] * 1e6))
 
     @classmethod
     def draw(cls, dice: random.Random, delta_ms: float, in_time: bool) -> dict[str, float]:
-        """See `FaultKind.draw`."""
+        """Draw a random `delay_ms` for `quorbit fuzz`: up to Δ if `in_time`, and otherwise up to 4Δ."""
         return {"delay_ms": round(delta_ms * dice.uniform(0.2, 1.0 if in_time else 4.0), 1)}
 
     @property
     def on_packets(self) -> tuple[float, int]:
-        """See `NetworkFault.on_packets`."""
+        """No packet loss, and the fault's added delay in ns."""
         return 0.0, self._delay_ns
 
     def _change(self, due_ns: IntArray, hit: BoolArray) -> int:
@@ -423,10 +430,10 @@ class Slow(NetworkFault):
 
 
 class Duplicate(Chancy):
-    """Touched messages are sent twice with a probability.
+    """Sends each message to or from the target twice, with a given probability.
 
-    The second copy leaves at the same moment and goes its own way: it takes up links, and can itself be late or lost. A
-    channel knows one due time for each target, so this one changes none; `Doubling` sends the copies.
+    The second copy leaves at the same time and travels independently: it uses links, and can be delayed or lost. A
+    channel returns only one arrival time per target, so `Doubling` sends the extra copies.
     """
 
     name = "duplicate"
@@ -444,7 +451,8 @@ class Duplicate(Chancy):
     on_clients = False
 
     def again(self, source: int, targets: IntArray, due_ns: IntArray, now_ns: int) -> IntArray:
-        """Choose who gets a second copy of a message, out of those whose first one is not lost already."""
+        """Randomly choose the targets that get a second copy of a message, among those whose first copy was not
+        dropped."""
         if not self.on(now_ns) or self._touched is None:
             return targets[:0]
         hit = self._touched[source].take(targets) & ((due_ns >= 0) | (due_ns == UNDER_WAY))
@@ -457,30 +465,31 @@ class Duplicate(Chancy):
 
 
 class Faulty(Channel):
-    """A channel on which faults strike, each after those before it. There may be thousands, so none wraps another."""
+    """A channel that applies all active faults in order. It uses a list instead of nested wrappers, because there may
+    be thousands."""
 
     def __init__(self, inner: Channel, faults: Sequence[NetworkFault]) -> None:
         self._inner = inner
         self._faults = faults
         self._on: Sequence[NetworkFault] = ()
         self._unchanged_ns = 0, 0
-        """From when and until when these are the faults that are on."""
+        """The interval in which the cached list of active faults is valid."""
 
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
-        """See `Channel.carry`."""
+        """Return the inner channel's arrival times after applying all active faults."""
         due_ns = self._inner.carry(source, targets, size_bytes, now_ns)
         for fault in self._on_at(now_ns):
             fault.strike(source, targets, due_ns, now_ns)
         return due_ns
 
     def carry_one(self, source: int, target: int, size_bytes: int, now_ns: int) -> int:
-        """See `Channel.carry_one`; most of the time no fault is on."""
+        """Return the arrival time at one target, with a shortcut for the common case that no fault is active."""
         if self._on_at(now_ns):
             return super().carry_one(source, target, size_bytes, now_ns)
         return self._inner.carry_one(source, target, size_bytes, now_ns)
 
     def _on_at(self, now_ns: int) -> Sequence[NetworkFault]:
-        """The faults that are on, looked up again when one begins or ends."""
+        """Return the faults that are active at `now_ns`. The list is cached until a fault begins or ends."""
         begin_ns, end_ns = self._unchanged_ns
         if not begin_ns <= now_ns < end_ns:
             self._on = [fault for fault in self._faults if fault.on(now_ns)]
@@ -490,7 +499,7 @@ class Faulty(Channel):
 
 
 class Doubling(Forwarding):
-    """Carries what another transport does, and for each fault some of it once more."""
+    """Wraps a `Forwarding` and sends the extra copies that `duplicate` faults cause."""
 
     def __init__(self, inner: Forwarding, faults: Sequence[Duplicate]) -> None:
         self._inner = inner
@@ -499,10 +508,9 @@ class Doubling(Forwarding):
     def carry(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
-        """See `Forwarding.carry`; the due times are those of the first copies."""
+        """Send a message and its random duplicates. Return the arrival times of the first copies."""
         due_ns = self._inner.carry(source, targets, size_bytes, parcel, actions, now_ns)
-        # Clients come after those who receive. Their transactions have no names by which replicas could tell a second
-        # copy.
+        # Do not duplicate clients' messages (sources beyond the receivers): transactions have no ids for deduplication.
         if source < len(actions):
             for fault in self._faults:
                 chosen = fault.again(source, targets, due_ns, now_ns)
@@ -517,6 +525,6 @@ NETWORK_FAULTS: dict[str, type[NetworkFault]] = {
 
 
 def doubled(forwarding: Forwarding, faults: Iterable[NetworkFault]) -> Forwarding:
-    """Wrap a forwarding in those of the faults that duplicate messages, if there are any."""
+    """Wrap `forwarding` in `Doubling` if any of the faults duplicates messages; otherwise return it unchanged."""
     duplicates = [fault for fault in faults if isinstance(fault, Duplicate)]
     return Doubling(forwarding, duplicates) if duplicates else forwarding

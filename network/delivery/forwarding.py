@@ -1,6 +1,7 @@
-"""Transports take messages from members to members: all at once over what a channel says, or link by link.
+"""Point-to-point delivery between endpoints: directly at the time that a channel computes, or hop by hop over links.
 
-How a broadcast spreads is decided above (`spreading.dissemination`); what befalls a single passage, below (`channel`).
+The layer above (`spreading.dissemination`) decides how broadcasts spread. The layer below (`channel`) decides the delay
+or loss of each copy.
 """
 
 from __future__ import annotations
@@ -21,30 +22,31 @@ if TYPE_CHECKING:
     from quorbit.network.delivery.fabric import Fabric  # brings scipy, and a scenario is read without it
 
 UNDER_WAY: Final = -100
-"""Stands for the due time of a copy that goes hop by hop: nobody knows yet when, or whether, it arrives."""
+"""Placeholder for the arrival time of a copy whose fate is not yet known, such as one that travels hop by hop."""
 
 Count = Callable[[int, Any, Any, int, int], None]
-"""`count(source, targets, due_ns, size_bytes, now_ns)` is told of every passage: as arrays of those to many, and
-of one to a few others as two ints, target by target."""
+"""Callback `count(source, targets, due_ns, size_bytes, now_ns)` for every message sent. `targets` and `due_ns` are
+arrays, or ints for a single target."""
 
 
 class Forwarding(ABC):
-    """Takes messages from members to members."""
+    """Delivers messages from one endpoint to others."""
 
     @abstractmethod
     def carry(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
-        """Send a copy to each target, where `actions[target](parcel, due_ns)` takes it.
+        """Send a copy to each target, and call `actions[target](parcel, due_ns)` when it arrives.
 
-        Returns int64[targets]: due times, a `Drop` where a copy is lost at once, `UNDER_WAY` where time will tell.
+        Returns int64[targets]: the arrival time, a `Drop` code if the copy is lost at once, or `UNDER_WAY` if it is not
+        yet known.
         """
 
     def carry_few(
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
-        """Send a copy to each of a few targets. A transport that can do so without arrays, which cost more here,
-        overrides it."""
+        """Send a copy to each of a few targets and return the arrival times. Override it to avoid the overhead of numpy
+        arrays."""
         few = np.array(targets, np.int64)
         due_ns: list[int] = self.carry(source, few, size_bytes, parcel, actions, now_ns).tolist()
         return due_ns
@@ -52,7 +54,7 @@ class Forwarding(ABC):
     def carry_one(
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> int:
-        """Send a copy to one target."""
+        """Send a copy to one target and return its arrival time."""
         return self.carry_few(source, (target,), size_bytes, parcel, actions, now_ns)[0]
 
     def announce(
@@ -66,17 +68,17 @@ class Forwarding(ABC):
         deaf: Sequence[bool],
         first_ns: list[int] | None,
     ) -> None:
-        """Send a few copies of news that some targets, or all but the first copy to reach them, have no use for.
+        """Send an announcement to a few targets. Implementations may skip delivering redundant copies, but must count
+        them all.
 
-        `deaf[member]` says who will not heed it whenever it comes. `first_ns`, if given, says when each member gets the
-        first of all such copies, and is kept up to date: those that come later change nothing. A transport may leave
-        out the work that this saves, and no more: every copy still counts.
+        `deaf[target]` is true if the target will ignore the announcement. `first_ns`, if given, has each target's
+        earliest announcement so far and is updated; later copies are redundant.
         """
         self.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
 
 
 class Direct(Forwarding):
-    """Carries copies that arrive when the channel says so."""
+    """Delivers each copy at the arrival time that the channel computes, without simulating individual links."""
 
     def __init__(
         self,
@@ -87,10 +89,11 @@ class Direct(Forwarding):
         *,
         idle_below_bytes: float = 0,
     ) -> None:
-        """News smaller than `idle_below_bytes` is only counted where nobody heeds it (see `announce`).
+        """Set up direct delivery. Redundant announcements smaller than `idle_below_bytes` are counted but not
+        delivered.
 
-        That is right only while members are never down, nothing is lost or counts single passages, and copies of that
-        size keep no others waiting; 0 is always right.
+        That shortcut is valid only if no replica is ever down, no message is lost, `count` is None, and such small
+        messages delay no others. 0 is always valid.
         """
         assert not (idle_below_bytes and count), "whoever counts passages wants to see them all"
         self.copies = 0
@@ -106,7 +109,7 @@ class Direct(Forwarding):
     def carry(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
-        """See `Forwarding.carry`."""
+        """Count and schedule a copy for each target. Return the arrival times or `Drop` codes."""
         due_ns = self._channel.carry(source, targets, size_bytes, now_ns)
         self.copies += len(targets)
         meter = self._meter
@@ -119,7 +122,7 @@ class Direct(Forwarding):
         return due_ns
 
     def _bring(self, targets: IntArray, due_ns: IntArray, parcel: Cargo, actions: Actions[Cargo]) -> None:
-        """Have the copies that are not lost handed over when they are due."""
+        """Schedule the delivery of every copy that was not dropped."""
         order = due_ns.argsort(kind="stable")
         times_ns = due_ns[order].tolist()
         if times_ns and times_ns[0] < 0:
@@ -130,7 +133,8 @@ class Direct(Forwarding):
     def carry_few(
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
-        """See `Forwarding.carry_few`."""
+        """Count and schedule a copy for each of a few targets, without numpy. Return the arrival times or
+        `Drop` codes."""
         due_ns = self._due_ns_of_few(source, targets, size_bytes, now_ns)
         for target, at_ns in zip(targets, due_ns, strict=True):
             self._bring_one(source, target, at_ns, size_bytes, parcel, actions, now_ns)
@@ -139,7 +143,7 @@ class Direct(Forwarding):
     def carry_one(
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> int:
-        """See `Forwarding.carry_one`."""
+        """Count and schedule a copy for one target. Return its arrival time or `Drop` code."""
         due_ns = self._due_ns_of_one(source, target, size_bytes, now_ns)
         self._bring_one(source, target, due_ns, size_bytes, parcel, actions, now_ns)
         return due_ns
@@ -154,7 +158,7 @@ class Direct(Forwarding):
         actions: Actions[Cargo],
         now_ns: int,
     ) -> None:
-        """Count a copy, and have it handed over when it is due."""
+        """Count one copy, and schedule its delivery unless it was dropped."""
         self.copies += 1
         meter = self._meter
         if meter is not None:
@@ -177,8 +181,8 @@ class Direct(Forwarding):
         deaf: Sequence[bool],
         first_ns: list[int] | None,
     ) -> None:
-        """See `Forwarding.announce`. Most of what gossip announces is heeded by nobody, so all copies are counted
-        together."""
+        """Count all copies of an announcement, but schedule only those that are not redundant. In gossip, most are
+        redundant."""
         if size_bytes >= self._idle_below_bytes:
             self.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
             return
@@ -201,7 +205,7 @@ class Direct(Forwarding):
 
 
 class HopByHop(Forwarding):
-    """Carries each copy alone through the fabric, link by link. The channel says which copies enter it, and when."""
+    """Routes each copy separately over the queued links. The channel decides which copies enter the links, and when."""
 
     def __init__(self, fabric: Fabric, channel: Channel, meter: Meter | None = None) -> None:
         self._fabric = fabric
@@ -211,7 +215,8 @@ class HopByHop(Forwarding):
     def carry(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
-        """See `Forwarding.carry`."""
+        """Send a copy to each target over the links. Return `UNDER_WAY`, or a `Drop` code for a copy that the channel
+        dropped."""
         enters_ns = self._channel.carry(source, targets, size_bytes, now_ns)
         if self._meter is not None:
             self._meter.send(source, size_bytes * len(targets), now_ns)
@@ -227,5 +232,6 @@ class HopByHop(Forwarding):
 
 
 def entered(enters_ns: IntArray) -> IntArray:
-    """Turn the times at which copies enter the fabric into what a transport returns: under way, or lost before."""
+    """Convert the times at which copies enter the links into the result of `Forwarding.carry`: `UNDER_WAY` or a `Drop`
+    code."""
     return np.where(enters_ns >= 0, UNDER_WAY, enters_ns)

@@ -1,4 +1,4 @@
-"""The parts of the fabric: links, trees of links, messages in flight, and the account of all copies."""
+"""Data structures of the `links` model: links, multicast trees, messages in flight, and delivery counters."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from quorbit.network.clock import KeptAction
 from quorbit.network.routes.mesh import LinkClass
 
 ENDLESS_NS: Final = 1 << 62
-"""The time in which a buffer without end empties."""
+"""The capacity of an unlimited buffer, expressed as transmission time."""
 
 
 class Link:
-    """A directed link, with its present state and an account of all that it has carried."""
+    """A directed link, with its queue state and traffic counters."""
 
     __slots__ = (
         "buffer_ns",
@@ -50,20 +50,21 @@ class Link:
         self.buffer_ns = round(min(buffer_bytes * ns_per_byte, ENDLESS_NS)) if ns_per_byte else ENDLESS_NS
         self.delay_ns = 0
         self.others_ns = others_ns
-        """The part of the delay for which messages wait for traffic that is not simulated."""
+        """The part of the delay that is queueing behind background traffic, which is not simulated."""
         self.jitter_ns = 0
         """Mean of the random time that messages wait for access, on top of the delay."""
         self.open_ns = 0
-        """Time until which access has to be waited for; see `Fabric`."""
+        """Time at which the link next opens for the messages that wait for random access."""
         self.present = False
         self.free_ns = 0.0
-        """Time at which it will have transmitted all that it has accepted. It is kept to a fraction of a nanosecond: at
-        100 Gbps a byte takes 0.08 ns, and a link that rounded for every message would exceed its rate."""
+        """Time at which the link will have transmitted everything in its queue. It is kept to a fraction of a
+        nanosecond: at 100 Gbps a byte takes 0.08 ns, and a link that rounded for every message would exceed its
+        rate."""
         self.clear_ns = 0
-        """Time at which the last byte of all that it has accepted is at the other end. Nothing comes there before, and
-        what is held back until then comes a nanosecond later, so that the order is clear."""
+        """Time at which the last accepted byte reaches the far end. A later message that would arrive sooner is delayed
+        until 1 ns after this time."""
         self.unsent_ns = 0.0
-        """Time that it would have taken to transmit all that was cut off before it was sent."""
+        """Transmission time of the queued data that was discarded when the link disappeared."""
         self.messages = 0
         self.bytes = 0
         self.waited_ns = 0
@@ -72,18 +73,18 @@ class Link:
         self.dropped = 0
 
     def busy_ns(self, now_ns: int) -> int:
-        """Time that the link has spent transmitting until `now_ns`."""
+        """Return the time that the link has spent transmitting until `now_ns`."""
         return round(self.bytes * self.ns_per_byte - self.unsent_ns - max(0.0, self.free_ns - now_ns))
 
     def cut(self, now_ns: int) -> None:
-        """Forget all that waits for it, is being transmitted, or flies: the link has gone."""
+        """Reset the link's queue because the link has disappeared."""
         self.unsent_ns += max(0.0, self.free_ns - now_ns)
         self.free_ns = 0.0
         self.clear_ns = 0
 
 
 class Branches:
-    """A tree of least delay: by node, the links over which a copy goes on, and the members that it reaches there."""
+    """A multicast tree. For each node, it lists the outgoing links and the receivers at that node."""
 
     __slots__ = ("links", "members")
 
@@ -92,7 +93,7 @@ class Branches:
         self.members = members
 
     def below(self, link: Link) -> list[int]:
-        """The members that are reached over a link."""
+        """Return the receivers in the subtree behind `link`."""
         found: list[int] = []
         links = [link]
         while links:
@@ -103,11 +104,12 @@ class Branches:
 
 
 Trail = tuple[tuple[Link, int], ...]
-"""Links over which packets of one message still come, each with the time in ns at which the last one is across."""
+"""The links that a message's later packets are still crossing, each with the time in ns at which the last packet is
+across."""
 
 
 class MessageInFlight:
-    """A copy of a message on its way over links, or one packet of it. It is for one member, or for all on a tree."""
+    """A copy of a message, or one of its packets, in transit over links to one receiver or along a multicast tree."""
 
     __slots__ = (
         "actions",
@@ -140,7 +142,8 @@ class MessageInFlight:
         member: int = NOWHERE,
         branches: Branches | None = None,
     ) -> None:
-        """`actions` take what arrives, by member. It goes to a member at the node `target`, or along `branches`."""
+        """Create a copy for receiver `member` at node `target`, or for the tree `branches`. `actions` has each
+        receiver's callback."""
         self.parcel = parcel
         self.size = size
         self.actions = actions
@@ -149,25 +152,26 @@ class MessageInFlight:
         self.member = member
         self.branches = branches
         self.link: Link | None = None
-        """The link it is on, or has crossed last; None before the first."""
+        """The link that the copy is on or has crossed last; None before the first link."""
         self.begin_ns = now_ns
-        """Time at which its transmission there began, or begins."""
+        """Time at which the copy's transmission on its current link begins."""
         self.delay_ns = 0
-        """Propagation delay of that link, as it was then."""
+        """Propagation delay of the current link when the copy entered it."""
         self.feed = 0.0
-        """Nanoseconds per byte at which it comes in where it is; 0 where it is whole."""
+        """Nanoseconds per byte at which the copy is arriving at its current node; 0 if it is there completely."""
         self.trail: Trail = ()
-        """The links that its first packet has crossed and its last one has not, and until when."""
+        """The links that the first packet has crossed but the last has not, each with the time at which the last packet
+        will have."""
         self.hops = 0
         self.propagation_ns = 0
         self.queueing_ns = 0
         self.gone = False
-        """True if it was given up while something still waits for it."""
+        """True if the copy was dropped or rerouted, so that its pending event must be ignored."""
         self.message: Packets | None = None
-        """The message that this is a packet of."""
+        """The shared state of the message if this is one of its packets; otherwise None."""
 
     def copy(self) -> MessageInFlight:
-        """A copy with the same route progress and delays so far."""
+        """Return a duplicate with the same progress and accumulated delays."""
         twin = MessageInFlight(
             self.parcel,
             self.size,
@@ -183,17 +187,17 @@ class MessageInFlight:
         return twin
 
     def still_coming(self, now_ns: int, whole_ns: int) -> Trail:
-        """The links over which packets still come to a node that the first one has reached now and the last one reaches
-        at `whole_ns`."""
+        """Return the links that later packets are still crossing, given that the first packet has reached a node at
+        `now_ns` and the last will at `whole_ns`."""
         still = tuple(part for part in self.trail if part[1] > now_ns)
         return still if self.link is None or whole_ns <= now_ns else (*still, (self.link, whole_ns))
 
     def broken_by(self, vanished: set[Link], now_ns: int) -> Link | None:
-        """The first vanished link that a part of the message is on, or was to come over; None if there is none."""
+        """Return the first `vanished` link that later packets of the message still need, or None."""
         return next((link for link, until_ns in self.trail if link in vanished and until_ns > now_ns), None)
 
     def bound_for(self) -> Sequence[int]:
-        """The members that wait for this copy."""
+        """Return the receivers that wait for this copy."""
         if self.branches is None:
             return (self.member,)
         assert self.link is not None, "on a tree it is on a link"
@@ -201,8 +205,8 @@ class MessageInFlight:
 
 
 class Packets:
-    """A message whose packets travel alone, with the number that each member still lacks and the members that lost
-    one."""
+    """The reassembly state of a message that is split into packets: how many each receiver lacks, and which receivers
+    lost one."""
 
     __slots__ = ("count", "lost", "missing")
 
@@ -212,7 +216,7 @@ class Packets:
         self.lost: set[int] = set()
 
     def completed_by(self, member: int) -> bool:
-        """Note one packet's arrival at a member; returns True if the member now has the whole message."""
+        """Record that one packet has reached a receiver. Return True if that completes the message."""
         left = self.missing.get(member, self.count) - 1
         self.missing[member] = left
         return not left and member not in self.lost
@@ -220,7 +224,7 @@ class Packets:
 
 @dataclass
 class Delays:
-    """The parts of one-way delay, summed over the copies that have arrived, in ns; and the longest waits."""
+    """The components of one-way delay in ns, summed over delivered copies, and the longest queueing time."""
 
     propagation_ns: int = 0
     transmission_ns: int = 0
@@ -231,7 +235,8 @@ class Delays:
 
 @dataclass
 class FabricAccount:
-    """The books of all copies that entered: each is delivered, dropped with a reason, or still under way."""
+    """Counters of all copies that entered the links. Each copy is delivered, dropped with a reason, or still
+    in flight."""
 
     entered: int = 0
     delivered: int = 0
@@ -240,7 +245,8 @@ class FabricAccount:
     delays: Delays = field(default_factory=Delays)
 
     def deliver(self, flight: MessageInFlight, processing_ns: int, now_ns: int) -> None:
-        """Count a copy that has arrived; what is no other part of its delay was transmission."""
+        """Count a delivered copy and the components of its delay. Transmission is the remainder after the other
+        components."""
         self.delivered += 1
         delays, queueing_ns = self.delays, flight.queueing_ns
         delays.propagation_ns += flight.propagation_ns
@@ -251,19 +257,20 @@ class FabricAccount:
             delays.longest_queueing_ns = queueing_ns
 
     def refuse(self, reason: str, copies: int) -> None:
-        """Count copies that never got onto a link."""
+        """Count copies that were dropped before they reached a link."""
         self.entered += copies
         self.drops[reason] += copies
 
     def missing(self, under_way: int) -> int:
-        """Number of copies that are unaccounted for, given those under way; negative if some are counted twice."""
+        """Return the number of copies that are unaccounted for, given the number in flight; negative if some are
+        counted twice."""
         return self.entered - self.delivered - self.drops.total() - under_way
 
 
 def endless(kind: LinkClass) -> float:
-    """The size of buffers that are never full."""
+    """Return an unlimited buffer size for any link class."""
     return float("inf")
 
 
 def unheard(parcel: object, reason: str, now_ns: int) -> None:
-    """Ignore a loss: the default of `Fabric`."""
+    """Do nothing. This is the default callback for dropped copies."""

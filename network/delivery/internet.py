@@ -1,8 +1,8 @@
-"""The Internet as a few regions: latencies drawn anew for each message, and one uplink for each member.
+"""Models the Internet as a few regions, with a random latency per message and one uplink per endpoint.
 
-Large messages leave a member one after the other, at the rate that its uplink and the receiver's downlink both have;
-smaller ones neither wait nor take time to send. What is sent to few members draws its latency whatever was handled
-before it (`message_rng.py`).
+Large messages leave an endpoint one after the other, at the lower of its uplink rate and the receiver's downlink rate.
+Small messages have no queueing or transmission time. The latency of a message to a few targets does not depend on the
+order in which messages are handled (`message_rng.py`).
 
 Source: Aoki et al., "SimBlock: a blockchain network simulator", IEEE INFOCOM Workshops 2019, and its published code
 (NetworkConfiguration, Network, Node).
@@ -22,16 +22,18 @@ from quorbit.network.delivery.channel import Channel, Drop
 from quorbit.network.delivery.message_rng import MessageRng
 
 MS_OFF_THE_MEAN: Final = 5
-"""The least latency between two regions is this many ms below its mean, so that every mean must be above it."""
+"""The minimum latency between two regions is this many ms below the mean. Every mean must therefore exceed
+this value."""
 _SHAPE_PER_MS: Final = 0.2
-"""Pareto's shape for each ms of the mean. Together with the least latency above it gives that mean."""
+"""Pareto shape parameter per ms of mean latency. With the minimum latency as the scale, the distribution has
+that mean."""
 _LAST_BITS: Final = 1e-12
-"""Share of a number by which no two ways to work out a power differ."""
+"""Upper limit on the relative difference between two implementations of `pow`."""
 
 
 @dataclass(frozen=True)
 class Regions:
-    """Latencies between regions, and the bit rates of members in them."""
+    """Mean latencies between Internet regions, and the uplink and downlink rates in each region."""
 
     names: tuple[str, ...]
     latency_ms: tuple[tuple[float, ...], ...]
@@ -40,33 +42,35 @@ class Regions:
     down_mbps: tuple[float, ...]
 
     def mean_latency_ms(self) -> FloatArray:
-        """The mean latency between regions in ms, float64[from, to]."""
+        """Return the mean latency between regions in ms, float64[from, to]."""
         return np.array(self.latency_ms, dtype=np.float64)
 
 
 @dataclass(frozen=True)
 class InternetRules:
-    """Rules by which messages wait for uplinks and are delayed."""
+    """Parameters of the Internet model: regions, uplink queueing and fixed delays."""
 
     regions: Regions
     places: tuple[int, ...]
-    """The region of each member, by number."""
+    """The region index of each endpoint."""
     until_arrival: bool = False
     """True if an uplink stays taken until the message has arrived, as in SimBlock; otherwise it is free once the
     message has been sent."""
     small_below_bytes: int = 1024
     """Size below which messages neither wait for the uplink nor take time to send."""
     small_message_ns: int = 0
-    """Extra delay of these smaller messages."""
+    """Extra delay of messages below `small_below_bytes`."""
     processing_ns: int = 0
     """Time that is added to every message before it is sent."""
 
 
 class Internet(Channel):
-    """Decides when messages between members in regions arrive; see `Channel`."""
+    """A channel that delays messages by a random latency between regions, plus queueing and transmission on the
+    sender's uplink."""
 
     def __init__(self, plan: DelayMap, rules: InternetRules, rng: np.random.Generator) -> None:
-        """The plan only says who can be reached: outages cut members off here too."""
+        """Precompute latencies and rates by region. `plan` only determines reachability, so that outages
+        still apply."""
         self._plan = plan
         self._outages = not plan.constant
         self._uniform = rng.random
@@ -84,13 +88,13 @@ class Internet(Channel):
         self._pairs = list(zip(self._least_ns.tolist(), self._exponent.tolist(), strict=True))
         rate_mbps = np.minimum.outer(np.array(rules.regions.up_mbps), np.array(rules.regions.down_mbps))
         self._rates: FloatArray = 8_000 / rate_mbps
-        """ns per byte, between regions."""
+        """Transmission time in ns per byte, for each pair of regions."""
         self._ns_per_byte: list[list[float]] = self._rates.tolist()
         self._free_ns = [0] * len(place)
         """Time at which each uplink becomes free."""
 
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
-        """See `Channel.carry`."""
+        """Return the arrival times of a message at all targets, int64[targets], or `Drop.NO_ROUTE`."""
         if len(targets) == 1 or size_bytes >= self._small_below_bytes:
             return np.array(self.carry_few(source, targets.tolist(), size_bytes, now_ns), np.int64)
         place = self._places[source]
@@ -103,7 +107,7 @@ class Internet(Channel):
         return due_ns
 
     def carry_few(self, source: int, targets: Sequence[int], size_bytes: int, now_ns: int) -> list[int]:
-        """See `Channel.carry_few`."""
+        """Return the arrival times of a message at a few targets, as a list."""
         if self._outages or size_bytes >= self._small_below_bytes:
             return [self.carry_one(source, target, size_bytes, now_ns) for target in targets]
         draw, from_ns = self._lots.draw, now_ns + self._small_ns
@@ -114,7 +118,7 @@ class Internet(Channel):
         ]
 
     def carry_one(self, source: int, target: int, size_bytes: int, now_ns: int) -> int:
-        """See `Channel.carry_one`."""
+        """Return a message's arrival time at one target. A large message also occupies the sender's uplink."""
         if self._outages and self._plan.at(now_ns).delay_ns[source, target] < 0:
             return int(Drop.NO_ROUTE)
         place = self._places[source]
@@ -129,40 +133,40 @@ class Internet(Channel):
         self._free_ns[source] = sent_ns + latency_ns if self._until_arrival else sent_ns
         return sent_ns + latency_ns
 
-    # The same for many messages at once
+    # Vectorised versions for batched mining
 
     @property
     def least_ns(self) -> int:
-        """Less than any message takes."""
+        """A lower bound on the delay of any message."""
         return int(self._least_ns.min()) + min(self._small_ns, self._processing_ns)
 
     @property
     def longest_ns(self) -> int:
-        """More than a small message takes, but for one in 10⁹."""
+        """A delay that only one small message in 10⁹ exceeds."""
         return int((self._least_ns * 1e-9**self._exponent).max()) + self._small_ns
 
     def latencies_ns(self, source: IntArray, target: IntArray, size_bytes: IntArray, now_ns: IntArray) -> IntArray:
-        """The latencies of messages, to the nanosecond those that `carry_one` draws."""
+        """Return the random latencies of many messages. They equal those of `carry_one` to the nanosecond."""
         place = self._place[source]
         left = 1 - self._lots.draw_many(source, target, size_bytes, now_ns)
         pair = place * len(self._place) + target
         least_ns, exponent = self._least_ns.take(pair), self._exponent.take(pair)
         exact_ns = least_ns * left**exponent
         latency_ns: IntArray = exact_ns.astype(np.int64)
-        # Python's own power decides where the last bits do: numpy's differ in them on some processors.
+        # Use Python's `pow` where rounding matters: numpy's last bits differ on some processors.
         close = np.flatnonzero(np.abs(exact_ns - np.rint(exact_ns)) <= _LAST_BITS * exact_ns)
         powers = map(pow, left[close].tolist(), exponent[close].tolist())
         latency_ns[close] = [int(least * power) for least, power in zip(least_ns[close].tolist(), powers, strict=True)]
         return latency_ns
 
     def soonest_ns(self, source: IntArray, target: IntArray, now_ns: IntArray) -> FloatArray:
-        """Before when none of these small messages arrives, whatever latency it draws."""
+        """Return a lower bound on the arrival time of each small message, without drawing its latency."""
         pair = self._place[source] * len(self._place) + target
         soonest_ns: FloatArray = self._least_ns.take(pair) + (now_ns + self._small_ns - 1)
         return soonest_ns
 
     def small_due_ns(self, source: IntArray, target: IntArray, size_bytes: IntArray, now_ns: IntArray) -> IntArray:
-        """When messages arrive that are so small that they keep no others waiting."""
+        """Return the arrival times of many small messages, which do not occupy the uplink."""
         return now_ns + self._small_ns + self.latencies_ns(source, target, size_bytes, now_ns)
 
     def due_ns(
@@ -174,8 +178,11 @@ class Internet(Channel):
         uplink: IntArray,
         free_ns: IntArray,
     ) -> IntArray:
-        """When messages of any size arrive, given in the order in which they leave. Large ones wait for the uplink that
-        `uplink` numbers. When each of these is free stands in `free_ns`, which is kept up to date."""
+        """Return the arrival times of many messages of any size, given in sending order.
+
+        A large message queues on the uplink numbered `uplink`. `free_ns` has the time at which each uplink is free, and
+        is updated.
+        """
         latency_ns = self.latencies_ns(source, target, size_bytes, now_ns)
         due_ns = now_ns + self._small_ns + latency_ns
         large = np.flatnonzero(size_bytes >= self._small_below_bytes)
@@ -190,7 +197,8 @@ class Internet(Channel):
 
 
 def in_turn(server: IntArray, at_ns: IntArray, takes_ns: IntArray, free_ns: IntArray) -> IntArray:
-    """When jobs are done that each server takes on one after the other, as they come."""
+    """Return the completion times of jobs at FIFO servers. Jobs are given in arrival order, and `free_ns` is
+    updated."""
     order = np.argsort(server, kind="stable")
     place = np.arange(len(order))
     begins = np.diff(server[order], prepend=-1) != 0

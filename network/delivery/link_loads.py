@@ -1,4 +1,5 @@
-"""What the links of a fabric carry, window by window: their books are read at the end of each window."""
+"""Records the traffic of each link per time window in the `links` model, by reading link counters at each
+window's end."""
 
 from __future__ import annotations
 
@@ -13,7 +14,7 @@ from quorbit.network.delivery.traffic import Loads, window_ns
 
 
 class LinkLoads:
-    """Counts what links have carried in each window until `until_ns`."""
+    """Counts the messages and bytes on each link per time window, until `until_ns`."""
 
     def __init__(self, clock: VirtualClock, wiring: LinkTable, until_ns: int) -> None:
         self._clock = clock
@@ -21,13 +22,13 @@ class LinkLoads:
         self._until_ns = until_ns
         self._window_ns = window_ns(until_ns)
         self._counted = np.zeros((0, 2), dtype=np.int64)
-        """Messages and bytes of each link when they were last counted. There may be more links by now."""
+        """Each link's message and byte counters at the last reading. Links may have been added since."""
         self._windows: list[tuple[int, IntArray, IntArray]] = []
         """The number of each window, the links that carried something in it, and their messages and bytes."""
         self._await_end(self._window_ns)
 
     def so_far(self) -> Loads:
-        """Everything that links have carried until now."""
+        """Return the traffic of each link until now, per time window."""
         self._count(self._clock.now_ns // self._window_ns)
         ends = np.array([(link.tail, link.head) for link in self._wiring.links], dtype=np.int64).reshape(-1, 2)
         windows, used, amounts = zip(*self._windows, strict=True)
@@ -40,7 +41,8 @@ class LinkLoads:
         )
 
     def add(self, link: IntArray, size_bytes: IntArray, now_ns: IntArray) -> None:
-        """Count copies that others have brought and entered in the books of the links, which are numbered."""
+        """Assign copies that a batched engine sent to their time windows. `link` has link indices. The links' own
+        counters must already include these copies."""
         count = len(self._wiring.links)
         keys, row = np.unique(now_ns // self._window_ns * count + link, return_inverse=True)
         amounts = np.stack([np.bincount(row, each, len(keys)) for each in (None, size_bytes)], axis=1).astype(np.int64)
@@ -51,7 +53,7 @@ class LinkLoads:
         self._counted = self._books()
 
     def _books(self) -> IntArray:
-        """Messages and bytes of each link so far."""
+        """Return each link's current message and byte counters, int64[links, 2]."""
         return np.array([(link.messages, link.bytes) for link in self._wiring.links], dtype=np.int64).reshape(-1, 2)
 
     def _await_end(self, end_ns: int) -> None:
@@ -63,7 +65,7 @@ class LinkLoads:
         self._await_end(now_ns + self._window_ns)
 
     def _count(self, window: int) -> None:
-        """Note what links have carried since they were last counted."""
+        """Record each link's traffic since the last reading under `window`."""
         counted = self._books()
         news = counted.copy()
         news[: len(self._counted)] -= self._counted

@@ -1,4 +1,4 @@
-"""The wiring: which links there are now, what each has carried, and which way to go over them."""
+"""Tracks which links exist in the `links` model, and caches the routes and multicast trees over them."""
 
 from __future__ import annotations
 
@@ -13,15 +13,16 @@ from quorbit.network.routes.mesh import LinkClass, MeshSource
 NextHops = list[Link | None]
 
 TREES_KEPT: Final = 256
-"""Number of trees, each from one root to one set of members, that are remembered: to 1,584 members, each takes 0.4 MB.
-Where the channel loses copies, no tree may ever be asked for again."""
+"""Size of the cache of multicast trees. A tree to 1,584 replicas takes 0.4 MB, and with random loss it may never be
+reused."""
 
 
 class LinkTable:
-    """The links of a plan's mesh at one time. A link that comes back is the same link, with an empty queue."""
+    """The current links of a plan, with routes over them. A link that returns is the same object, with an
+    empty queue."""
 
     def __init__(self, plan: MeshSource, buffer_bytes: Callable[[LinkClass], float]) -> None:
-        """`buffer_bytes` says how much a link of each class can hold."""
+        """Create the links that exist at time 0. `buffer_bytes` gives the buffer size of each link class."""
         self.plan = plan
         self._buffer_bytes = buffer_bytes
         self._links: dict[tuple[int, int], Link] = {}
@@ -40,25 +41,25 @@ class LinkTable:
 
     @property
     def links(self) -> list[Link]:
-        """All links that have been there so far."""
+        """All links that have existed so far."""
         return list(self._links.values())
 
     @property
     def present(self) -> Sequence[Link]:
-        """The links that there are now, in the order of the mesh's edges."""
+        """The links that exist now, in the order of the mesh's edges."""
         return self._present
 
     def within_ns(self, member: int) -> int:
-        """The delay to another member at the same place, or `UNREACHABLE`."""
+        """Return the delay from an endpoint to another endpoint on the same node, or `UNREACHABLE`."""
         return int(self._mesh.within_ns[member])
 
     def neighbours(self, node: int) -> list[Link]:
-        """The links that leave a node."""
+        """Return the links that currently leave `node`."""
         first = self._mesh.graph.first_edge
         return self._present[first[node] : first[node + 1]]
 
     def towards(self, target: int) -> NextHops:
-        """The link to take from each node to get to one, by node; None where there is no way."""
+        """Return each node's next link on the route to node `target`; None for nodes without a route."""
         ways = self._towards.get(target)
         if ways is None:
             present = self._present
@@ -67,8 +68,8 @@ class LinkTable:
         return ways
 
     def tree(self, node: int, targets: IntArray) -> tuple[Branches, list[int]]:
-        """A tree of least delays from a node to members, and the members that are not on it: no way leads there, or
-        they are at the node itself."""
+        """Return the shortest-path tree from `node` to the targets, and the targets that it omits because they are
+        unreachable or on `node` itself."""
         key = node, targets.tobytes()
         found = self._trees.get(key)
         if found is None:
@@ -76,19 +77,19 @@ class LinkTable:
         return found
 
     def out_of_reach(self, node: int) -> list[int]:
-        """The members to which no way leads from a node; members at the node itself need none."""
+        """Return the endpoints that have no route from `node`. Endpoints on `node` itself count as reachable."""
         found = self._out_of_reach.get(node)
         if found is None:
             found = self._out_of_reach[node] = self._mesh.ways.cut_off(node, self.senders, self.receivers)
         return found
 
     def forks(self, member: int, targets: IntArray) -> int:
-        """Number of links with which the tree from a member to others begins."""
+        """Return the number of links that leave the root of the multicast tree from `member` to `targets`."""
         node = self.senders[member]
         return len(self.tree(node, targets)[0].links.get(node, ()))
 
     def change(self, now_ns: int) -> set[Link]:
-        """Take over the mesh of another time; returns the links that have vanished."""
+        """Switch to the plan's links at `now_ns`. Return the links that have disappeared."""
         chosen = self._mesh.ways
         self._mesh = self.plan.mesh(now_ns)
         vanished: set[Link] = set()
@@ -102,7 +103,7 @@ class LinkTable:
         return vanished
 
     def catch_up(self) -> None:
-        """Give the links the delays that they have now."""
+        """Update the links' delays to those of the current mesh."""
         self._measure()
         self.behind = False
 

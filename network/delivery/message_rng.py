@@ -1,10 +1,9 @@
-"""Chance that belongs to a message: who sends it to whom, when, and how large it is.
+"""Random numbers derived by hashing a message's sender, receiver, send time and size.
 
-A generator gives its numbers in the order in which it is asked. Here the same message draws the same lot in whatever
-order messages are handled, so that many can be handled together (`quorbit.virtual.batched_mining.engine`). Two messages
-draw the same one only if they have one size and leave in one nanosecond for the same receiver.
+An ordinary generator's output depends on the order of calls. Here a message gets the same number in any order, so that
+batched mining can handle many messages at once. Two messages get the same number only if they agree in all four values.
 
-Source of the mixing: SplitMix64, as numpy has it in `numpy/random/src/splitmix64`.
+The mixing function is SplitMix64, as in numpy's `numpy/random/src/splitmix64`.
 """
 
 from __future__ import annotations
@@ -24,20 +23,20 @@ _UNIT: Final = 2.0**-53
 
 
 class MessageRng:
-    """Uniform numbers from 0 to 1, 1 excluded."""
+    """A stateless generator of uniform random numbers in [0, 1), keyed by a message's properties."""
 
     def __init__(self, seed: int) -> None:
         self._seed = seed & _ALL
 
     def draw(self, source: int, target: int, size_bytes: int, now_ns: int) -> float:
-        """The lot of one message."""
+        """Return the uniform random number of one message."""
         mixed = (self._seed + now_ns * _TIME + size_bytes * _SIZE + (source << 32) + target) & _ALL
         mixed = (mixed ^ mixed >> 30) * _FIRST & _ALL
         mixed = (mixed ^ mixed >> 27) * _SECOND & _ALL
         return ((mixed ^ mixed >> 31) >> 11) * _UNIT
 
     def draw_many(self, source: IntArray, target: IntArray, size_bytes: IntArray, now_ns: IntArray) -> FloatArray:
-        """The lots of many messages, to the last bit those of `draw`."""
+        """Return the uniform random numbers of many messages, bit for bit equal to those of `draw`."""
         mixed = now_ns.astype(np.uint64) * np.uint64(_TIME) + np.uint64(self._seed)
         mixed += size_bytes.astype(np.uint64) * np.uint64(_SIZE)
         mixed += (source.astype(np.uint64) << np.uint64(32)) + target.astype(np.uint64)

@@ -1,4 +1,4 @@
-"""Meters: how much each member sends and receives, in bytes of messages, whatever links they cross."""
+"""Counts the message bytes that each endpoint sends and receives, regardless of the links that they cross."""
 
 from __future__ import annotations
 
@@ -11,38 +11,41 @@ from quorbit.network.arrays import IntArray
 from quorbit.network.space.constants import SECOND_NS
 
 OPEN_SECONDS = 600
-"""Seconds still counted in: what is sent is never so far out of order, and memory stays the same in a long run."""
+"""Number of per-second counters kept open. Sends are never further out of order, and the limit keeps memory
+constant."""
 
 
 class Meter:
-    """Bytes that each member has put on the network itself, and bytes that have come for it."""
+    """Counts the bytes that each endpoint sends and receives, and its peak bytes sent per second."""
 
     def __init__(self, members: int) -> None:
         self.came: list[int] = [0] * members
-        """Bytes that have come for each member in copies counted one by one."""
+        """Bytes received by each endpoint, from copies that were counted one by one."""
         self.came_together: IntArray = np.zeros(members, dtype=np.int64)
-        """Bytes that have come for each member in copies counted together with others."""
+        """Bytes received by each endpoint, from copies that were counted as arrays."""
         self._groups: dict[int, tuple[Sequence[int], list[int]]] = {}
-        """Those for whom the same came, by identity, and the bytes that came for each."""
+        """Pending counts of `come`, keyed by the `id` of the receiver list: the receivers, and the bytes that each has
+        received."""
         self._sent = np.zeros(members, dtype=np.int64)
-        """What was sent in seconds that are closed."""
+        """Bytes that each endpoint sent in the seconds whose counters are closed."""
         self._peaks = np.zeros(members, dtype=np.int64)
         self._seconds: dict[int, array[int]] = {}
 
     @property
     def received(self) -> list[int]:
-        """All that has come for each member."""
+        """Total bytes received by each endpoint."""
         self._ungroup()
         both: list[int] = (self.came_together + self.came).tolist()
         return both
 
     def send(self, member: int, size_bytes: int, now_ns: int) -> None:
-        """Count what a member puts on the network. Hosts' own clocks run ahead, so times need not ascend."""
+        """Count bytes that an endpoint sends. Calls may be out of time order, because hosts' local times run ahead of
+        the clock."""
         second = now_ns // SECOND_NS
         (self._seconds.get(second) or self._open(second))[member] += size_bytes
 
     def send_many(self, members: IntArray, size_bytes: IntArray, now_ns: IntArray) -> None:
-        """Count what members put on the network in many messages, in seconds in which nothing else is counted."""
+        """Count many sends at once. The peaks are right only if no other call counts a send in the same second."""
         second = now_ns // SECOND_NS
         used = np.bincount(second, minlength=1) > 0
         place = (np.cumsum(used) - 1)[second] * len(self.came) + members
@@ -52,7 +55,8 @@ class Meter:
         np.maximum(self._peaks, per_second.max(axis=0, initial=0), out=self._peaks)
 
     def come(self, members: Sequence[int], size_bytes: int) -> None:
-        """Count what comes for each of several members, who are often the same ones: the peers of another."""
+        """Count `size_bytes` as received by each of several endpoints. It is fast if the same list object is passed
+        repeatedly."""
         group = self._groups.get(id(members))
         if group is None:
             if len(self._groups) > len(self.came):
@@ -62,14 +66,13 @@ class Meter:
 
     @property
     def sent(self) -> list[int]:
-        """All that each member has put on the network."""
+        """Total bytes sent by each endpoint."""
         rows = [np.frombuffer(row, dtype=np.int64) for row in self._seconds.values()]
         sent: list[int] = sum(rows, start=self._sent).tolist()
         return sent
 
     def peaks(self) -> IntArray:
-        """The most bytes that each member has sent within one second, from a whole one to the next, as
-        int64[members]."""
+        """Return the most bytes that each endpoint sent in any whole second of the run, int64[endpoints]."""
         peaks = self._peaks.copy()
         for row in self._seconds.values():
             np.maximum(peaks, row, out=peaks)

@@ -1,4 +1,4 @@
-"""Relay buffers: what waits at the places of a network, how much there is room for, and how long it stayed."""
+"""Store-and-forward buffers: their capacity, and how long messages wait in them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 
 class Stay(NamedTuple):
-    """A message's stay at a place."""
+    """The interval for which a message occupies a node's buffer, and its size."""
 
     begin_ns: int
     end_ns: int
@@ -17,27 +17,27 @@ class Stay(NamedTuple):
 
 @dataclass(frozen=True)
 class Waiting:
-    """The messages that have waited at one place."""
+    """Statistics of the messages that have waited in one node's buffer."""
 
     messages: int
     total_ns: int
     longest_ns: int
     most_bytes: int
-    """The most that it has kept at once."""
+    """Peak occupancy of the buffer in bytes."""
 
 
 class RelayBuffer:
-    """The room of one place. Who is sent first has its room first, also where it comes later."""
+    """The buffer of one node. Space is reserved in the order in which messages are sent, not in which they arrive."""
 
     def __init__(self, room_bytes: float) -> None:
         self._room_bytes = room_bytes
         self._stays: list[Stay] = []
         self._open: list[Stay] = []
-        """Those that may not be over yet; kept only where room is limited."""
+        """Reservations that may not have ended yet; tracked only if the capacity is limited."""
 
     def keeps(self, stay: Stay, now_ns: int) -> bool:
-        """Keep a message, if there is room for it all the time; nothing that is asked for later begins before
-        `now_ns`."""
+        """Reserve buffer space for a stay, and return False if there is not enough. Precondition: no later call has a
+        stay that begins before `now_ns`."""
         if self._room_bytes < float("inf"):
             self._open = [each for each in self._open if each.end_ns > now_ns]
             beside = [each for each in self._open if each.begin_ns < stay.end_ns and each.end_ns > stay.begin_ns]
@@ -48,13 +48,13 @@ class RelayBuffer:
         return True
 
     def waiting(self) -> Waiting:
-        """The account of all that has waited here."""
+        """Return the statistics of all messages that have waited in this buffer."""
         waits_ns = [stay.end_ns - stay.begin_ns for stay in self._stays]
         return Waiting(len(waits_ns), sum(waits_ns), max(waits_ns, default=0), most_bytes(self._stays))
 
 
 def most_bytes(stays: Iterable[Stay]) -> int:
-    """The most that lies at a place at once; what leaves makes room for what comes at the same time."""
+    """Return the peak total size of overlapping stays. At equal times, departures count before arrivals."""
     turns = [turn for begin, end, size in stays for turn in ((begin, 1, size), (end, 0, -size))]
     most = level = 0
     for *_, change in sorted(turns):

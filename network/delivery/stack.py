@@ -1,6 +1,6 @@
-"""The channel stack: what a run's passages go through, as a description and as the channels it describes.
+"""Builds a run's stack of channels (delay, loss, faults, transport) from a serialisable description.
 
-The description is plain numbers, so that it can travel: the virtual engine and every node build the same channels.
+The virtual-time engine and every node process build identical channels from the same description.
 """
 
 from __future__ import annotations
@@ -32,23 +32,23 @@ from quorbit.network.transport.uplinks import Rates, RegionRates, RouteRates
 
 @dataclass(frozen=True)
 class ChannelConfig:
-    """Everything that happens to a passage beside its route's delay."""
+    """Describes everything that affects a message besides its route's delay: delay model, loss, faults and
+    transport."""
 
     draws: Draws | None = None
     internet: InternetRules | None = None
     transmission: bool = True
     by_links: bool = False
-    """True if messages cross links one by one. The channels then settle only who gets onto the links, and when; delays
-    and queues are up to the links."""
+    """True if messages cross links one by one. The channels then decide only which copies enter the links, and when."""
     loss: float = 0.0
     faults: tuple[FaultSpec, ...] = ()
     storage: StoreAndForwardRules | None = None
-    """The rules by which messages wait for a contact; None where they need a route at once."""
+    """The store-and-forward settings; None if a message without a route is dropped."""
     transport: TransportConfig | None = None
     """The connections that carry messages; None on an ideal network."""
 
     def undisturbed(self) -> ChannelConfig:
-        """Return the same channels without faults, in which each message takes the delay of its route at once."""
+        """Return this configuration without faults, link queues or store-and-forward."""
         return replace(self, by_links=False, faults=(), storage=None)
 
 
@@ -56,15 +56,15 @@ class ChannelStack(NamedTuple):
     """The channels of a run."""
 
     channel: Channel
-    """The outermost channel, which every passage enters."""
+    """The outermost channel, through which every message passes."""
     faults: dict[int, NetworkFault]
-    """The faults that strike on it, by their number."""
+    """The network faults that the channels apply, by fault number."""
     connections: Connections | None = None
     """The connections of the transport, if there is one."""
 
 
 def channels(conditions: ChannelConfig, plan: DelayMap, chance: Chance) -> ChannelStack:
-    """Build the channels that a description stands for, between the members of a plan."""
+    """Build the channel stack that `conditions` describes, for the endpoints of `plan`."""
     faults = {spec.number: spec.fault(len(plan.endpoints), chance) for spec in conditions.faults}
     if conditions.storage is not None:
         struck = [(spec, faults[spec.number]) for spec in conditions.faults]

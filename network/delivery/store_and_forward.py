@@ -1,16 +1,15 @@
-"""Store and forward: a message without a route waits where it is, and travels on at the next contact.
+"""Store and forward: a message without a route waits at its current node, and continues at the next contact.
 
 Rules of this file:
 
-- Where a message is at any time follows from the contacts, which are known, and from outages and faults, which nobody
-  foresees. So its whole journey can be found when it is sent: it is planned with what is known at each moment, and
-  planned anew whenever something breaks or comes back.
-- Links that are out count as out until they are back. Everybody knows of them at once, as routes elsewhere do.
-- Whoever is kept apart by a partition hears nothing while it lasts: messages between the two stay where they are.
-- Other faults strike a message when it crosses a link inside their window, each of them once.
-- What reaches a replica that is down waits at its place until it is back.
-- Each place keeps what waits there, up to `storage_bytes`; what finds no room is lost, and so is what is older than
-  `lifetime_ns`.
+- A message's position follows from the contacts, which are known in advance, and from outages and faults, which are
+  not. Its entire journey is computed when it is sent: the route uses only what is known at each moment, and is
+  replanned whenever something fails or recovers.
+- Routing treats a failed link as failed until it recovers. All nodes learn of failures at once, as in the other models.
+- Messages between endpoints that a partition separates stay where they are until it ends.
+- Every other fault applies at most once to a message, when the message crosses a link inside the fault's window.
+- A message for a replica that is down waits at the replica's node until the replica restarts.
+- Each node buffers up to `storage_bytes`. A message is lost if it finds no space, or is older than `lifetime_ns`.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ from quorbit.network.routes.contacts import ContactPlan
 
 @dataclass(frozen=True)
 class StoreAndForwardRules:
-    """The rules by which messages wait, in plain numbers, which can travel."""
+    """The serialisable settings of a store-and-forward network: contacts, outages and buffer limits."""
 
     plan: ContactPlan
     duration_ns: int
@@ -43,11 +42,11 @@ class StoreAndForwardRules:
     storage_bytes: float = float("inf")
     lifetime_ns: float = float("inf")
     window_ns: int = 1_000_000_000
-    """The length of the windows in which loads of links are told."""
+    """The length of the time windows in which link loads are reported."""
 
 
 class _Outages:
-    """The links that are out, from one change to the next."""
+    """Divides time into phases at each start or end of an outage or fault, and finds the failed links in each phase."""
 
     def __init__(self, rules: StoreAndForwardRules, faults: Sequence[FaultSpec]) -> None:
         edges = {time for outage in rules.outages for time in outage.boundaries_ns}
@@ -60,15 +59,15 @@ class _Outages:
         self._known: dict[int, frozenset[Edge]] = {}
 
     def phase(self, now_ns: int) -> int:
-        """The number of changes until now."""
+        """Return the index of the phase that contains `now_ns`."""
         return bisect_right(self.edges_ns, now_ns)
 
     def end_ns(self, phase: int) -> int:
-        """When the next change comes."""
+        """Return the end time of a phase, or `FAR_NS` for the last phase."""
         return self.edges_ns[phase] if phase < len(self.edges_ns) else FAR_NS
 
     def out(self, phase: int) -> frozenset[Edge]:
-        """The links that are out in a phase; (node, node) stands for a place that is out."""
+        """Return the failed links in a phase. The pair (node, node) means that the node itself has failed."""
         if not self._rules.outages:
             return frozenset()
         if phase not in self._known:
@@ -86,7 +85,7 @@ class _Outages:
 
 
 class StoreAndForward(Channel):
-    """Carries messages by way of contacts; see the rules above, and `Channel`."""
+    """A channel that routes messages over scheduled contacts, and buffers them at nodes in between."""
 
     def __init__(
         self,
@@ -95,7 +94,7 @@ class StoreAndForward(Channel):
         loss: float = 0.0,
         dice: np.random.Generator | None = None,
     ) -> None:
-        """Each message is lost with the probability `loss`, for which there are `dice`."""
+        """Build the contact graph. Each message is lost with probability `loss`, drawn from `dice`."""
         self._loss = loss
         self._dice = dice
         self.rules = rules
@@ -104,21 +103,22 @@ class StoreAndForward(Channel):
         self.parting = [fault for _, fault in faults if fault.divides]
         self.striking = [fault for _, fault in faults if not fault.divides]
         self.stores: dict[int, RelayBuffer] = {}
-        """What has waited at each node."""
+        """The buffer of each node at which a message has waited."""
         self.late_bytes = [0] * len(rules.plan.members)
-        """Bytes for each member that are still under way when the run ends."""
+        """Bytes for each receiver that are still in flight when the run ends."""
         self._crossed: dict[tuple[int, int, int], list[int]] = {}
 
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
-        """See `Channel.carry`."""
+        """Return the arrival time or `Drop` code of a message at each target, int64[targets]."""
         return np.array(self.carry_few(source, targets.tolist(), size_bytes, now_ns), dtype=np.int64)
 
     def carry_few(self, source: int, targets: Sequence[int], size_bytes: int, now_ns: int) -> list[int]:
-        """See `Channel.carry_few`."""
+        """Return the arrival time or `Drop` code of a message at each target, as a list."""
         return [self.carry_one(source, target, size_bytes, now_ns) for target in targets]
 
     def carry_one(self, source: int, target: int, size_bytes: int, now_ns: int) -> int:
-        """See `Channel.carry_one`."""
+        """Compute one copy's journey. Return its arrival time, a `Drop` code, or `FAR_NS` if it is still in flight when
+        the run ends."""
         if self._dice is not None and self._dice.random() < self._loss:
             return int(Drop.LOSS)
         due_ns = _Journey(self, source, target, size_bytes, now_ns).due_ns()
@@ -127,7 +127,7 @@ class StoreAndForward(Channel):
         return due_ns
 
     def cross(self, leg: Leg, size_bytes: int) -> None:
-        """Send a message over a link, which is busy for so long."""
+        """Occupy a leg's contact for the transmission of a message, and count the traffic."""
         assert leg.contact is not None, "only the start of a search has none"
         leg.contact.free_ns = leg.sent_ns
         amounts = self._crossed.setdefault((leg.leaves_ns // self.rules.window_ns, leg.before, leg.node), [0, 0])
@@ -135,17 +135,17 @@ class StoreAndForward(Channel):
         amounts[1] += size_bytes
 
     def loads(self) -> Loads:
-        """Everything that links have carried, window by window."""
+        """Return the traffic of each link, per time window."""
         rows = np.array([(*key, *amounts) for key, amounts in self._crossed.items()], dtype=np.int64).reshape(-1, 5)
         return Loads.summed(self.rules.plan.names, rows[:, 1:3], rows[:, 0], rows[:, 3:], self.rules.window_ns)
 
     def waiting(self) -> dict[str, Waiting]:
-        """The messages that have waited at each place, by its endpoint."""
+        """Return the statistics of each node's buffer, by endpoint name."""
         return {self.rules.plan.names[node]: self.stores[node].waiting() for node in sorted(self.stores)}
 
 
 class _Journey:
-    """The way of one copy of a message, from moment to moment."""
+    """Computes the journey of one copy of a message through contacts, buffers and faults."""
 
     def __init__(self, channel: StoreAndForward, source: int, target: int, size_bytes: int, now_ns: int) -> None:
         self._channel = channel
@@ -156,15 +156,15 @@ class _Journey:
         self._sent_ns = now_ns
         within_ns = channel.rules.plan.within_ns[source] if self._node == self._goal else 0
         self._now_ns = self._since_ns = now_ns + within_ns
-        """Where it stands now, and when it came to where it is."""
+        """The journey's current time, and the time at which the copy reached its current node."""
         self._end_ns = min(channel.rules.duration_ns, now_ns + channel.rules.lifetime_ns)
-        """When it has to be there, or nobody hears of it."""
+        """The deadline for delivery: the end of the run or of the message's lifetime."""
         self._down = channel.rules.down[target] if target < len(channel.rules.down) else ()
         self._struck: set[int] = set()
-        """The faults that have had their chance, by their place."""
+        """Indices of the faults that have already been applied to this copy."""
 
     def due_ns(self) -> int:
-        """When the copy arrives, or `FAR_NS`, or the `Drop` that it ends with."""
+        """Return the copy's arrival time, its `Drop` code, or `FAR_NS` if it is still in flight when the run ends."""
         outages = self._channel.outages
         while self._now_ns < self._end_ns:
             phase = outages.phase(self._now_ns)
@@ -184,7 +184,8 @@ class _Journey:
         return int(drop or FAR_NS)
 
     def _held_ns(self) -> int:
-        """Until when a fault keeps the copy where it is, or from its receiver; 0 if none does."""
+        """Return the time until which a partition, or a receiver that is down, keeps the copy waiting; 0 if neither
+        does."""
         held_ns = 0
         for fault in self._channel.parting:
             if fault.on(self._now_ns) and self._struck_by(fault, self._now_ns) < 0:
@@ -196,7 +197,8 @@ class _Journey:
         return held_ns
 
     def _travel(self, phase: int, out: frozenset[Edge]) -> Drop | None:
-        """Go towards the receiver until something changes; returns why the copy is lost, if it is."""
+        """Move the copy along its route until it arrives or the network changes. Return the `Drop` reason if it is
+        lost."""
         outages = self._channel.outages
         changes_ns = outages.end_ns(phase)
         way = self._channel.graph.route(self._node, self._goal, self._now_ns, self._size_bytes, out)
@@ -222,7 +224,8 @@ class _Journey:
         return None
 
     def _befalls(self, left_ns: int) -> Drop | None:
-        """Have the faults strike that were on when the copy left; returns why it is lost, if it is."""
+        """Apply the faults that were active when the copy left its last node. Return the `Drop` reason if it
+        is lost."""
         for place, fault in enumerate(self._channel.striking):
             if place not in self._struck and fault.on(left_ns):
                 self._struck.add(place)
@@ -238,7 +241,8 @@ class _Journey:
         return int(due_ns[0])
 
     def _stay_until(self, end_ns: int) -> Drop | None:
-        """Keep the copy where it is, from when it came there; returns why that cannot be."""
+        """Buffer the copy at its current node from its arrival until `end_ns`. Return `Drop.STORAGE_FULL` if there is
+        no space."""
         if end_ns <= self._since_ns:
             return None
         if self._node not in self._channel.stores:

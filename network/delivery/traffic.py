@@ -1,4 +1,4 @@
-"""Traffic: what every directed link carried, second by second, and what never arrived."""
+"""Counts the traffic of every directed link per time window, and the dropped messages."""
 
 from __future__ import annotations
 
@@ -16,20 +16,21 @@ from quorbit.network.delivery.channel import Drop
 from quorbit.network.space.constants import SECOND_NS
 
 MOST_WINDOWS: Final = 120
-"""Number of windows into which a run is divided at most."""
+"""Maximum number of time windows into which a run is divided."""
 _MOST_MEMBERS: Final = 200
-"""Number of members above which there are fewer: laying the messages of so many pairs over the links takes long."""
+"""Above this number of endpoints, a run has fewer windows, because mapping all pairs' traffic onto links is slow."""
 _OPEN: Final = 2
-"""Number of windows that are counted in at once: hosts' own clocks run ahead."""
+"""Number of windows that are open at once. Sends arrive out of order, because hosts' local times run ahead of the
+clock."""
 _NOTHING: Final = np.zeros((0, 2), dtype=np.int64)
 
 
 @dataclass(frozen=True, eq=False)
 class Loads:
-    """What directed links carried, window by window: one row for each link and window in which it carried anything.
+    """The traffic of directed links over time: one row for each link and window with traffic.
 
     `links`     the two ends of each link, in alphabetical order
-    `link`      int64[rows], the link's place in `links`
+    `link`      int64[rows], the link's index in `links`
     `window`    int64[rows], ascending: windows are `window_ns` long, and the first begins at 0
     `messages`  int64[rows], transmissions over the link
     `bytes`     int64[rows], their size together
@@ -44,8 +45,11 @@ class Loads:
 
     @classmethod
     def summed(cls, names: Sequence[str], ends: IntArray, window: IntArray, amounts: IntArray, window_ns: int) -> Loads:
-        """Sum `amounts`, int64[rows, 2], messages and bytes, by window and by the names of links' ends, which are given
-        as places in `names`, int64[rows, 2]."""
+        """Build `Loads` by summing rows per link and window.
+
+        `ends`, int64[rows, 2], has each link's ends as indices into `names`. `amounts`, int64[rows, 2], has messages
+        and bytes.
+        """
         codes, code = np.unique(ends[:, 0] * len(names) + ends[:, 1], return_inverse=True)
         named = [(names[one], names[other]) for one, other in zip(*divmod(codes, len(names) or 1), strict=True)]
         links = sorted(set(named))  # two nodes can have one name
@@ -56,7 +60,7 @@ class Loads:
         return cls(links, rows % max(1, len(links)), rows // max(1, len(links)), sums[0], sums[1], window_ns)
 
     def per_link(self) -> dict[tuple[str, str], tuple[int, int]]:
-        """(messages, bytes) on each link over the whole run."""
+        """Return (messages, bytes) for each link, over the entire run."""
         count = len(self.links)
         totals = [np.bincount(self.link, each, count).astype(np.int64).tolist() for each in (self.messages, self.bytes)]
         return dict(zip(self.links, zip(*totals, strict=True), strict=True))
@@ -66,16 +70,16 @@ NO_LOADS: Final = Loads.summed((), _NOTHING, _NOTHING[:, 0], _NOTHING, SECOND_NS
 
 
 def window_ns(duration_ns: int, members: int = 0) -> int:
-    """The length of the windows in which loads are told: a second, or more whole ones in long runs and where many
-    `members` speak over delays alone."""
+    """Return the length of the time windows for link loads: one second, or several in long runs or with many
+    `members`."""
     windows = MOST_WINDOWS * min(1.0, (_MOST_MEMBERS / max(1, members)) ** 2)
     return max(1, ceil(duration_ns / SECOND_NS / windows)) * SECOND_NS
 
 
 class Traffic:
-    """Messages and bytes on every directed link, and drops by reason.
+    """Counts messages and bytes on every directed link, and drops by reason, in models that do not simulate each hop.
 
-    Counted per pair of members within a window, and laid over the links when later ones have begun.
+    Traffic is counted per pair of endpoints, and is mapped onto the links of their routes when a window closes.
     """
 
     def __init__(self, plan: DelayMap, duration_ns: int = SECOND_NS) -> None:
@@ -87,8 +91,8 @@ class Traffic:
         self.drops: Counter[str] = Counter()
 
     def count(self, source: int, targets: IntArray | int, due_ns: IntArray | int, size_bytes: int, now_ns: int) -> None:
-        """Count one message from a member to others, with its due times, int64[targets], as a channel gave them; or to
-        one other, with its due time."""
+        """Count one message, given its targets and their arrival times or `Drop` codes. Both are arrays, or ints for
+        one target."""
         reached = targets
         if isinstance(due_ns, int):
             if due_ns < 0:
@@ -113,7 +117,7 @@ class Traffic:
     def count_drops(
         self, source: int, targets: IntArray | int, due_ns: IntArray | int, size_bytes: int, now_ns: int
     ) -> None:
-        """Count what is lost of a message, and leave the links that it crosses to others; see `count`."""
+        """Count only the dropped copies of a message. The arguments are those of `count`."""
         if isinstance(due_ns, int):
             if due_ns < 0:
                 self.drops[Drop(due_ns).name.lower()] += 1
@@ -122,13 +126,13 @@ class Traffic:
                 self.drops[Drop(code).name.lower()] += 1
 
     def add(self, messages: FloatArray, size_bytes: FloatArray, now_ns: int) -> None:
-        """Count messages that were counted elsewhere, and their size: float64[source, target] each."""
+        """Add traffic that was counted elsewhere. `messages` and `size_bytes` are float64[source, target]."""
         routes = self._plan.at(now_ns).routes
         if routes is not None:
             self._lay(now_ns // self._window_ns, routes, messages, size_bytes)
 
     def loads(self) -> Loads:
-        """Everything that links have carried so far."""
+        """Return the traffic of each link so far, per time window."""
         for key in list(self._open):
             self._close(key)
         return Loads.summed(
@@ -143,7 +147,7 @@ class Traffic:
         self._lay(key[0], *self._open.pop(key))
 
     def _lay(self, window: int, routes: Routes, messages: FloatArray, size_bytes: FloatArray) -> None:
-        """Lay what pairs of members have sent each other over the links between them."""
+        """Map the traffic between pairs of endpoints onto the links of their routes, and store it for `window`."""
         self._names = routes.names
         amounts = np.stack([routes.load(messages), routes.load(size_bytes)], axis=1).round().astype(np.int64)
         used = np.flatnonzero(amounts[:, 0])

@@ -1,4 +1,4 @@
-"""Spreading: the ways in which a broadcast reaches everybody, which are the menu of `network.dissemination`."""
+"""Broadcast dissemination: the choices for `network.dissemination` (unicast, multicast, flood, gossip, shreds)."""
 
 from __future__ import annotations
 
@@ -11,6 +11,6 @@ DISSEMINATIONS: dict[str, type[Dissemination]] = {way.name: way for way in (Unic
 
 
 def delays_needed(dissemination: str, lacking: bool) -> int:
-    """The number of one-way delays that Δ must allow for a broadcast; `lacking` if blocks travel compactly and some
-    receivers must ask for the rest."""
+    """Return the number of one-way delays that Δ must allow for a broadcast. `lacking` is true if receivers of compact
+    blocks may have to request missing transactions."""
     return DISSEMINATIONS[dissemination].delays + (MORE_DELAYS if lacking else 0)

@@ -1,8 +1,9 @@
-"""Compact messages: the header first, with transactions by reference, and only what the receiver lacks afterwards.
+"""Compact blocks: a block is sent with references to its transactions, and the receiver requests only those that it
+lacks.
 
-A receiver that knows every transaction has the message as soon as the compact one is there; one that lacks some asks
-whoever sent it, and waits for them. Source: Corallo, "Compact Block Relay", Bitcoin BIP 152 (low-bandwidth mode is what
-gossip's lazy pull makes of it).
+A receiver that knows every transaction has the block as soon as the compact form arrives. Otherwise it asks the sender
+and waits for the reply. Source: Corallo, "Compact Block Relay", Bitcoin BIP 152. Combined with gossip's lazy pull, this
+is its low-bandwidth mode.
 """
 
 from __future__ import annotations
@@ -20,14 +21,14 @@ from quorbit.network.delivery.forwarding import UNDER_WAY, Forwarding
 from quorbit.network.delivery.message_rng import MessageRng
 
 Sizes = Callable[..., tuple[int, int]]
-"""`sizes(parcel, size_bytes)`: bytes of the compact message, and of all that it leaves out."""
+"""`sizes(parcel, size_bytes)` returns the size of a message's compact form and the number of bytes that it omits."""
 
 Letter = tuple[int, int, Cargo, Actions[Cargo]]
-"""A compact message: its sender, the bytes that it leaves out, the parcel, and who takes it, by member."""
+"""A compact message: its sender, the number of bytes omitted, the full message, and each receiver's callback."""
 
 
 MORE_DELAYS = 2
-"""Number of one-way delays that a message takes longer where its receiver lacks something: requested, sent."""
+"""Additional one-way delays if the receiver lacks transactions: one for the request and one for the reply."""
 
 
 @dataclass(frozen=True)
@@ -35,14 +36,14 @@ class CompactRules:
     """The share of compact blocks that a receiver cannot complete alone, and how much of them it must request."""
 
     misses: float = 0.0
-    """Share of compact messages of which it lacks some transactions."""
+    """Share of compact blocks for which the receiver lacks some transactions."""
     missing: Sequence[float] = (0.1,)
-    """Share of the bytes left out that it then lacks; one of several shares is drawn each time."""
+    """Share of the omitted bytes that the receiver lacks on a miss. Each miss draws one of these values at random."""
     request_bytes: int = 64
 
 
 class Compact(Forwarding):
-    """Carries messages compactly over another transport; see `Forwarding`."""
+    """A `Forwarding` wrapper that sends blocks in compact form, and handles requests for missing transactions."""
 
     def __init__(
         self,
@@ -52,12 +53,13 @@ class Compact(Forwarding):
         rng: random.Random,
         up: Callable[[int], bool] = lambda member: True,
     ) -> None:
-        """`rules` of each member; one that has none neither sends nor takes compact messages. `up` says whether a
-        member is running: one that is not neither asks nor answers. Nobody asks twice: protocols fetch what they miss.
+        """Wrap `transport`. A replica whose entry in `rules` is None neither sends nor receives compact blocks.
+
+        `up` says whether a replica is running; one that is down neither requests nor answers. Requests are not retried,
+        because protocols fetch missing blocks themselves.
         """
         self.spared_bytes = 0
-        """Bytes by which all compact copies were smaller than whole ones; later requests and answers are not taken
-        off."""
+        """Total bytes omitted from compact copies. Later requests and replies are not subtracted."""
         self._up = up
         self._transport = transport
         self.sizes = sizes
@@ -70,14 +72,16 @@ class Compact(Forwarding):
     def carry(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
-        """See `Forwarding.carry`; what arrives compactly can still lack something, so only losses are known at once."""
+        """Send a message to each target, in compact form where possible. Compact copies return `UNDER_WAY` or a `Drop`
+        code."""
         some = targets.tolist()
         return np.array(self.carry_few(source, some, size_bytes, parcel, actions, now_ns), dtype=np.int64)
 
     def carry_few(
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
-        """See `Forwarding.carry_few`."""
+        """Send a message to each of a few targets, in compact form where possible, and return a list of
+        arrival times."""
         if self.rules[source] is None or not self.sizes(parcel, size_bytes)[1]:
             return self._transport.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
         return [self.carry_one(source, target, size_bytes, parcel, actions, now_ns) for target in targets]
@@ -85,7 +89,8 @@ class Compact(Forwarding):
     def carry_one(
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> int:
-        """See `Forwarding.carry_one`."""
+        """Send a message to one target, in compact form if both ends support it. A compact copy returns `UNDER_WAY` or
+        a `Drop` code."""
         compact_bytes, left_out_bytes = self.sizes(parcel, size_bytes)
         if not left_out_bytes or self.rules[source] is None or self.rules[target] is None:
             return self._transport.carry_one(source, target, size_bytes, parcel, actions, now_ns)
@@ -114,15 +119,17 @@ class Compact(Forwarding):
         size_bytes = round(left_out_bytes * rules.missing[int(lot * len(rules.missing))])
         self._transport.carry_one(me, asker, size_bytes, parcel, actions, now_ns)
 
-    # The same for many messages at once
+    # Vectorised versions for batched mining
 
     def lack(self, source: IntArray, target: IntArray, left_out_bytes: IntArray, now_ns: IntArray) -> BoolArray:
-        """Whether each receiver of a compact message lacks a part of it; see `_on_header`."""
+        """Return whether each receiver of a compact block lacks transactions, with the same random draws as
+        `_on_header`."""
         lacking: BoolArray = self._lots.draw_many(source, target, left_out_bytes, now_ns) < self._misses[target]
         return lacking
 
     def lacked_bytes(self, asker: IntArray, asked: IntArray, left_out_bytes: IntArray, now_ns: IntArray) -> IntArray:
-        """How much each asker is sent when its question arrives; see `_on_request`."""
+        """Return the size of the reply to each request for missing transactions, with the same random draws as
+        `_on_request`."""
         lots = self._lots.draw_many(asker, asked, left_out_bytes, now_ns)
         first, count = self._shares_of[asker].T
         shares = self._shares[first + (lots * count).astype(np.int64)]
@@ -131,17 +138,17 @@ class Compact(Forwarding):
 
     @cached_property
     def _misses(self) -> FloatArray:
-        """How often each member lacks something."""
+        """Each replica's probability of lacking transactions of a compact block."""
         return np.array([0.0 if rules is None else rules.misses for rules in self.rules])
 
     @cached_property
     def _shares(self) -> FloatArray:
-        """The shares that members may lack, those of each kind of receiver in a row."""
+        """All distinct `CompactRules.missing` lists, concatenated."""
         return np.concatenate([np.asarray(missing, np.float64) for missing in self._kinds])
 
     @cached_property
     def _shares_of(self) -> IntArray:
-        """Where the shares of each member begin, and how many there are, int64[members, 2]."""
+        """The offset and length of each replica's list in `_shares`, int64[replicas, 2]."""
         counts = [len(missing) for missing in self._kinds]
         begins = np.cumsum([0, *counts]).tolist()
         place = {id(missing): (begins[kind], counts[kind]) for kind, missing in enumerate(self._kinds)}

@@ -1,8 +1,8 @@
-"""Dissemination: how a broadcast spreads. A scenario chooses; protocols cannot tell.
+"""The interface for spreading broadcasts, and its unicast, multicast and flooding implementations.
 
-Every broadcast is one message to all other members. `Unicast` sends each its own copy; `Multicast` one copy over each
-link of a tree; `Flood` one over every link, each node passing on what it has not seen. Gossip and shreds, whose members
-pass on to members, are in `gossip` and `shreds`.
+A broadcast is one message to all other replicas. The scenario chooses how it spreads, which is invisible to protocols.
+`Unicast` sends each replica its own copy, `Multicast` sends one copy over each link of a tree, and `Flood` sends one
+over every link. The modules `gossip` and `shreds` have the methods in which replicas relay to each other.
 """
 
 from __future__ import annotations
@@ -24,82 +24,87 @@ if TYPE_CHECKING:
     from quorbit.network.delivery.in_flight import Link
 
 Receiver = Callable[..., int | None]
-"""`receive(parcel, due_ns)` takes what arrives at a member. It returns the time at which that has been found valid and
-may be passed on, None for never. Hosts know what parcels are, the network does not, so their type is open here."""
+"""Callback `receive(parcel, due_ns)` for a message that reaches a replica.
+
+It returns the time at which the message has been validated and may be relayed, or None for never. The parcel's type is
+opaque to the network.
+"""
 Peers = Sequence[Sequence[int]]
-"""Each member's peers, ascending."""
+"""Each replica's peers, in ascending order."""
 
 
 def everybody(count: int) -> Peers:
-    """The peers of `count` members who are all each other's."""
+    """Return the peer lists of a complete graph of `count` replicas."""
     return [[other for other in range(count) if other != member] for member in range(count)]
 
 
 @dataclass(frozen=True, eq=False)
 class Medium:
-    """The transports, links and members over which broadcasts spread in one run."""
+    """The network components that a `Dissemination` uses in one run: clock, forwarding, links and receivers."""
 
     clock: VirtualClock
     transport: Forwarding
-    """Takes messages from member to member."""
+    """Delivers point-to-point messages between replicas."""
     receivers: Sequence[Receiver]
-    """The receiver of what arrives at each member."""
+    """Each replica's callback for incoming messages."""
     compact: Forwarding | None = None
-    """Takes whole messages in the place of `transport`, where they travel compactly."""
+    """Replaces `transport` for message bodies if compact blocks are enabled."""
     links: tuple[Fabric, Channel] | None = None
-    """The single links, and the channel that says which copies enter them; None where delays are all there is."""
+    """The queued links, and the channel that decides which copies enter them; None outside the `links` model."""
     meter: Meter | None = None
-    """Counts what members send and receive, where it does not go by the transport."""
+    """Counts the bytes of replicas' messages that bypass `transport`."""
     validation_ns: int = 0
-    """Time from a message's last byte until its receiver hands it over and passes it on."""
+    """Time from the arrival of a message's last byte until its receiver delivers and relays it."""
     up: Callable[[int], bool] = lambda member: True
-    """`up(member)` is true while the member is running: one that is not neither asks, answers nor passes on."""
+    """`up(replica)` is true while the replica is running. A replica that is down does not request, answer or relay."""
     peers: Callable[[], Peers] | None = None
-    """Makes the graph of peers, who pass on to each other; None for everybody to everybody."""
+    """Function that builds the peer graph for relaying; None for a complete graph."""
 
     @property
     def bodies(self) -> Forwarding:
-        """The transport for whole messages."""
+        """The forwarding for message bodies: the compact one if there is one, and otherwise `transport`."""
         return self.transport if self.compact is None else self.compact
 
 
 class Dissemination(ABC):
-    """Spreads messages from one member to others.
+    """Base class of the methods that spread a broadcast from one replica to all others.
 
-    The class attributes are all that the rest of Quorbit needs to know of a way to spread (see `network.menu`).
+    Its class attributes declare everything that the rest of Quorbit needs to know about a method (see `network.menu`).
     """
 
     name: ClassVar[str]
-    """Its name in `network.dissemination`."""
+    """The value of `network.dissemination` that selects this method."""
     does: ClassVar[str]
-    """A clause for the reference: the copies it makes."""
+    """Short description of the method for the reference page."""
     rules: ClassVar[type | None] = None
     """A dataclass whose fields are the keys of the table `[network.NAME]`; see `network.menu.keys_of`."""
     over_links: ClassVar[bool] = False
-    """True if it needs single links, and so `model = "links"`."""
+    """True if the method needs individual links, and therefore `model = "links"`."""
     relayed: ClassVar[bool] = False
-    """True if members pass on to members, so that a broadcast can be there sooner than over the direct route."""
+    """True if replicas relay to each other, so that a broadcast can arrive sooner than over the direct route."""
     compacts: ClassVar[bool] = False
-    """True if blocks can travel compactly."""
+    """True if the method supports compact blocks."""
     delays: ClassVar[int] = 1
-    """Number of one-way delays that a whole message may take, when nothing is lost and all members are peers."""
+    """Number of one-way delays that a broadcast may take, if nothing is lost and all replicas are peers."""
 
     @abstractmethod
     def __init__(self, medium: Medium, *rules_and_chance: object) -> None:
-        """A way that has rules is handed them after the medium, and then a `random.Random`."""
+        """Set up the method on `medium`. If the class declares `rules`, it also gets an instance of them and a
+        `random.Random`."""
 
     @classmethod
     def draw(cls, dice: random.Random) -> dict[str, float]:
-        """The keys of its table that a scenario of `quorbit fuzz` has; the others keep their defaults."""
+        """Draw random values for some of the method's keys, for `quorbit fuzz`. The other keys keep their defaults."""
         return {}
 
     @abstractmethod
     def spread(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
-        """See `Forwarding.carry`; who receives is known already."""
+        """Broadcast a message to `targets`. Return each target's arrival time, a `Drop` code, or `UNDER_WAY` if it is
+        not yet known."""
 
     @abstractmethod
     def egress_bytes(self, source: int, targets: IntArray, size_bytes: int) -> int:
-        """Bytes that the source itself sends, at once, to spread a message of this size."""
+        """Return the bytes that the source itself sends immediately to broadcast a message of this size."""
 
 
 class Unicast(Dissemination):
@@ -114,17 +119,17 @@ class Unicast(Dissemination):
         self._receivers = medium.receivers
 
     def spread(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
-        """See `Dissemination.spread`."""
+        """Send a separate copy to each target and return the arrival times."""
         return self._transport.carry(source, targets, size_bytes, parcel, self._receivers, now_ns)
 
     def egress_bytes(self, source: int, targets: IntArray, size_bytes: int) -> int:
-        """See `Dissemination.egress_bytes`."""
+        """Return the bytes that the source sends: one copy per target."""
         return size_bytes * len(targets)
 
 
 class Multicast(Dissemination):
-    """Sends one copy over each link of a least-delay tree, which routers multiply. What the channel loses grows no
-    branch."""
+    """Sends one copy over each link of a shortest-path tree. Targets whose copy the channel drops are left out of the
+    tree."""
 
     name = "multicast"
     does = "one copy over each link of a least-delay tree"
@@ -137,7 +142,7 @@ class Multicast(Dissemination):
         self._receivers = medium.receivers
 
     def spread(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
-        """See `Dissemination.spread`."""
+        """Send a message along a multicast tree. Return `UNDER_WAY` or a `Drop` code for each target."""
         enters_ns = self._channel.carry(source, targets, size_bytes, now_ns)
         for enter_ns, some in self._fabric.admit(targets, enters_ns):
             self._fabric.when(enter_ns, self._enter, (source, some, size_bytes, parcel))
@@ -150,12 +155,13 @@ class Multicast(Dissemination):
         self._fabric.spread(source, targets, size_bytes, parcel, self._receivers, now_ns)
 
     def egress_bytes(self, source: int, targets: IntArray, size_bytes: int) -> int:
-        """See `Dissemination.egress_bytes`."""
+        """Return the bytes that the source sends: one copy per link that leaves the tree's root."""
         return size_bytes * self._fabric.wiring.forks(source, targets)
 
 
 class Wave:
-    """A message that floods, with the nodes that have it and the channel's decision for each member."""
+    """The state of one flooded message: the nodes that have seen it, and the channel's entry time or drop for each
+    target."""
 
     __slots__ = ("enters_ns", "now_ns", "parcel", "seen", "size_bytes", "source")
 
@@ -178,11 +184,10 @@ class Wave:
 
 
 class Flood(Dissemination):
-    """Every node passes a message on over all its links but the one it came by, when it has all of it and has found it
-    valid.
+    """Each node forwards a new message over all its links except the incoming one, after receiving and validating it.
 
-    What the channel loses, its receiver never gets, though the satellite it sits on passes it on. What a satellite
-    passes on, and all that comes for it, counts for the first of its members.
+    If the channel drops a target's copy, that replica never gets the message, but its satellite still forwards it. A
+    satellite's traffic is charged to the first replica that it hosts.
     """
 
     name = "flood"
@@ -202,7 +207,7 @@ class Flood(Dissemination):
         self._beside = by_node(self._senders)
 
     def spread(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
-        """See `Dissemination.spread`."""
+        """Start flooding a message from the source's node. Return `UNDER_WAY` or a `Drop` code for each target."""
         enters_ns = self._channel.carry(source, targets, size_bytes, now_ns)
         self._fabric.admit(targets, enters_ns)
         wave = Wave(source, targets, enters_ns, size_bytes, parcel, self._nodes, now_ns)
@@ -210,7 +215,7 @@ class Flood(Dissemination):
         return entered(enters_ns)
 
     def egress_bytes(self, source: int, targets: IntArray, size_bytes: int) -> int:
-        """See `Dissemination.egress_bytes`."""
+        """Return the bytes that the source sends: one copy per link of its node."""
         return size_bytes * len(self._fabric.wiring.neighbours(self._senders[source]))
 
     def _begin(self, wave: Wave, now_ns: int) -> None:
@@ -254,11 +259,10 @@ class Flood(Dissemination):
             hop(link, wave.size_bytes, (wave, link), arrive, now_ns)
 
     def _hand_over(self, wave: Wave, member: int, now_ns: int) -> None:
-        """Give the message to a member, unless the channel has lost it, and as much later as the channel has made it
-        enter.
+        """Schedule delivery of a flooded message to a replica, at most once, unless the channel dropped its copy.
 
-        It does not come a second time to a station that is beside its source, nor before the source has finished its
-        step.
+        Any delay that the channel added is applied here. Delivery is always an event, so it never interrupts the
+        sender's handler.
         """
         enters_ns = wave.enters_ns.pop(member, Drop.LOSS)
         if enters_ns >= 0:
@@ -266,7 +270,7 @@ class Flood(Dissemination):
 
 
 def by_node(nodes: Sequence[int]) -> dict[int, list[int]]:
-    """The members at each node."""
+    """Group endpoint indices by their node. `nodes[i]` is the node of endpoint i."""
     members: dict[int, list[int]] = {}
     for member, node in enumerate(nodes):
         members.setdefault(node, []).append(member)

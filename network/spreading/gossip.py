@@ -1,8 +1,8 @@
-"""Gossip: members pass on to some of their peers what they have not seen, at once or when asked.
+"""Gossip: each replica relays new messages to some of its peers, either at once or on request.
 
-A member that gets a message for the first time hands it to its replica; if that finds it valid it sends the whole
-message to some peers (eager push) and announces it to others (lazy pull: a peer that lacks it requests it from the
-first that announced it). This is how gossipsub spreads blocks, and with nothing pushed how Bitcoin does.
+When a replica first receives a message and finds it valid, it sends the full message to some peers (eager push) and
+announces it to others (lazy pull: a peer that lacks it requests it from the first that announced it). This is how
+gossipsub spreads blocks, and with nothing pushed how Bitcoin does.
 
 Sources: Demers et al., "Epidemic algorithms for replicated database maintenance", 1987; Vyzovitis et al., "GossipSub",
 arXiv 2007.02754; Decker and Wattenhofer, IEEE P2P 2013, section III.
@@ -27,15 +27,14 @@ from quorbit.network.spreading.dissemination import Dissemination, Medium, Peers
 
 @dataclass(frozen=True)
 class GossipRules:
-    """The rules of gossip: `[network.gossip]`. The first two say who has whom as a peer; `Medium.peers` is made of
-    them."""
+    """The settings of gossip: `[network.gossip]`. `peers` and `peers_file` define the peer graph."""
 
     peers: Annotated[FromOne, "Gossip peers"] = 16
-    """Number of peers of each member, in a random graph. If there are fewer members, all others are peers."""
+    """Number of peers of each replica, in a random graph. If there are fewer replicas, all others are peers."""
     peers_file: Annotated[TableFile, "Peer table"] = None
     """CSV of pairs of peers to use instead: two replica numbers on each line, and each pair once."""
     push: Annotated[FromZero, "Push fanout"] = 8
-    """Number of peers to which a member sends the whole message at once, drawn anew for each message."""
+    """Number of peers to which a replica sends the full message at once. They are chosen at random for each message."""
     lazy: Annotated[FromZero, "Announcement fanout"] = 6
     """Number of other peers that get only an announcement; a peer that lacks the message requests it. Values above the
     peer count mean all peers."""
@@ -46,12 +45,12 @@ class GossipRules:
     heartbeat_ns: Annotated[TimeNs, "Heartbeat interval"] = 0
     """Interval in ms at whose multiples announcements are sent; 0 sends them at once. gossipsub has 1,000 ms."""
     retry_ns: Annotated[TimeNs, "Retry timeout"] = 1_000_000_000
-    """Time in ms after which a member whose request has brought nothing asks the next peer that announced the message;
-    0 means that it never asks again."""
+    """Time in ms after which a replica whose request is unanswered asks the next peer that announced the message; 0
+    disables retries."""
     rounds: Annotated[FromOne, "Gossip rounds"] = 1
-    """Number of times that a member pushes each message, each time to peers drawn anew."""
+    """Number of times that a replica pushes each message, each time to new random peers."""
     round_ns: Annotated[TimeNs, "Gossip round interval"] = 0
-    """Time in ms between two of these pushes."""
+    """Time in ms between two pushes of the same message."""
     sleep_ns: Annotated[TimeNs, "Gossip sleep"] = 0
     """Time in ms for which the loop that serves a peer sleeps when it is idle, as CometBFT's peer_gossip_sleep_duration
     (100). Each push and announcement waits a uniformly random part of it, and is not sent if the peer has received the
@@ -61,7 +60,7 @@ class GossipRules:
     push and announcement waits a uniformly random part of it, in addition to sleep_ms."""
 
     def mistakes(self) -> dict[str, str]:
-        """Reasons why rules that are each fine alone cannot be followed together, by key."""
+        """Return an error text, by key, for each setting that conflicts with another setting."""
         found = {}
         if not self.push and not self.lazy:
             found["push"] = "must be at least 1 where lazy is 0: nobody would tell anybody"
@@ -70,11 +69,12 @@ class GossipRules:
         return found
 
 
-@lru_cache(maxsize=1)  # a world checks its peers before a run has them
+@lru_cache(maxsize=1)  # the graph is built for validation, and again for the run
 def regular_peers(count: int, degree: int, seed: int) -> Peers:
-    """A random graph in which everybody has `degree` peers; everybody else where there are no more.
+    """Return the peer lists of a random regular graph of the given degree, or of a complete graph if `count` is too
+    small.
 
-    If both numbers are odd there is no such graph, and everybody has one peer more.
+    If `count` and `degree` are both odd, no such graph exists, and each replica gets one more peer.
     """
     degree += degree * count % 2
     if degree >= count - 1:
@@ -90,10 +90,11 @@ def regular_peers(count: int, degree: int, seed: int) -> Peers:
 
 
 def _regular_edges(count: int, degree: int, dice: random.Random) -> set[tuple[int, int]] | None:
-    """Pair the ends of all edges by chance, and those anew that would be loops or doubles; None if that fails.
+    """Try to draw the edges of a random regular graph by pairing edge ends, redrawing loops and duplicates. Return None
+    on failure.
 
-    Source: Steger and Wormald, "Generating random regular graphs quickly", 1999, as networkx has it: the graphs are the
-    same, but networkx takes longer to load than this does.
+    Source: Steger and Wormald, "Generating random regular graphs quickly", 1999. It gives the same graphs as networkx,
+    which takes longer to import than this takes to run.
     """
     edges: set[tuple[int, int]] = set()
     ends = list(range(count)) * degree
@@ -113,7 +114,7 @@ def _regular_edges(count: int, degree: int, dice: random.Random) -> set[tuple[in
 
 
 def _can_go_on(edges: set[tuple[int, int]], left: Iterable[int]) -> bool:
-    """True if some pair of those left has no edge yet, of the pairs at which networkx looks."""
+    """Return True if some pair of the vertices in `left` has no edge yet. It examines the same pairs as networkx."""
     for one in left:
         lowest = one
         for other in left:
@@ -127,7 +128,8 @@ def _can_go_on(edges: set[tuple[int, int]], left: Iterable[int]) -> bool:
 
 
 class Rumour:
-    """A message that spreads, and who has it, has been asked for it, or could be asked."""
+    """The state of one gossiped message: which replicas have it, which have requested it, and which peers
+    announced it."""
 
     __slots__ = ("announced_by", "asked", "have", "parcel", "size_bytes", "told_ns")
 
@@ -138,7 +140,7 @@ class Rumour:
         self.asked = [False] * members
         self.announced_by: dict[int, list[int]] = {}
         self.told_ns = [NEVER_NS] * members
-        """Time at which each member gets the first announcement; see `Forwarding.announce`."""
+        """Time at which each replica gets its first announcement of the message."""
 
 
 SendTo = Callable[[int, Rumour, Sequence[int], int], None]
@@ -147,10 +149,10 @@ SendTo = Callable[[int, Rumour, Sequence[int], int], None]
 
 @dataclass
 class GossipAccount:
-    """Messages that gossip has taken so far, by kind."""
+    """Counters of the messages that gossip has sent, by kind."""
 
     rumours: int = 0
-    """Messages that members broadcast; the rest is copies of them."""
+    """Number of original broadcasts. The other counters are for the traffic that spreads them."""
     bodies: int = 0
     duplicates: int = 0
     announcements: int = 0
@@ -158,7 +160,7 @@ class GossipAccount:
 
 
 class Gossip(Dissemination):
-    """Spreads broadcasts from member to member; see `Dissemination`."""
+    """Spreads broadcasts over a peer graph by eager push and lazy pull."""
 
     name = "gossip"
     does = "members pass messages on to their peers"
@@ -186,11 +188,11 @@ class Gossip(Dissemination):
 
     @classmethod
     def draw(cls, dice: random.Random) -> dict[str, float]:
-        """See `Dissemination.draw`."""
+        """Draw a random push fanout for `quorbit fuzz`, with announcements to up to 16 peers."""
         return {"push": dice.randint(0, 4), "lazy": 16}
 
     def spread(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
-        """See `Dissemination.spread`."""
+        """Start gossiping a message from `source`. Return `UNDER_WAY` for every target."""
         rumour = Rumour(parcel, size_bytes, len(self._receivers))
         rumour.have[source] = rumour.asked[source] = True
         self.account.rumours += 1
@@ -198,13 +200,15 @@ class Gossip(Dissemination):
         return np.full(len(targets), UNDER_WAY, dtype=np.int64)
 
     def egress_bytes(self, source: int, targets: IntArray, size_bytes: int) -> int:
-        """See `Dissemination.egress_bytes`: what is asked for later comes on top."""
+        """Return the bytes of the source's immediate pushes and announcements. Replies to later requests are not
+        included."""
         pushed = min(self._rules.push, len(self.peers[source]))
         told = min(self._rules.lazy, len(self.peers[source]) - pushed)
         return pushed * size_bytes + told * self._rules.announcement_bytes
 
     def _pass_on(self, me: int, copy: tuple[Rumour, int], now_ns: int) -> None:
-        """Push and announce; the second of `copy` is who it came from."""
+        """Push a message to some peers of replica `me`, and announce it to others. `copy` is (message, peer that sent
+        it)."""
         rumour, sender = copy
         rules, peers = self._rules, self.peers[me]
         if rules.push:
@@ -294,7 +298,7 @@ class Gossip(Dissemination):
         if waiting:
             self._clock.at(waiting[-1][0], self._on_wait_over, pending)
 
-    # What arrives
+    # Incoming messages
 
     def _on_body(self, me: int, copy: tuple[Rumour, int], now_ns: int) -> None:
         rumour, _ = copy
@@ -302,7 +306,7 @@ class Gossip(Dissemination):
             self.account.duplicates += 1
             return
         if not self._up(me):
-            # Lost on it, though not for ever: its host counts this copy, and another may find it running.
+            # The replica is down. Its host counts this copy as missed, and a later copy may still reach it.
             self._receivers[me](rumour.parcel, now_ns)
             return
         rumour.have[me] = rumour.asked[me] = True
@@ -346,7 +350,7 @@ class Gossip(Dissemination):
         if others and not rumour.have[me] and self._up(me):
             self._ask(me, rumour, others.pop(0), now_ns)
         else:
-            # Whoever announces it from now on is asked at once, unless it has come.
+            # If the message is still missing, the next announcement triggers a request at once.
             rumour.asked[me] = rumour.have[me]
 
     def _on_request(self, me: int, copy: tuple[Rumour, int], now_ns: int) -> None:

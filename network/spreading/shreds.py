@@ -1,9 +1,9 @@
-"""Shreds: a broadcast cut into pieces of which any `data` suffice, each passed on by relays along a tree of its own.
+"""Erasure-coded broadcast: a message is cut into pieces (shreds), each of which replicas relay along its own tree.
 
-The source cuts a message into `data` shreds and codes `parity` more (Reed-Solomon: any `data` of all give it back), and
-sends each to the root of another random tree over the members; everybody passes on at once what it has not seen. This
-is Solana's Turbine (docs.solanalabs.com, "Turbine block propagation"); with a fan-out of all members it is Alpenglow's
-Rotor. Coding takes no time here beyond what the hosts are charged.
+The source cuts a message into `data` shreds and codes `parity` more (Reed-Solomon: any `data` shreds rebuild it). It
+sends each shred to the root of a different random tree of replicas, which relay it at once. This is Solana's Turbine
+(docs.solanalabs.com, "Turbine block propagation"); with a fan-out of all replicas it is Alpenglow's Rotor. Coding takes
+no time here beyond what the hosts are charged.
 """
 
 from __future__ import annotations
@@ -23,27 +23,29 @@ from quorbit.network.spreading.dissemination import Dissemination, Medium
 
 @dataclass(frozen=True)
 class ShredRules:
-    """The rules by which messages are cut and shreds spread: `[network.shreds]`."""
+    """The settings of erasure-coded broadcast: `[network.shreds]`."""
 
     data: Annotated[FromOne, "Data shreds"] = 32
     """Number of shreds that are enough to rebuild a message, whichever they are."""
     parity: Annotated[FromZero, "Parity shreds"] = 32
     """Number of additional shreds, which make up for lost ones."""
     fanout: Annotated[FromOne, "Shred fanout"] = 200
-    """Number of others to which each member passes a shred on."""
+    """Number of replicas to which each replica relays a shred."""
     header_bytes: Annotated[FromZero, "Shred header size"] = 88
-    """Size in bytes of each shred's header: its place, and the proof that it belongs there."""
+    """Size in bytes of each shred's header: its index, and the proof that it belongs to the message."""
     whole_below_bytes: Annotated[FromZero, "Shredding threshold"] = 4096
-    """Messages smaller than this many bytes are not cut: the source sends a copy to each member."""
+    """Messages smaller than this many bytes are not cut into shreds: the source sends a copy to each replica."""
 
 
 class Shredded:
-    """A message on its way in shreds: how many each member has, and which orders the shreds go by."""
+    """The state of one erasure-coded message: each shred's relay tree, and the number of shreds that each
+    replica has."""
 
     __slots__ = ("count", "parcel", "places", "size_bytes", "trees")
 
     def __init__(self, parcel: object, size_bytes: int, members: int, trees: IntArray) -> None:
-        """`size_bytes` is that of one shred; `trees`, int64[shred, place], are members in order of their places."""
+        """Index the relay trees. `size_bytes` is the size of one shred. Each row of `trees` lists one tree's replicas
+        in breadth-first order."""
         self.parcel = parcel
         self.size_bytes = size_bytes
         self.trees = trees
@@ -53,7 +55,7 @@ class Shredded:
 
 
 class Shreds(Dissemination):
-    """Spreads broadcasts in shreds; see `Dissemination`."""
+    """Spreads broadcasts as erasure-coded shreds over random relay trees, like Solana's Turbine."""
 
     name = "shreds"
     does = "messages in coded pieces, which members pass on"
@@ -70,7 +72,8 @@ class Shreds(Dissemination):
         self._take = [partial(self._on_shred, member) for member in range(len(medium.receivers))]
 
     def spread(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
-        """See `Dissemination.spread`."""
+        """Send each shred of a message to the root of its own random tree. Small messages go directly to
+        every target."""
         rules = self._rules
         if size_bytes < rules.whole_below_bytes:
             return self._transport.carry(source, targets, size_bytes, parcel, self._receivers, now_ns)
@@ -82,7 +85,7 @@ class Shreds(Dissemination):
         return np.full(len(targets), UNDER_WAY, dtype=np.int64)
 
     def egress_bytes(self, source: int, targets: IntArray, size_bytes: int) -> int:
-        """See `Dissemination.egress_bytes`."""
+        """Return the bytes that the source sends: each shred once, or one copy per target for a small message."""
         if size_bytes < self._rules.whole_below_bytes:
             return size_bytes * len(targets)
         return self._shred_bytes(size_bytes) * (self._rules.data + self._rules.parity)
@@ -91,7 +94,8 @@ class Shreds(Dissemination):
         return -(-size_bytes // self._rules.data) + self._rules.header_bytes
 
     def _on_shred(self, me: int, shred: tuple[Shredded, int], now_ns: int) -> None:
-        """Pass it on, and hand over the message with the last shred that was needed."""
+        """Relay a shred to the replica's children in its tree, and deliver the message once enough shreds
+        have arrived."""
         message, number = shred
         if not self._up(me):
             # Its host counts what it misses.

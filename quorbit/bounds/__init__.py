@@ -1,1 +1,1 @@
-"""Lower bounds and predictions: what the delays of a network allow, computed without a simulation."""
+"""Lower bounds on finality and predictions of fork rates, computed from a network's delays without a simulation."""

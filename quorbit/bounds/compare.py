@@ -1,4 +1,4 @@
-"""The bound of each committed block, beside the time that the block took."""
+"""Compares the measured finality of each block with its zero-load lower bound."""
 
 from __future__ import annotations
 
@@ -34,68 +34,69 @@ from quorbit.world.features import Feature
 from quorbit.world.run_settings import Setup, epoch_length_ns, protocol_parameters
 
 TOLERATED_ERRORS = 6
-"""Combined standard errors by which a run may miss its Monte-Carlo bound. Campaigns of a million sound runs must pass:
-one block in a million misses it by more where delays are as skewed as a normal distribution cut off at its mean, and
-means of several do so less often."""
+"""Combined standard errors by which a run's mean may differ from its Monte-Carlo bound.
+
+The limit is wide so that a million correct runs pass. Even if delays are as skewed as a half-normal distribution, only
+one block in a million exceeds it, and means of several blocks do so less often.
+"""
 DRAWN_PER_BLOCK = 4
-"""Number of blocks that are drawn for each that a run has: the bound's own error is then half of the run's, and adds an
-eighth to both together."""
+"""Monte-Carlo samples per block of the run. The bound's standard error is then half of the run's, and increases the
+combined error by an eighth."""
 ONLY_SLOWER = (Silent, SilentLeader, SendLate, WithholdBlock, WithholdCommit, Censor)
-"""Adversaries who say nothing false: without their words, with late ones, or with other transactions, no block is final
-any sooner."""
+"""Byzantine behaviours that only omit, delay or censor. They cannot make a block final sooner, so the bound still
+holds."""
 
 
 class Finding(NamedTuple):
-    """The outcome of the check that no block was faster than possible."""
+    """The outcome of the check that no block became final faster than its lower bound."""
 
     ok: bool | None
     """None if the check does not apply."""
     scope: str
-    """The blocks that it is about, or the reason why it does not apply."""
+    """Text that says which blocks were checked, or why the check does not apply."""
 
     def __str__(self) -> str:
         return f"{'not applicable' if self.ok is None else 'ok' if self.ok else 'FAILED'}: {self.scope}"
 
 
 class BoundComparison(ReportPart, frozen=True, kw_only=True):
-    """Measured finality beside the least that the network's delays allow."""
+    """Measured finality compared with the lower bound that the network's delays impose."""
 
     blocks: Annotated[int, NEITHER]
     """Number of final blocks that have a bound; a block whose messages had no route has no bound."""
     finality_ms: Annotated[float | None, Unit("ms"), Source("see quorbit/bounds/zero_load.py")]
-    """Least possible finality on these delays, mean over blocks: order statistics of the delay matrix."""
+    """Lower bound on finality, mean over blocks. It is computed from order statistics of the delay matrix."""
     se_ms: Annotated[float | None, Unit("ms"), NEITHER] = None
-    """Standard error of the bound; only where every message draws its delay."""
+    """Standard error of the bound; only if each message has a random delay."""
     ratio: Annotated[float | None, OR_INF]
     """Measured finality divided by the bound, mean over all blocks that have one."""
     ratio_min: Annotated[float | None, OR_INF]
     """Measured finality divided by the bound, for the block that came nearest to its bound. It is below 1 only if the
     check fails or leaves that block out."""
     ok: bool | None
-    """True if no block was faster than possible; null if no block was checked."""
+    """True if no block was faster than its lower bound; null if no block was checked."""
     check: str
-    """Outcome of the check that no block was faster than possible, in words: the blocks that it is about and what
-    happened to the others, or the reason why it does not apply."""
+    """Outcome of the check against the lower bound, in words: which blocks were checked and why others were not, or why
+    the check does not apply."""
     unchecked: Annotated[Mapping[str, int], NEITHER]
-    """Number of final blocks that the check leaves out, by what happened between their proposal and their commit."""
+    """Number of final blocks that the check skips, by the incident between their proposal and their commit."""
     fork_rate: Annotated[Prediction | None, DW13] = None
     """Predicted fork rate; only for longest chains."""
     stale_rate: Annotated[Prediction | None, Source("renewal argument")] = None
     """Predicted stale rate; only for longest chains."""
     ignored_faults: Annotated[Sequence[str] | None, NEITHER] = None
-    """Faults that lost or delayed messages and that the bound does not know of: it is that of the intact network, so
-    what the run takes above it may be their doing. Only where there are any."""
+    """Faults that lost or delayed messages but are not modelled by the bound, which is that of the intact network. They
+    may explain the gap to the bound. Only if there are such faults."""
 
 
 @dataclass(frozen=True, eq=False)
 class BlockBounds:
-    """The bounds of single blocks.
+    """The lower bound and the measured finality of each final block.
 
     `rows`         int64[blocks], rows of the ledger
-    `bound_ns`     int64[blocks], the least time until the median replica of a block's base can commit it; `FAR` if a
-                   route is missing
-    `measured_ns`  int64[blocks], the time that it took
-    `incident`     what happened in each block's life that frees it from its bound; "" for nothing
+    `bound_ns`     int64[blocks], lower bound on the time until the median live replica commits; `FAR` without a
+    route `measured_ns`  int64[blocks], the measured time `incident`     the event, such as a view change, that
+    exempts each block from the check; "" for none
     """
 
     rows: IntArray
@@ -109,7 +110,7 @@ NO_BLOCKS = BlockBounds(_NONE, _NONE, _NONE, incident=())
 
 
 def compare(setup: Setup, metrics: BlockMetrics) -> tuple[BoundComparison, BlockBounds]:
-    """The `bound` part of a result, and what it is made of where blocks have bounds of their own."""
+    """Compute the `bound` part of a result, and the bounds of individual blocks if the network model has them."""
     if isinstance(setup.facts.shape, Lottery):
         forks, stale = _predictions(setup, metrics) or (None, None)
         return _no_bound("a longest chain is never final by certainty", forks, stale), NO_BLOCKS
@@ -144,11 +145,11 @@ def _no_bound(why: str, forks: Prediction | None = None, stale: Prediction | Non
     )
 
 
-# Delays that the plan knows: block by block
+# Deterministic delays: one bound per block
 
 
 def bounds_of_blocks(setup: Setup, metrics: BlockMetrics) -> BlockBounds:
-    """The bounds of all blocks that are final for the median replica of their base."""
+    """Compute the lower bound of every block that the median live replica has committed."""
     ledger, plan = metrics.ledger, earliest_arrivals(setup.world, metrics.duration_ns)
     rows, measured_ns = metrics.finality_ns
     start_ns = ledger.proposed_ns[rows]
@@ -160,7 +161,7 @@ def bounds_of_blocks(setup: Setup, metrics: BlockMetrics) -> BlockBounds:
     first, last = plan.steps(begin_ns), plan.steps(final_ns)
     bound_ns = np.full(len(rows), FAR)
     for some in batches(first, last, AT_ONCE // ledger.n**2):
-        # Each replica says something some three times for a block.
+        # Each replica sends about three messages per block.
         times = 3 * ledger.n * (some.stop - some.start)
         arrive = plan.within(int(first[some].min()), int(last[some].max()), times)
         if isinstance(setup.facts.shape, LaneCuts):
@@ -173,7 +174,7 @@ def bounds_of_blocks(setup: Setup, metrics: BlockMetrics) -> BlockBounds:
         bound_ns[some] = rank(commits_ns, metrics.base[rows[some]], 0.5)
     reachable = bound_ns < FAR
     bound_ns[reachable] -= start_ns[reachable]
-    # Who makes no block in a round, but takes part in the next, may be sooner than a bound that waits for it.
+    # A replica that skips a round but joins the next can beat a bound that waits for its block.
     missed: BoolArray = np.zeros(len(rows), dtype=np.bool_)
     if rounds is not None:
         missed = (proposals.up & (rounds.made_ns[numbers] >= FAR)).any(axis=1)
@@ -186,7 +187,7 @@ def bounds_of_blocks(setup: Setup, metrics: BlockMetrics) -> BlockBounds:
 
 
 def _rounds(setup: Setup, ledger: Ledger) -> DagRounds | None:
-    """The rounds of a run on a DAG, as its replicas made them; None for other protocols."""
+    """Return the times and leaders of the rounds in a DAG protocol's run, or None for other protocols."""
     if not isinstance(setup.facts.shape, Dag) or isinstance(setup.facts.shape, LaneCuts):
         return None
     assert setup.facts.shape.decided_after is not None, "compare() has asked"
@@ -199,21 +200,23 @@ def _rounds(setup: Setup, ledger: Ledger) -> DagRounds | None:
 
 
 def _proposals(setup: Setup, ledger: Ledger, rows: IntArray, final_ns: IntArray, epoch_ns: int | None) -> Proposals:
-    """The blocks of these rows, with those who can take part until each is final, at `final_ns`."""
+    """Describe the blocks in `rows` for the bound: proposal times, leaders, and the replicas that were up before
+    `final_ns`."""
     start_ns = ledger.proposed_ns[rows]
     epochs = 1 + int((final_ns - start_ns).max()) // epoch_ns if epoch_ns else 0
     turns = range(1, turns_needed(setup.facts, epochs))
     lead, committee = _lead(setup, ledger), setup.committee
     blocks = [ledger.blocks[row] for row in rows.tolist()]
     leaders = [[block.proposer, *(lead(committee, View(block.view + turn)) for turn in turns)] for block in blocks]
-    # Who came back while a block was on its way may have voted for it.
+    # A replica that restarted while a block was pending may have voted for it.
     up = ledger.up_within(start_ns, final_ns)
     up[np.arange(len(rows)), [block.proposer for block in blocks]] = True
     return Proposals(start_ns, np.array(leaders, dtype=np.int64), up)
 
 
 def _lead(setup: Setup, ledger: Ledger) -> Leaders:
-    """The leader of each view: if leaders are drawn as the run goes, the replica that did lead, where any did."""
+    """Return a function that gives the leader of each view. With dynamic election, it gives the view's actual proposer
+    if there was one."""
     in_turn = setup.config.leaders(setup.protocol)
     if setup.config.elect is None:
         return in_turn
@@ -224,7 +227,8 @@ def _lead(setup: Setup, ledger: Ledger) -> Leaders:
 def _incidents(
     setup: Setup, ledger: Ledger, rows: IntArray, proposals: Proposals, final_ns: IntArray, missed: BoolArray
 ) -> list[str]:
-    """What happened between each block's proposal and its being final that frees it from its bound."""
+    """Name, for each block, the incident between its proposal and its finality that exempts it from the bound; "" for
+    none."""
     start_ns = ledger.proposed_ns[rows]
     misbehaving = np.zeros(len(rows), dtype=np.bool_)
     for adversary in setup.config.adversaries:
@@ -234,7 +238,7 @@ def _incidents(
         misbehaving |= (adversary.begin_ns <= final_ns) & (start_ns < end_ns)
     fetches_ns = np.sort(np.array(ledger.fetches_ns, dtype=np.int64))
     fetched = np.searchsorted(fetches_ns, start_ns) < np.searchsorted(fetches_ns, final_ns, side="right")
-    # Not every protocol says so when it passes over a leader that is down.
+    # Not every protocol reports a view change when it skips a leader that is down.
     led = proposals.up[np.arange(len(rows))[:, None], proposals.leaders].all(axis=1)
     happened = {
         "a Byzantine replica": misbehaving,
@@ -246,7 +250,7 @@ def _incidents(
 
 
 def _given_up_ns(ledger: Ledger, rows: IntArray) -> IntArray:
-    """When the first view after each block's own began because the one before had been given up, int64[blocks]."""
+    """Return, for each block, the time of the first view change into a view after the block's own, int64[blocks]."""
     views = np.array(sorted(ledger.view_changes_ns), dtype=np.int64)
     changed_ns = np.array([*(ledger.view_changes_ns[view] for view in views.tolist()), FAR], dtype=np.int64)
     first_ns = np.minimum.accumulate(changed_ns[::-1])[::-1]
@@ -255,7 +259,8 @@ def _given_up_ns(ledger: Ledger, rows: IntArray) -> IntArray:
 
 
 def _floor(bounds: BlockBounds) -> BoundComparison:
-    """Nothing may be faster than its bound, unless something happened that frees it."""
+    """Check that no block was faster than its bound, except after an incident, and summarise the ratios to
+    the bound."""
     known = bounds.bound_ns < FAR
     bound_ns, ratios = bounds.bound_ns[known], _ratios(bounds.measured_ns[known], bounds.bound_ns[known])
     incidents = [incident for incident in bounds.incident if incident]
@@ -274,7 +279,7 @@ def _floor(bounds: BlockBounds) -> BoundComparison:
 
 
 def _ratios(measured_ns: IntArray, bound_ns: IntArray) -> FloatArray:
-    """Measured ÷ bound; with everybody at one place both are zero, and nothing was lost."""
+    """Return measured ÷ bound. If both are zero, as when all replicas share one location, the ratio is 1."""
     at_once = np.where(measured_ns == 0, 1.0, math.inf)
     return np.divide(measured_ns, bound_ns, out=at_once, where=bound_ns != 0)
 
@@ -292,17 +297,17 @@ def _finding(early: int, blocks: int, unchecked: Mapping[str, int]) -> Finding:
 # Random delays: Monte Carlo
 
 MONTE_CARLO_SUPPORTS = frozenset({Feature.RANDOM_DELAYS, Feature.CLIENTS})
-"""Features with which a run's mean finality must equal that of the draws."""
+"""Features that the Monte-Carlo bound models. A run with only these must match the bound's mean."""
 
 
 def _monte_carlo_bound(setup: Setup, metrics: BlockMetrics) -> BoundComparison:
     _, measured = metrics.finality_ns
     measured_mean = float(measured.mean())
     shape = setup.facts.shape
-    # Neighbours in a chain share all but one of its periods: at most `chain` times the variance of independent ones.
+    # Consecutive blocks share all but one phase, which multiplies the variance of the mean by at most `chain`.
     independent = len(measured) / (shape.chain if isinstance(shape, Chained) else 1)
     mean_ns, se_ns, draws = monte_carlo_bound(setup.world, setup.facts, setup.committee, DRAWN_PER_BLOCK * independent)
-    # A sound run's blocks scatter as the draws do. Their own scatter is a bad estimate where they are few.
+    # A correct run's blocks vary as the samples do. Their own variance is a poor estimate if they are few.
     measured_se = se_ns * math.sqrt(draws / independent)
     finding = _beside_draws(setup, metrics.ledger, measured_mean - mean_ns, math.hypot(se_ns, measured_se))
     return BoundComparison(
@@ -327,7 +332,7 @@ def _beside_draws(setup: Setup, ledger: Ledger, difference_ns: float, se_ns: flo
 
 
 def _not_as_drawn(setup: Setup, ledger: Ledger) -> str:
-    """The reason why a run's mean may differ from that of the draws, if there is one."""
+    """Return the reason why the run's mean finality may differ from the Monte-Carlo mean, or "" if there is none."""
     if ledger.view_changes_ns:
         return "there were view changes"
     if unsupported := setup.features.outside(MONTE_CARLO_SUPPORTS):
@@ -345,13 +350,16 @@ def _not_as_drawn(setup: Setup, ledger: Ledger) -> str:
 
 
 def _predictions(setup: Setup, metrics: BlockMetrics) -> tuple[Prediction, Prediction] | None:
-    """Fork rate and stale rate from the delays alone or, where blocks take other ways or their size counts, from how
-    this run's have spread; None where there is no mean delay."""
+    """Predict the fork rate and the stale rate of a longest chain. Return None if there is no mean delay.
+
+    With queues or relayed broadcasts, the mean delay is the run's measured propagation time. Otherwise it comes from
+    the network model.
+    """
     network = setup.world.network
     interval_s = protocol_parameters(setup.scenario, setup.protocol).block_interval_s
     if network.queues or DISSEMINATIONS[setup.scenario.network.dissemination].relayed:
         found = metrics.propagation()
-        # Theory does not know of miners whom no block reaches.
+        # The theory does not cover miners that no block reaches.
         mean_s = None if found.t100_ms is None or found.mean_weighted_ms is None else found.mean_weighted_ms / 1e3
     else:
         mean_s = mean_delay_s(setup.world, np.array(setup.committee.weights), metrics.duration_ns)

@@ -1,4 +1,4 @@
-"""The earliest arrivals of messages that wait for contacts."""
+"""Computes earliest arrival times in store-and-forward networks, where messages wait for contacts."""
 
 from __future__ import annotations
 
@@ -11,23 +11,25 @@ from quorbit.network.routes.contacts import ContactPlan
 
 
 class ContactArrivals:
-    """Answers when messages arrive at the earliest where they wait for contacts; see `bounds.Arrive`."""
+    """An `Arrive` function for store-and-forward networks: it gives each message's earliest arrival over the contact
+    plan."""
 
     def __init__(self, plan: ContactPlan) -> None:
         self._delays = ContactDelays(plan)
         self._members = len(plan.members)
 
     def steps(self, times_ns: IntArray) -> IntArray:
-        """All times are in one step: see `PlanArrivals.steps`."""
+        """Return step 0 for every time. Unlike `PlanArrivals`, a contact plan is not divided into steps."""
         return np.zeros(len(times_ns), dtype=np.int64)
 
     def within(self, first: int, last: int, times: int = 0) -> ContactArrivals:
-        """See `PlanArrivals.within`."""
+        """Return this object, which covers all times. The arguments only mirror `PlanArrivals.within`."""
         return self
 
     def __call__(self, sent_ns: IntArray, source: IntArray, target: IntArray) -> IntArray:
-        """See `bounds.Arrive`."""
-        # Each sender is asked once for each time, whatever the number of its receivers.
+        """Return the earliest arrival times of messages that can leave `source` for `target` at `sent_ns`; `FAR` for
+        never."""
+        # Search once per sender and send time, regardless of the number of receivers.
         times_ns, time = np.unique(sent_ns, return_inverse=True)
         message = source * len(times_ns) + time.reshape(sent_ns.shape)
         asked, which = np.unique(message, return_inverse=True)

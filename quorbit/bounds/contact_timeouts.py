@@ -1,4 +1,4 @@
-"""What a run takes from the contacts of its network: Δ, how long a view lasts, and when blocks come."""
+"""Derives defaults for Δ, the view timeout and the block interval from the contacts of a store-and-forward network."""
 
 from __future__ import annotations
 
@@ -36,25 +36,29 @@ if TYPE_CHECKING:
     from quorbit.scenario.models import Consensus
 
 MOST_TRIED: Final = 30_000
-"""Greatest number of proposals, times the replicas that take part, that are tried for the slowest decision."""
+"""Search budget for the slowest decision: the maximum of (proposals evaluated) × (replicas)."""
 STEPS: Final = 8
-"""Greatest number of messages, one after the other, that a decision takes."""
+"""Maximum number of sequential message delays in one decision."""
 ROOM: Final = 1.1
-"""The first view lasts so much longer than the slowest decision that was found."""
+"""Safety factor: the initial view timeout is this multiple of the slowest decision found."""
 LATE: Final = 100
-"""Real nodes may be late by such a part of Δ, where messages wait for so long."""
+"""In store-and-forward networks, the default lateness budget of real nodes is Δ divided by this number."""
 SHORT_RUN_NS: Final = 600 * SECOND_NS
-"""About one pass in low orbit. A run up to this length in which no message waits takes nothing from a day's contacts:
-finding them would cost more than the run, and at one block per pass it would have none."""
+"""About one pass in low orbit. Runs up to this length in which no message waits keep the normal defaults.
+
+Computing a day's contacts would cost more than such a run, and at one block per pass it would have no blocks.
+"""
 PACES: Final = ("block_interval_ms", "batch_interval_ms", "round_interval_ms")
 MINING_INTERVAL: Final = "block_interval_s"
 INTERVALS: Final = (*PACES, MINING_INTERVAL)
-"""The protocols' own parameters for the time between blocks. Each has one of them at most."""
+"""Names of the protocol parameters that set the time between blocks. A protocol has at most one of them."""
 
 
 def setup_of(world: World, protocol: type[Replica]) -> Setup:
-    """The setup of a run, with what the scenario leaves to the waits of its network. Raises `ScenarioError` where
-    somebody never hears of somebody else, and nobody says what Δ is."""
+    """Build a run's `Setup`, deriving unset timing parameters from the network's contacts if it has any.
+
+    Raises `ScenarioError` if some replicas can never reach each other and the scenario does not set Δ.
+    """
     if world.network.contacts is None:
         return Setup(world, protocol)
     scenario, duration_ns = world.scenario, world.network.duration_ns
@@ -75,7 +79,8 @@ def setup_of(world: World, protocol: type[Replica]) -> Setup:
 
 
 def _too_short(world: World, timeout_ms: float | None) -> Iterator[str]:
-    """Warnings if the run is shorter than messages wait or a view lasts, or its own Δ or timeout than that wait."""
+    """Yield warnings if the run, Δ or the timeout is shorter than the longest wait for a contact, or the run is shorter
+    than one view."""
     consensus, duration_s = world.scenario.consensus, world.scenario.duration_s
     longest_s = longest_wait_s(world)
     if longest_s is None:
@@ -107,7 +112,7 @@ def _too_short(world: World, timeout_ms: float | None) -> Iterator[str]:
 
 
 def _intact_contacts(scenario: Scenario, found: Mapping[str, float]) -> Iterator[str]:
-    """Warn if Δ was `found` from contacts of which faults take some away."""
+    """Yield a warning if Δ was derived from the intact network's contacts although faults remove some of them."""
     kinds = dict.fromkeys(each.kind for each in scenario.fault if bound_ignores(each.kind, each.behaviour, waits=True))
     if kinds and "delta_ms" in found:
         yield (
@@ -118,7 +123,7 @@ def _intact_contacts(scenario: Scenario, found: Mapping[str, float]) -> Iterator
 
 
 def _few_blocks(scenario: Scenario, consensus: Consensus, protocol: type[Replica]) -> Iterator[str]:
-    """A warning if a longest chain is hardly deep enough at the end of the run for a block to be final."""
+    """Yield a warning if the run is expected to end before a longest chain is deep enough for any block to be final."""
     interval_s = float(str(consensus.parameters.get(MINING_INTERVAL, 0)))
     deep = getattr(protocol_parameters(scenario, protocol), "confirmations", 1)
     if scenario.duration_s < deep * interval_s:
@@ -129,8 +134,10 @@ def _few_blocks(scenario: Scenario, consensus: Consensus, protocol: type[Replica
 
 
 def contact_row(world: World, protocol: type[Replica]) -> dict[str, object]:
-    """What a run of a scenario would take from its contacts, for `quorbit sky`; fit for JSON. There is no Δ where
-    somebody never hears of somebody else, and the scenario names none."""
+    """Summarise a network's contacts and the timing parameters derived from them, as JSON data for `quorbit sky`.
+
+    Δ is None if some replicas can never reach each other and the scenario does not set it.
+    """
     longest_s, plan = longest_wait_s(world), contacts_until(world, waits_over_ns(world))
     consensus, delta_s = world.scenario.consensus, None
     if longest_s is not None or "delta_ms" in consensus.model_fields_set:
@@ -149,12 +156,13 @@ def contact_row(world: World, protocol: type[Replica]) -> dict[str, object]:
 
 
 def _interval_ms(parameters: Mapping[str, object]) -> float:
-    """The time between blocks, by a protocol's parameters; 0 if they have none."""
+    """Return the time between blocks that a protocol's parameters set, or 0 if they set none."""
     return float(str(next((parameters[pace] for pace in PACES if pace in parameters), 0)))
 
 
 def from_contacts(world: World, protocol: type[Replica]) -> Mapping[str, float]:
-    """The settings that a scenario leaves out and that follow from contacts, by the names of their keys."""
+    """Derive the timing settings that the scenario omits (Δ, timeout, block interval) from the contacts. Return them by
+    key."""
     consensus, longest_s = world.scenario.consensus, longest_wait_s(world)
     parameters = protocol_parameters(world.scenario, protocol)
     facts = protocol.facts_with(parameters)
@@ -181,9 +189,11 @@ def from_contacts(world: World, protocol: type[Replica]) -> Mapping[str, float]:
 def slowest_decision_s(
     world: World, protocol: type[Replica], facts: ProtocolFacts, longest_wait_s: float
 ) -> float | None:
-    """The longest time that a block takes until a quorum has committed it, if nothing but contacts keeps it waiting;
-    None if some never get there. None takes `ROOM` times as long, unless the committee or the run is so large that only
-    `MOST_TRIED` proposals are looked at."""
+    """Return the longest time from a proposal to its commit by a quorum, if only waiting for contacts delays it. Return
+    None if some proposal is never committed.
+
+    The result is within a factor of `ROOM` of the true maximum, unless the search budget `MOST_TRIED` runs out.
+    """
     over_ns, committee = waits_over_ns(world), committee_of(world, protocol)
     plan = contacts_until(world, over_ns + round(STEPS * longest_wait_s) * SECOND_NS)
     arrive, turns = ContactArrivals(plan), range(turns_needed(facts, 1))
@@ -191,7 +201,7 @@ def slowest_decision_s(
     ends_ns = np.unique([0, *(contact.end_ns for contact in plan.contacts if contact.end_ns < over_ns)])
 
     def committed_ns(views: IntArray, starts_ns: IntArray) -> IntArray:
-        """When a quorum has committed what the leaders of these views propose at these times."""
+        """Return the times at which a quorum commits the blocks that these views' leaders propose at `starts_ns`."""
         leaders = [[round_robin(committee, View(view + turn)) for turn in turns] for view in views.tolist()]
         up: BoolArray = np.ones((len(views), committee.n), dtype=np.bool_)
         proposals = Proposals(starts_ns, np.array(leaders, dtype=np.int64), up)
@@ -206,10 +216,11 @@ def slowest_decision_s(
 def _longest_ns(
     committed_ns: Callable[[IntArray, IntArray], IntArray], starts_ns: IntArray, views: IntArray, most: int
 ) -> int:
-    """The longest time that a decision takes, to a factor of `ROOM` and with `most` proposals tried.
+    """Find the longest decision time over all start times by bisection, to a factor of `ROOM`, trying about `most`
+    proposals at most.
 
-    Who proposes later has nothing decided earlier. So whatever is proposed between two starts takes from the first of
-    them to the decision of the second at most, and spans are halved for as long as that promises more than was found.
+    A later proposal is never decided earlier. A proposal between two start times therefore takes at most from the first
+    start to the second one's decision. Intervals are halved while this upper limit exceeds the longest time found.
     """
     first, last = np.zeros(len(views), dtype=np.int64), np.full(len(views), len(starts_ns) - 1)
     until_ns = committed_ns(views, starts_ns[last])

@@ -1,13 +1,13 @@
-"""Zero-load bounds where all replicas propose in every round, and a graph of their blocks says what is final.
+"""Zero-load lower bounds for DAG protocols, in which all replicas propose a block in every round.
 
-A round is over for a replica when the blocks of a quorum, and those of the round's leaders, have reached it: then it
-makes its block of the next one. So the times at which a round's blocks were made give the least times of all later
-rounds. A leader's block is final when a quorum of blocks of the round that decides it has arrived, and every other
-block with the first leader's block that stands on it.
+A replica makes its next block once it has received the current round's blocks from a quorum and from the round's
+leaders. The creation times of one round's blocks therefore bound those of all later rounds. A leader's block is final
+when a quorum of blocks of its deciding round has arrived. Any other block becomes final with the first leader's block
+that descends from it.
 
-On delays closed under shortest paths, which is what routing gives, this is exact. Elsewhere a block may overtake those
-that it stands on and wait for them, so it is a floor only. It holds as long as nobody gives up a leader, and for blocks
-in whose round everybody who takes part made one.
+The bound is exact if the delays are shortest paths, as routing makes them. Otherwise a block can overtake its ancestors
+and wait for them, so it is only a lower bound. It holds while no leader is skipped, for rounds in which every
+participating replica made a block.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class DagRounds:
     """The blocks of a DAG, by round. Round 0 has none.
 
     `made_ns`        int64[rounds, replicas], when each replica made its block of each round; `FAR` for never
-    `leaders`        int64[rounds, slots], whose blocks of a round everybody waits for
+    `leaders`        int64[rounds, slots], the leaders whose blocks all replicas wait for
     `decided_after`  number of rounds from a leader's block to those that make it final
     """
 
@@ -36,7 +36,7 @@ class DagRounds:
 
     @classmethod
     def from_start(cls, arrive: Arrive, committee: Committee, count: int, slots: int, decided_after: int) -> DagRounds:
-        """The first rounds at zero load, if all replicas begin at 0."""
+        """Compute the first `count` rounds at zero load, with all replicas starting at time 0."""
         made_ns = np.full((count + 1, committee.n), FAR)
         made_ns[1] = 0
         rounds = cls(made_ns, leaders_of(count + 1, committee, slots), decided_after)
@@ -45,8 +45,8 @@ class DagRounds:
         return rounds
 
     def commits_ns(self, arrive: Arrive, numbers: IntArray, proposers: IntArray, committee: Committee) -> IntArray:
-        """Earliest times at which each replica can commit the blocks of these rounds and proposers, int64[blocks,
-        replicas]; `FAR` for a block on which no leader's block stands."""
+        """Return the earliest commit times of the blocks given by round number and proposer, int64[blocks, replicas]. A
+        block that no leader's block descends from gets `FAR`."""
         deciding = self._deciding(arrive, numbers, proposers)
         rounds, row = np.unique(numbers, return_inverse=True)
         made_ns, final_ns = self.made_ns[rounds], np.full((len(numbers), committee.n), FAR)
@@ -57,12 +57,13 @@ class DagRounds:
             now = deciding == numbers + passed
             if now.any():
                 final_ns[now] = heard(arrive, made_ns, committee)[row[now]]
-        # Who is late with a block may find its round decided.
+        # A replica cannot commit a block before receiving it, even if its round is decided.
         held_ns = arrive(self.made_ns[numbers, proposers][:, None], proposers[:, None], np.arange(committee.n))
         return np.maximum(final_ns, held_ns)
 
     def _next(self, arrive: Arrive, made_ns: IntArray, numbers: IntArray, committee: Committee) -> IntArray:
-        """Least times at which replicas can make their blocks of the rounds after these, int64[rounds, replicas]."""
+        """Return the earliest times at which replicas can make their blocks of the rounds after `numbers`,
+        int64[rounds, replicas]."""
         leaders = self.leaders[numbers]
         led_ns = np.take_along_axis(made_ns, leaders, axis=1)
         awaited_ns = arrive(led_ns[:, :, None], leaders[:, :, None], np.arange(committee.n)).max(axis=1)
@@ -70,9 +71,9 @@ class DagRounds:
         return next_ns
 
     def _deciding(self, arrive: Arrive, numbers: IntArray, proposers: IntArray) -> IntArray:
-        """The rounds whose blocks make these final, int64[blocks]; 0 for a block on which no leader's block stands.
+        """Return the round that makes each block final, int64[blocks]; 0 if no leader's block descends from the block.
 
-        The first leader's block decides that was made when the block had arrived.
+        A block is decided with the first leader's block that was made after the block had reached that leader.
         """
         deciding = np.zeros_like(numbers)
         sent_ns = self.made_ns[numbers, proposers]
@@ -92,7 +93,8 @@ class DagRounds:
 
 
 def leaders_of(rounds: int, committee: Committee, slots: int, lead: Leaders = round_robin) -> IntArray:
-    """The leaders of the first rounds, int64[rounds, slots]: each round's own, then those of the rounds after it."""
+    """Return the leaders of the first rounds, int64[rounds, slots]. Round r has the leaders of views r, r + 1 and so
+    on."""
     slots = min(slots, committee.n)
     led = [lead(committee, View(number)) for number in range(rounds + slots)]
     return np.array([led[number : number + slots] for number in range(rounds)], dtype=np.int64)

@@ -1,9 +1,9 @@
-"""The earliest arrival of a message that can be sent at some time at the earliest, over delays that change in steps.
+"""Computes the earliest possible arrival times of messages over delays that change in steps.
 
-Delays fall in steps, at every update of a plan: whoever sends just after one may overtake whoever sent just before. So
-a message that can leave at s may be there before s plus the delay at s, but never before the least of that and of u
-plus the delay at u, over all updates u after s. A message that goes hop by hop meets each delay as it is when it comes
-to it: such a one is never faster than the shortest way over the least delays that the hops have while it travels.
+A delay can fall at a plan update, so a message sent just after the update may overtake one sent just before. A message
+that is ready at time s therefore arrives no earlier than the minimum of u + delay(u), over u = s and all updates u
+after s. A message that travels hop by hop meets each link's delay on reaching that link. It is never faster than the
+shortest path over the minimum delays that the links have while it travels.
 """
 
 from __future__ import annotations
@@ -25,20 +25,20 @@ from quorbit.scenario.places import ORBIT, place_of
 from quorbit.world.build import World
 
 MANY: Final = 1 << 62
-"""Stands for more times of sending than there are steps."""
+"""Default for the number of send times in `PlanArrivals.within`: larger than any number of steps."""
 SHORTEST_NS: Final = 10_000_000
-"""Length of a step over single links; plans that are updated more often have several updates in each."""
+"""Minimum step length for hop-by-hop delays. More frequent plan updates are merged into one step."""
 SLACK_NS: Final = 300
-"""Time by which a link may be shorter within such a step than at both of its ends: light's for half of the way by which
-two satellites can come closer, at 16 km/s."""
+"""How far a link's delay within a merged step can be below its delay at both ends of the step. It is the light time for
+half the distance that two satellites close in one step, at 16 km/s."""
 
 
 class EarliestArrivals:
-    """Answers when messages arrive at the earliest (see `bounds.Arrive`).
+    """An `Arrive` function that looks up earliest arrival times in one delay matrix per step.
 
     `begins_ns`   int64[steps], when the delays of each step come into force, ascending; nothing is sent before
     `delay_ns`    int64[steps, source, target], delays of messages that arrive within the step; `FAR` without a route
-    `longer_ns`   the same for messages that are still under way when the step ends
+    `longer_ns`   like `delay_ns`, for messages still in flight when the step ends
     """
 
     def __init__(self, begins_ns: IntArray, delay_ns: IntArray, longer_ns: IntArray | None = None) -> None:
@@ -48,13 +48,14 @@ class EarliestArrivals:
         self._longer_ns = longer_ns
         slowest_ns = delay_ns if longer_ns is None else longer_ns
         self._later_ns = np.full(delay_ns.shape, FAR) if len(begins_ns) > 1 else np.broadcast_to(FAR, delay_ns.shape)
-        """Earliest arrivals of what is sent in a later step."""
+        """For each step, the earliest arrival of a message that is sent in any later step."""
         for step in range(len(begins_ns) - 2, -1, -1):
             sent_next_ns = begins_ns[step + 1] + slowest_ns[step + 1]
             np.minimum(self._later_ns[step + 1], sent_next_ns, out=self._later_ns[step])
 
     def __call__(self, sent_ns: IntArray, source: IntArray, target: IntArray) -> IntArray:
-        """See `bounds.Arrive`."""
+        """Return the earliest arrival times of messages that can leave `source` for `target` at `sent_ns`; `FAR` for
+        never."""
         step = np.searchsorted(self._begins_ns, sent_ns, side="right") - 1
         arrival_ns: IntArray = sent_ns + self._delay_ns[step, source, target]
         if self._longer_ns is not None:
@@ -64,21 +65,22 @@ class EarliestArrivals:
 
 
 class SparseArrivals:
-    """The same as `EarliestArrivals`, for many steps in few of which anything is sent: it looks at no others.
+    """An `Arrive` function like `EarliestArrivals`, which evaluates only the few steps that can matter in a long run.
 
-    Between two `jumps` delays follow the satellites, which fall towards each other far more slowly than time passes. So
-    waiting for a later step pays only if that is the next one, or one with a jump, and if it begins before the message
-    is there: of a run that lasts for days, with blocks hours apart, hardly any step is looked at.
+    Between two `jumps` (topology changes), delays change far more slowly than time passes. Waiting for a later step can
+    therefore help only if that step is the next one or has a jump, and begins before the message would arrive.
     """
 
     def __init__(self, plan: DelayMap, begins_ns: IntArray, jumps: IntArray) -> None:
-        """`begins_ns` is as in `EarliestArrivals`; `jumps` are the places of steps in it, ascending."""
+        """Store the plan. `begins_ns` has each step's start time, and `jumps` the ascending indices of the steps with a
+        topology change."""
         self._plan = plan
         self._begins_ns = begins_ns
         self._jumps = jumps
 
     def __call__(self, sent_ns: IntArray, source: IntArray, target: IntArray) -> IntArray:
-        """See `bounds.Arrive`."""
+        """Return the earliest arrival times of messages that can leave `source` for `target` at `sent_ns`; `FAR` for
+        never."""
         sent_ns, source, target = np.broadcast_arrays(sent_ns, source, target)
         step = np.searchsorted(self._begins_ns, sent_ns, side="right").ravel() - 1
         order = np.argsort(step, kind="stable")
@@ -101,7 +103,7 @@ class SparseArrivals:
 
 
 class PlanArrivals:
-    """Makes the earliest arrivals between the members of a plan, for one span of time after the other."""
+    """Builds `Arrive` functions from a delay plan, for successive spans of time."""
 
     def __init__(
         self,
@@ -112,10 +114,12 @@ class PlanArrivals:
         passing_on: Sequence[int] | None = None,
         jumps_ns: Iterable[int] | None = None,
     ) -> None:
-        """`links` are those that messages cross one by one, each with its delay of that moment; None if a message's
-        delay is settled when it is sent. `passing_on` are the members by way of which a broadcast may be there sooner
-        than over its route; None if members do not pass on. `jumps_ns` are the changes of a plan between which delays
-        follow the satellites; None for all.
+        """Divide the plan up to `until_ns` into steps.
+
+        - `links` is the link graph if messages travel hop by hop; None if a message's delay is fixed when it is sent.
+        - `passing_on` lists the relaying replicas through which a broadcast may beat its direct route; None without
+          relaying.
+        - `jumps_ns` are the times of topology changes; None if any update may be one.
         """
         every_ns = np.array([0, *plan.changes_ns(until_ns)], dtype=np.int64)
         self.begins_ns = every_ns
@@ -131,13 +135,14 @@ class PlanArrivals:
         self._known: dict[tuple[int, int], IntArray] = {}
 
     def steps(self, times_ns: IntArray) -> IntArray:
-        """The steps in which times lie."""
+        """Return the index of the step that contains each time."""
         return np.searchsorted(self.begins_ns, times_ns, side="right") - 1
 
     def within(self, first: int, last: int, times: int = MANY) -> EarliestArrivals | SparseArrivals:
-        """Earliest arrivals of all that is sent from the step `first` to the step `last`, at about so many `times`.
+        """Return an `Arrive` function for messages sent in the steps `first` to `last`, at about `times` distinct send
+        times.
 
-        What is sent later has the delays of `last`: that is right for whoever only asks what happens until then.
+        Messages sent later get the delays of step `last`, so results are valid only up to the end of that step.
         """
         settled = self._links is None and self._passing_on is None
         if settled and self._jumps is not None and last - first > times:
@@ -157,14 +162,14 @@ class PlanArrivals:
         return EarliestArrivals(begins_ns, delay_ns, np.stack(longer_ns))
 
     def _crossed(self, step: int, delay_ns: IntArray) -> int:
-        """The last step that a message sent in a step can see on its way."""
+        """Return the last step during which a message sent in `step` can still be in flight."""
         if step + 1 == len(self.begins_ns):
             return step
         longest_ns = delay_ns[delay_ns < FAR].max(initial=0)
         return max(step + 1, int(self.steps(self.begins_ns[step + 1] + longest_ns)))
 
     def _least_ns(self, first: int, last: int) -> IntArray:
-        """Least delays between members, if every hop has the least delay of the steps from `first` to `last`."""
+        """Return the delay matrix that results if every hop has its minimum delay over the steps `first` to `last`."""
         delay_ns = self._known.get((first, last))
         if delay_ns is None:
             times_ns: list[int] = self.begins_ns[first : last + 1].tolist()
@@ -177,7 +182,7 @@ class PlanArrivals:
             else:
                 found = [self._plan.at(at_ns).delay_ns for at_ns in times_ns]
                 if len(found) == 1 and not self._passing_on and found[0].min(initial=0) >= 0:
-                    return found[0]  # as it is: among ten thousand members it takes 800 MB
+                    return found[0]  # not copied: for 10,000 replicas it takes 800 MB
                 delay_ns = np.min([np.where(each == UNREACHABLE, FAR, each) for each in found], axis=0)
             for other in self._passing_on or ():
                 np.minimum(delay_ns, delay_ns[:, other, None] + delay_ns[other], out=delay_ns)
@@ -208,8 +213,10 @@ def earliest_arrivals(world: World, until_ns: int | None = None) -> PlanArrivals
 
 
 def over_links(meshes: Sequence[Mesh], plan: MeshSource, members: int, slack_ns: int = 0) -> IntArray:
-    """Delays of the shortest ways between the first `members` of a plan, int64[source, target], over all links that
-    any of the meshes has, each with its least delay there less `slack_ns`."""
+    """Return the shortest-path delays between a plan's first `members` endpoints, int64[source, target].
+
+    Paths may use every link of any of the meshes, at its minimum delay minus `slack_ns`.
+    """
     nodes = len(plan.node_names)
     ends = np.concatenate([mesh.graph.tail * nodes + mesh.graph.head for mesh in meshes])
     links, place = np.unique(ends, return_inverse=True)

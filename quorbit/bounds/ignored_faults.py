@@ -1,4 +1,5 @@
-"""The faults that the zero-load bound does not know of, so that it is the bound of the intact network."""
+"""Identifies the faults that the zero-load bound does not model. With such faults, the bound is that of the intact
+network."""
 
 from __future__ import annotations
 
@@ -13,10 +14,10 @@ if TYPE_CHECKING:
 
 
 def bound_ignores(kind: str, behaviour: str | None, *, waits: bool) -> bool:
-    """Tell whether a fault of this kind loses or delays messages without changing the bound.
+    """Return True if a fault of this kind loses or delays messages without changing the bound.
 
-    Routes avoid outages, and the bound follows the routes. Contacts are planned from the orbits alone, so where
-    a message `waits` for them, the bound does not know what is out or down either.
+    Routes avoid outages, and the bound follows the routes. Contacts, however, are planned from the orbits alone. If
+    messages wait for contacts (`waits`), the bound therefore ignores outages and crashes too.
     """
     return kind in NETWORK_FAULTS or (waits and behaviour is None)
 

@@ -29,15 +29,15 @@ if TYPE_CHECKING:
     from quorbit.world.build import World
 
 DRAWS = 400
-"""Greatest number of blocks whose delays are drawn for a Monte-Carlo bound."""
+"""Maximum number of sampled blocks for a Monte-Carlo bound."""
 ROUND = 50
-"""Number of them that are drawn before its error is looked at again; fewer would not tell how much blocks differ."""
+"""Number of blocks sampled between two checks of the standard error. Fewer would not estimate the variance reliably."""
 PRECISE = 0.001
-"""Standard error of a Monte-Carlo bound, as a share of it, that nobody needs smaller."""
+"""Relative standard error at which Monte-Carlo sampling stops."""
 LEADERS = 60
-"""Greatest number of leaders that are tried when a whole scenario's bound is asked for."""
+"""Approximate number of leaders that are sampled for a scenario's bound in a large committee."""
 SETTLED = 10
-"""Number of a DAG's first rounds that are left out, because all replicas begin at one moment."""
+"""Number of initial DAG rounds that are skipped as warm-up, because all replicas start at the same instant."""
 
 
 class Prediction(ReportPart, frozen=True, kw_only=True):
@@ -50,7 +50,8 @@ class Prediction(ReportPart, frozen=True, kw_only=True):
 
 
 class ScenarioBound(ReportPart, frozen=True, kw_only=True):
-    """The least that delays alone allow: finality at zero load or, for a longest chain, forks."""
+    """A scenario's predictions from delays alone: the lower bound on finality or, for a longest chain, the
+    fork rates."""
 
     title: str
     """Title of the scenario."""
@@ -59,7 +60,7 @@ class ScenarioBound(ReportPart, frozen=True, kw_only=True):
     replicas: int
     """Number of replicas."""
     mean_delay_ms: Annotated[float | None, Unit("ms")]
-    """Power-weighted mean delay between two replicas; null if there is none to speak of."""
+    """Power-weighted mean delay between two replicas; null if a pair has no route or delays depend on the load."""
     block_interval_s: Annotated[float | None, Unit("s")] = None
     """Mean time between two blocks of a longest chain."""
     fork_rate: Annotated[float | None, Beside("block_interval_s")] = None
@@ -67,44 +68,45 @@ class ScenarioBound(ReportPart, frozen=True, kw_only=True):
     stale_rate: Annotated[float | None, Beside("block_interval_s")] = None
     """Predicted share of blocks that are stale."""
     tolerates_faulty: int | None = None
-    """Number of Byzantine replicas that the protocol tolerates, whichever they are."""
+    """Number of Byzantine replicas that the protocol tolerates in the worst case."""
     tolerates_crashed: int | None = None
-    """Number of replicas, whichever they are, that may crash and leave a quorum, if no others are faulty."""
+    """Number of crashed replicas that always leaves a quorum, if no other replica is faulty."""
     quorum: int | None = None
-    """Number of votes that decide. Stakes with decimals are multiplied until they are whole."""
+    """Number of votes in a quorum. Fractional stakes are scaled to integers."""
     leaders: int | None = None
-    """Number of leaders that were tried, over which the least times to finality vary; of a DAG, number of proposers.
-    Null if there are no such times, as where recent voters lead: who that is shows in a run alone."""
+    """Number of leaders (in a DAG, proposers) over which the bounds are summarised. Null if there are no bounds per
+    leader, for example if recent voters lead, who are known only during a run."""
     first_ms: Annotated[Summary | None, Unit("ms"), Beside("leaders")] = None
-    """Least time to finality at the first replica."""
+    """Lower bound on finality at the first replica."""
     finality_ms: Annotated[Summary | float | None, Unit("ms"), Beside("quorum")] = None
-    """Least time to finality at the median replica; a single mean if delays are random."""
+    """Lower bound on finality at the median replica; a single mean if delays are random."""
     quorum_th_ms: Annotated[Summary | None, Unit("ms"), Beside("leaders")] = None
-    """Least time to finality at the quorum-th replica."""
+    """Lower bound on the time until a quorum has committed a block."""
     last_ms: Annotated[Summary | None, Unit("ms"), Beside("leaders")] = None
-    """Least time to finality at the last replica."""
+    """Lower bound on finality at the last replica."""
     se_ms: Annotated[float | None, Unit("ms")] = None
     """Standard error of `finality_ms`; only if delays are random."""
     draws: int | None = None
-    """Number of draws of all delays from which `finality_ms` is the mean; only if delays are random."""
+    """Number of Monte-Carlo samples of which `finality_ms` is the mean; only if delays are random."""
     warnings: tuple[str, ...] = ()
     """Warnings about the scenario and its files, as a run would give them."""
 
 
 class MonteCarlo(NamedTuple):
-    """The median replica's finality at zero load where every message draws its delay."""
+    """A Monte-Carlo estimate of the median replica's zero-load finality, for networks with random message delays."""
 
     mean_ns: float
     se_ns: float
     """Standard error of the mean."""
     draws: int
-    """Number of blocks over which it is the mean."""
+    """Number of sampled blocks."""
 
 
 def monte_carlo_bound(world: World, facts: ProtocolFacts, committee: Committee, at_least: float = 0) -> MonteCarlo:
-    """Draw the delays of `at_least` so many blocks, and of more until the mean is precise; never of more than `DRAWS`.
+    """Estimate the zero-load finality under random delays by sampling blocks.
 
-    A block takes n² draws, and the more replicas there are, the less do blocks differ.
+    Sample `at_least` blocks, then more until the mean is precise, up to `DRAWS`. A block needs n² random delays, but
+    larger committees vary less and need fewer samples.
     """
     scenario, draws = world.scenario, world.network.draws
     assert draws is not None, "only random delays need drawing"
@@ -126,7 +128,7 @@ def monte_carlo_bound(world: World, facts: ProtocolFacts, committee: Committee, 
 
 
 def _first_proposals(facts: ProtocolFacts, views: Sequence[int], committee: Committee) -> Proposals:
-    """One block of each of these views, all proposed at 0, with everybody up."""
+    """Return one proposal for each view, all made at time 0 with all replicas up."""
     turns = range(turns_needed(facts, epochs=committee.n))
     leaders = [[round_robin(committee, View(view + turn)) for turn in turns] for view in views]
     up = np.ones((len(views), committee.n), dtype=np.bool_)
@@ -134,11 +136,11 @@ def _first_proposals(facts: ProtocolFacts, views: Sequence[int], committee: Comm
 
 
 def predicted_forks(mean_delay_s: float, interval_s: float, heights: int, blocks: int) -> tuple[Prediction, Prediction]:
-    """Fork rate and stale rate that theory expects of many small miners.
+    """Return the fork rate and the stale rate that theory predicts for many small miners.
 
     With λ = 1/interval, D the power-weighted mean delay and x = λD, the share of heights with a conflict is 1-e^(-x)
     (Decker and Wattenhofer, 2013), and the share of stale blocks x/(1+x) (renewal argument). `se` is the sampling error
-    of that many heights, and of that many blocks.
+    for the given numbers of `heights` and `blocks`.
     """
     x = mean_delay_s / interval_s
     return _prediction(-math.expm1(-x), heights), _prediction(x / (1 + x), blocks)
@@ -156,14 +158,15 @@ def mean_delay_s(world: World, weights: FloatArray, duration_ns: int) -> float |
 
 
 def shape_of(facts: ProtocolFacts) -> Shape | None:
-    """The shape from which a protocol's bound follows; None if it has none."""
+    """Return the message pattern from which a protocol's lower bound is computed, or None if it has no known bound."""
     shape = facts.shape
     has_none = isinstance(shape, Dag) and not isinstance(shape, LaneCuts) and shape.decided_after is None
     return None if has_none else shape
 
 
 def scenario_bound(scenario: Scenario) -> ScenarioBound:
-    """The bound of a scenario without a run, from the delays at its start (and their mean over its duration)."""
+    """Compute a scenario's lower bound without running it, from the delays at its start. Fork rates use the mean delay
+    over its duration."""
     from quorbit.world.build import build_world
 
     protocol = load_protocol(scenario.consensus.protocol)
@@ -211,18 +214,18 @@ def scenario_bound(scenario: Scenario) -> ScenarioBound:
 def _over_leaders(
     found: ScenarioBound, facts: ProtocolFacts, still: Arrive, committee: Committee, epoch_ns: int | None
 ) -> ScenarioBound:
-    """The bound with statistics over leaders of the zero-load finality at the start."""
+    """Compute the zero-load finality at t = 0 for a sample of leaders, and add its statistics to `found`."""
     views = first_views(committee)[:: max(1, committee.n // LEADERS)]
     commits_ns = block_bounds(facts, still, _first_proposals(facts, views, committee), committee, epoch_ns)
     return _summarised(found, commits_ns, len(views), committee)
 
 
 def _over_rounds(found: ScenarioBound, shape: Dag, still: Arrive, committee: Committee, slots: int) -> ScenarioBound:
-    """The same for the blocks of a DAG, once rounds have found their pace: of as many rounds, those of as many
-    proposers."""
+    """Compute a DAG's zero-load finality for a sample of proposers and of rounds after the warm-up, and add its
+    statistics to `found`."""
     assert shape.decided_after is not None, "shape_of() has asked"
     some = np.arange(0, committee.n, max(1, committee.n // LEADERS))
-    # A block that comes last to everybody waits for a leader that has heard of it.
+    # Extra rounds: a block that reaches all replicas late waits for a leader that has received it.
     rounds = DagRounds.from_start(still, committee, SETTLED + 2 * len(some), slots, shape.decided_after)
     numbers, proposers = np.repeat(SETTLED + np.arange(len(some)), len(some)), np.tile(some, len(some))
     commits_ns = rounds.commits_ns(still, numbers, proposers, committee)
@@ -231,11 +234,13 @@ def _over_rounds(found: ScenarioBound, shape: Dag, still: Arrive, committee: Com
 
 
 def _summarised(found: ScenarioBound, commits_ns: IntArray, leaders: int, committee: Committee) -> ScenarioBound:
-    """The bound with statistics over blocks, of which int64[blocks, replicas] are the least times to finality."""
+    """Add the finality statistics of the first, median, quorum-th and last replica to `found`. `commits_ns`,
+    int64[blocks, replicas], has the earliest commit times since proposal."""
     n = committee.n
 
     def at(votes: int, stakes: Sequence[int] | None = None) -> Summary | None:
-        """Statistics of the time at which so many can have committed; None if some leader has no such time."""
+        """Summarise the time until replicas with `votes` votes can have committed. Return None if some block never gets
+        there."""
         times_ns = reached_at(commits_ns, votes, stakes)
         return summary(times_ns / MS) if (times_ns < FAR).all() else None
 

@@ -1,8 +1,8 @@
-"""What theory expects of a longest chain: how often blocks are reversed at each depth, and what a secret miner earns.
+"""Predicts how often a longest chain reverses blocks at each depth, and the revenue of a miner that withholds blocks.
 
-Two things reverse blocks. Honest miners who have not heard of each other's blocks yet fork the chain, and a fork that
-lasts for k blocks reverses one that had k confirmations. And a miner who keeps a branch to itself races the others:
-each block is its own with the probability of its share of power, until its rule says that it has won or lost.
+Reversals have two causes. Honest miners fork the chain before they have received each other's blocks, and a fork that
+lasts k blocks reverses a block with k confirmations. An attacker with a secret branch races the others: it finds each
+block with a probability equal to its share of hash power, until its strategy publishes or abandons the branch.
 """
 
 from __future__ import annotations
@@ -22,25 +22,26 @@ from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 from quorbit.world.run_settings import Setup, protocol_parameters
 
 UNDECIDED: Final = 1e-9
-"""Probability of races that are still going on at which no more is computed."""
+"""The computation stops when the probability that the race is still undecided falls below this value."""
 LONGEST_RACE: Final = 10_000
-"""Number of blocks after which a race is given up; only against nearly half of the power do races last so long."""
+"""Maximum length of a computed race, in blocks. Only attackers with nearly half of the hash power race this long."""
 SPREADS: Final = 32
-"""Number of blocks whose ways to all replicas stand for all others when forks are predicted."""
+"""Number of blocks whose propagation times are sampled to predict the length of forks."""
 
 Ended = tuple[BoolArray, BoolArray]
 Rule = Callable[[IntArray, IntArray, int], Ended]
-"""`rule(own, public, confirmations)`: whether a miner has won, and whether it gives up, with branches of these lengths
-since they parted."""
+"""An attacker's strategy. `rule(own, public, confirmations)` returns (has won, gives up) for the given lengths of the
+secret and the public branch."""
 
 
 def _selfish(own: IntArray, public: IntArray, confirmations: int) -> Ended:
-    """Eyal and Sirer, FC 2014, algorithm 1, where ties go to the block heard first, never to the pool's."""
+    """Return (won, gives up) for selfish mining (Eyal and Sirer, FC 2014, algorithm 1). The attacker loses all ties."""
     return (public >= 1) & (own == public + 1), own < public
 
 
 def _private(own: IntArray, public: IntArray, confirmations: int) -> Ended:
-    """Nakamoto 2008, section 11, by somebody who gives up further behind than others wait for."""
+    """Return (won, gives up) for a private-chain attack (Nakamoto 2008, section 11). The attacker gives up when it is
+    more than `confirmations` blocks behind."""
     return (public >= confirmations) & (own > public), public - own > confirmations
 
 
@@ -48,19 +49,20 @@ RULES: Final[Mapping[str, Rule]] = {SelfishMining.name: _selfish, PrivateAttack.
 
 
 class Race(NamedTuple):
-    """The outcome of many races, one after the other."""
+    """The long-run outcome of an attacker's repeated races against the public chain."""
 
     reversed: FloatArray
-    """Share of blocks that are reversed, of those with 1, 2, … confirmations."""
+    """Share of reversed blocks among those that reached 1, 2, … confirmations."""
     revenue: float
     """The secret miner's share of the final chain."""
 
 
 def race(rule: Rule, share: float, confirmations: int, deepest: int) -> Race | None:
-    """The expectation for a miner with this share of power; None if races hardly ever end.
+    """Compute the expected reversal rates and revenue for an attacker with this `share` of hash power. Return None if
+    races almost never end.
 
-    The state is the length of the secret branch; that of the public one is what is left of the blocks found so far.
-    Whoever wins reverses the public branch, whose blocks had 1, 2, … confirmations.
+    The state is the length of the secret branch; all other blocks found are on the public branch. A win reverses the
+    public branch, whose blocks had 1, 2, … confirmations.
     """
     wins, earned, final = np.zeros(LONGEST_RACE), 0.0, 0.0
     alive = np.ones(1)
@@ -69,7 +71,7 @@ def race(rule: Rule, share: float, confirmations: int, deepest: int) -> Race | N
         own = np.arange(found + 1)
         won, lost = (alive * ended for ended in rule(own, found - own, confirmations))
         alive -= won + lost
-        # By the length of the public branch, which is the longer the shorter one's own is.
+        # Index by the length of the public branch, which is `found` minus the attacker's own.
         wins[: found + 1] += won[::-1]
         earned += float(won @ own)
         final += float(won @ own + lost @ (found - own))
@@ -82,19 +84,19 @@ def race(rule: Rule, share: float, confirmations: int, deepest: int) -> Race | N
 
 
 def _beyond(wins: FloatArray) -> FloatArray:
-    """Number of blocks that are reversed with more than 0, 1, … others on them, by how often branches of 0, 1, …
-    blocks are."""
+    """Return the expected number of reversed blocks with at least 1, 2, … confirmations. `wins[k]` is the probability
+    that a branch of k blocks is reversed."""
     longer = wins[::-1].cumsum()[::-1]  # at least so long
     beyond: FloatArray = np.append(longer[1:][::-1].cumsum()[::-1], 0.0)
     return beyond
 
 
 def fork_lasts(metrics: BlockMetrics, weights: FloatArray, interval_s: float) -> float | None:
-    """The probability that a fork between honest miners outlives the next block, to first order in delay ÷ interval.
+    """Estimate the probability that a fork between honest miners survives the next block, to first order in delay ÷
+    interval.
 
-    Two blocks of one height divide the miners into those who heard of the one first and those who heard of the other.
-    The fork goes on if, before the next block of one side has reached a miner of the other side, that miner finds one
-    too. None if no block has reached everybody.
+    Two blocks of equal height split the miners by which block they received first. The fork continues if a miner of one
+    side finds a block before the other side's next block reaches it. Return None if no block reached all replicas.
     """
     ledger = metrics.ledger
     whole = np.flatnonzero((ledger.held_ns >= 0).all(axis=1))
@@ -104,7 +106,7 @@ def fork_lasts(metrics: BlockMetrics, weights: FloatArray, interval_s: float) ->
     miners = np.array([ledger.blocks[row].proposer for row in rows.tolist()])
     after_s = (ledger.held_ns[rows] - ledger.proposed_ns[rows][:, None]) / 1e9
     one, other = np.nonzero(miners[:, None] != miners)
-    # A rival is found at any time until its miner has heard of the first block: the longer that takes, the more often.
+    # A rival block can be found until its miner receives the first block, so longer windows weigh more.
     window_s = after_s[one, miners[other]]
     late_s = 0.0
     for part in (0.125, 0.375, 0.625, 0.875):
@@ -114,7 +116,8 @@ def fork_lasts(metrics: BlockMetrics, weights: FloatArray, interval_s: float) ->
 
 
 def _delay_across(first: BoolArray, miners: IntArray, weighted_s: FloatArray, frequency: FloatArray) -> float:
-    """The mean over forks of the delay from one side to the other, weighted by both sides' power.
+    """Return the mean delay from one side of a fork to the other, weighted by hash power and by each fork's
+    `frequency`.
 
     `first` is bool[forks, replicas], the side of each replica; `weighted_s` is float64[blocks, replicas], the time that
     each block took to each replica, times the replica's power.
@@ -129,9 +132,9 @@ def _delay_across(first: BoolArray, miners: IntArray, weighted_s: FloatArray, fr
 def add_reversals(
     found: ConsensusMetrics, setup: Setup, metrics: BlockMetrics, stale: Prediction | None
 ) -> ConsensusMetrics:
-    """The `consensus` part of a longest chain's result, with its reversals and the revenue of Byzantine miners.
+    """Add the reversal rates and the revenues of Byzantine miners to the consensus metrics of a longest chain.
 
-    `stale` is the predicted rate of stale blocks, all of which had a confirmation.
+    `stale` is the predicted stale rate, which is also the reversal rate at one confirmation.
     """
     weights = np.array(setup.committee.weights)
     honest = np.isin(np.arange(len(weights)), sorted(setup.honest))
@@ -150,7 +153,7 @@ def _with_predictions(
     rates: Sequence[ReversalRate],
     revenues: Sequence[MinerRevenue],
 ) -> tuple[Sequence[ReversalRate], Sequence[MinerRevenue]]:
-    """The same with what is predicted; as they are where no theory fits."""
+    """Add predicted values to the measured reversal rates and revenues. Return them unchanged if no theory applies."""
     parameters = protocol_parameters(setup.scenario, setup.protocol)
     weights = np.array(setup.committee.weights)
     lasts = fork_lasts(metrics, weights, parameters.block_interval_s)
@@ -171,9 +174,10 @@ def _with_predictions(
 
 
 def _race_of(setup: Setup, delays: float, revenues: Sequence[MinerRevenue], deepest: int) -> Race | None:
-    """The race that the scenario's only Byzantine miner runs from beginning to end; None if there is no such miner.
+    """Compute the race of the scenario's attacker. Return None unless exactly one Byzantine miner follows a modelled
+    strategy throughout the run.
 
-    `delays` is the mean delay ÷ block interval, by which forks slow the honest miners down.
+    `delays` is mean delay ÷ block interval, which determines how much hash power the honest miners lose to forks.
     """
     adversaries = setup.config.adversaries
     if len(revenues) != 1 or len(adversaries) != 1:

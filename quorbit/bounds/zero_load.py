@@ -1,10 +1,10 @@
-"""Zero-load bounds: the least time in which a protocol's messages can make a block final on given delays.
+"""Zero-load lower bounds: the minimum time in which a protocol can make a block final, given only propagation delays.
 
-With nothing but propagation, the fault-free course of a leader-based protocol is order statistics over the delay
-matrix, and no simulation is needed. For an all-to-all phase, replica j finishes when the q-th vote has reached it,
-its own counting at once; for a chained protocol, the next leader proposes when the q-th vote has reached it.
+Without faults or load, the timing of a leader-based protocol follows from order statistics of the delay matrix, so no
+simulation is needed. In an all-to-all phase, a replica finishes when the q-th vote reaches it, and its own vote counts
+at once. In a chained protocol, the next leader proposes when the q-th vote reaches it.
 
-Everything here is integer nanoseconds, and about many blocks at once: the first axis of every array is the block.
+All times are integer nanoseconds. Functions handle many blocks at once: the first axis of every array is the block.
 """
 
 from __future__ import annotations
@@ -30,28 +30,32 @@ from quorbit.measure.statistics import reached_at
 from quorbit.network.arrays import AFTER_ANY_RUN_NS, BoolArray, IntArray
 
 FAR: Final = np.int64(AFTER_ANY_RUN_NS)
-"""The time of what never happens: later than everything, and two of them still fit in an int64."""
+"""Sentinel time for events that never happen. It is later than any real time, and twice its value still fits in an
+int64."""
 AT_ONCE: Final = 1 << 22
-"""Number of passages, one for each block, sender and receiver, that are worked on together: 32 MB an array."""
+"""Maximum number of (block, sender, receiver) entries processed at once: 32 MB per array."""
 IDLE: Final = 32
-"""Number of steps without a block that are worth passing over."""
+"""A gap of more than this many delay steps without a block starts a new batch."""
 
 MOST_VIEWS: Final = 30_000
-"""Number of views after which nobody looks for the turn of replicas that have next to no votes."""
+"""Number of views searched for each replica's first turn as leader. Replicas with tiny stakes may not be found."""
 
 Arrive = Callable[[IntArray, IntArray, IntArray], IntArray]
-"""`arrive(sent_ns, source, target)`: when a message is at `target` at the earliest that `source` can send at `sent_ns`
-at the earliest; at the sender itself at once, `FAR` for never. The three arrays are broadcast against each other, and
-the first axis of the result is the block."""
+"""`arrive(sent_ns, source, target)` returns the earliest arrival at `target` of a message that is ready at `source` at
+`sent_ns`.
+
+A message to oneself arrives at once, and `FAR` means never. The arrays are broadcast against each other, and the first
+axis of the result is the block.
+"""
 
 
 @dataclass(frozen=True, eq=False)
 class Proposals:
-    """Blocks whose bounds are wanted.
+    """The blocks for which lower bounds are computed.
 
-    `start_ns`  int64[blocks], when each is proposed
-    `leaders`   int64[blocks, turns], who proposes it, and who leads the turns after
-    `up`        bool[blocks, replicas], who can take part; nobody else ever holds the block
+    `start_ns`  int64[blocks], the time of each proposal
+    `leaders`   int64[blocks, turns], the proposer, followed by the leaders of the next views
+    `up`        bool[blocks, replicas], the replicas that take part; the others never receive the block
     """
 
     start_ns: IntArray
@@ -59,20 +63,21 @@ class Proposals:
     up: BoolArray
 
     def some(self, chosen: slice) -> Proposals:
-        """Some of them."""
+        """Return a slice of the proposals."""
         return Proposals(self.start_ns[chosen], self.leaders[chosen], self.up[chosen])
 
 
 def turns_needed(facts: ProtocolFacts, epochs: int) -> int:
-    """The number of leaders that `Proposals` must name; `epochs` is how many a lock-step block may take."""
+    """Return how many consecutive leaders `Proposals` must list per block. `epochs` is the number of epochs that a
+    lock-step block may take."""
     if isinstance(facts.shape, Chained):
         return facts.shape.chain + 1
     return epochs + 1 if isinstance(facts.shape, Lockstep) else 1
 
 
 def first_views(committee: Committee) -> Sequence[int]:
-    """The first view that each replica leads, ascending. Where stakes decide who leads, those are left out whose turn
-    does not come in `MOST_VIEWS` views."""
+    """Return the first view that each replica leads, ascending. With stake-weighted leaders, replicas that do not lead
+    within `MOST_VIEWS` views are omitted."""
     if committee.stakes is None:
         return range(committee.n)
     first: dict[ReplicaId, int] = {}
@@ -87,7 +92,7 @@ def first_views(committee: Committee) -> Sequence[int]:
 def block_bounds(
     facts: ProtocolFacts, arrive: Arrive, proposals: Proposals, committee: Committee, epoch_ns: int | None = None
 ) -> IntArray:
-    """Earliest times at which each replica can commit each block, int64[blocks, replicas].
+    """Return the earliest time at which each replica can commit each block, int64[blocks, replicas].
 
     `epoch_ns` is how long an epoch lasts in lock-step protocols. Raises `TypeError` for a protocol without a bound.
     """
@@ -125,10 +130,10 @@ def _bounds(
 def all_to_all(
     arrive: Arrive, proposals: Proposals, committee: Committee, phases: int, relayed: bool = False
 ) -> IntArray:
-    """Times at which each replica commits each block if all vote to all, `phases` times; int64[blocks, replicas].
+    """Return the earliest commit times, int64[blocks, replicas], for a protocol with `phases` all-to-all voting phases.
 
-    PBFT has two phases, Minimmit one. With `relayed`, whoever holds the block sends certificates of the first on, and
-    they count (Simplex). Where no way round is shorter than the direct one this changes nothing.
+    PBFT has two phases, Minimmit one. With `relayed`, replicas that have the block forward the first phase's
+    certificate (Simplex). This matters only if an indirect path is faster than the direct one.
     """
     at_ns = _proposed(arrive, proposals.start_ns, proposals.leaders[:, 0], proposals.up)
     for number in range(phases):
@@ -140,8 +145,11 @@ def all_to_all(
 
 
 def two_paths(arrive: Arrive, proposals: Proposals, committee: Committee) -> IntArray:
-    """Times at which each replica commits each block if 80 % of the votes decide, or a quorum and then another one of a
-    second phase (Alpenglow); int64[blocks, replicas]. Certificates are sent on, also without the block, and count."""
+    """Return the earliest commit times, int64[blocks, replicas], for Alpenglow's fast and slow paths.
+
+    A block is decided by 80 % of the votes in one phase, or by a quorum in each of two phases. Replicas forward
+    certificates even before they have the block.
+    """
     held_ns = _proposed(arrive, proposals.start_ns, proposals.leaders[:, 0], proposals.up)
     at_once_ns = np.zeros_like(held_ns)
     notarized_ns = _relay(arrive, held_ns, heard(arrive, held_ns, committee), at_once_ns)
@@ -151,8 +159,11 @@ def two_paths(arrive: Arrive, proposals: Proposals, committee: Committee) -> Int
 
 
 def plane_by_plane(arrive: Arrive, proposals: Proposals, committee: Committee) -> IntArray:
-    """Times at which each replica commits each block if planes agree first, each as in `all_to_all` with two phases,
-    then their first replicas, who tell the others; int64[blocks, replicas]."""
+    """Return the earliest commit times, int64[blocks, replicas], for hierarchical consensus by orbital plane.
+
+    Each plane agrees in two all-to-all phases. The planes' first replicas then agree among themselves and inform their
+    planes.
+    """
     planes = [np.array(plane) for plane in committee.planes]
     if not planes:
         return all_to_all(arrive, proposals, committee, phases=2)
@@ -167,7 +178,7 @@ def plane_by_plane(arrive: Arrive, proposals: Proposals, committee: Committee) -
     voters = replace(committee, n=len(planes), stakes=stakes)
     prepared_ns = phase(_among(arrive, first), agreed_ns, voters)
     proved_ns = heard(_among(arrive, first), prepared_ns, voters)
-    # Whoever is still waiting for its plane commits by the votes of the others.
+    # A first replica that is still waiting for its plane commits on the votes of the other planes.
     final_ns = np.where(proved_ns < agreed_ns, np.maximum(proved_ns, held_ns), np.maximum(proved_ns, prepared_ns))
     done_ns = np.empty_like(proposals.start_ns, shape=proposals.up.shape)
     for number, plane in enumerate(planes):
@@ -178,18 +189,18 @@ def plane_by_plane(arrive: Arrive, proposals: Proposals, committee: Committee) -
 
 
 def _among(arrive: Arrive, members: IntArray) -> Arrive:
-    """The same for some of the replicas, who have numbers of their own."""
+    """Restrict an `Arrive` function to a subset of the replicas, renumbered from 0."""
     return lambda sent_ns, source, target: arrive(sent_ns, members[source], members[target])
 
 
 def lane_cuts(
     arrive: Arrive, proposals: Proposals, committee: Committee, shape: LaneCuts, counted: BoolArray
 ) -> IntArray:
-    """Times at which each replica commits each block if the leader collects it with whom the median of those that are
-    `counted` is soonest; int64[blocks, replicas].
+    """Return the earliest commit times, int64[blocks, replicas], for Autobahn with the best possible leader for each
+    block.
 
-    A leader whose turn comes right then gets the block, proposes it to all, has their votes, of all or twice of a
-    quorum, and tells them.
+    The leader proposes the block on receiving it, collects all votes once or a quorum twice, and announces the
+    decision. The best leader minimises the median commit time of the `counted` replicas.
     """
     up, everybody = proposals.up, np.arange(proposals.up.shape[1])
     held_ns = _proposed(arrive, proposals.start_ns, proposals.leaders[:, 0], up)
@@ -214,10 +225,11 @@ def lane_cuts(
 
 
 def lockstep(arrive: Arrive, proposals: Proposals, committee: Committee, epoch_ns: int) -> IntArray:
-    """Times at which each replica commits each block if one is proposed in every epoch, int64[blocks, replicas].
+    """Return the earliest commit times, int64[blocks, replicas], for a protocol with one proposal per epoch
+    (Streamlet).
 
-    It is final once the next epoch's block has a quorum of votes (Streamlet); one of a later epoch serves as well,
-    and is sooner only if votes take longer than epochs.
+    A block is final once the next epoch's block has a quorum of votes. A later epoch's block also suffices, but is
+    sooner only if votes take longer than an epoch.
     """
     final_ns = np.full(proposals.up.shape, FAR)
     for later in range(1, proposals.leaders.shape[1]):
@@ -230,11 +242,12 @@ def lockstep(arrive: Arrive, proposals: Proposals, committee: Committee, epoch_n
 
 
 def chained(arrive: Arrive, proposals: Proposals, committee: Committee, returned: bool = False) -> IntArray:
-    """Times at which each replica commits each block at the end of a chain of proposals, int64[blocks, replicas].
+    """Return the earliest commit times, int64[blocks, replicas], for a protocol that commits after a chain of
+    proposals.
 
-    Each next leader proposes when it holds the block before and a quorum of votes for it; a replica commits when the
-    last of the proposals, and all before it, have arrived. With `returned`, the votes also go to whoever proposed, who
-    tells all when there is a quorum: that may come first, to the next leader as to anybody else.
+    Each leader proposes once it has the previous block and a quorum of votes for it. A replica commits once all
+    proposals of the chain have arrived. With `returned`, votes also go to the previous proposer, whose announcement of
+    the quorum may arrive first.
     """
     held_ns = done_ns = _proposed(arrive, proposals.start_ns, proposals.leaders[:, 0], proposals.up)
     for own, leader in zip(proposals.leaders.T, proposals.leaders.T[1:], strict=False):
@@ -249,41 +262,46 @@ def chained(arrive: Arrive, proposals: Proposals, committee: Committee, returned
 
 
 def star(arrive: Arrive, proposals: Proposals, committee: Committee) -> IntArray:
-    """Times at which each replica commits each block if its proposer counts the votes and tells all that they are
-    enough (Raft), int64[blocks, replicas]."""
+    """Return the earliest commit times, int64[blocks, replicas], if the proposer collects the votes and announces the
+    decision (Raft)."""
     leader = proposals.leaders[:, 0]
     held_ns = _proposed(arrive, proposals.start_ns, leader, proposals.up)
     return np.maximum(held_ns, _told(arrive, held_ns, leader, proposals.up, committee))
 
 
 def _told(arrive: Arrive, held_ns: IntArray, collector: IntArray, up: BoolArray, committee: Committee) -> IntArray:
-    """Times at which replicas hear from each block's collector that a quorum has voted, int64[blocks, replicas]."""
+    """Return the times at which replicas hear from each block's collector that a quorum has voted, int64[blocks,
+    replicas]."""
     return _proposed(arrive, _counted(arrive, held_ns, collector, committee), collector, up)
 
 
 def _counted(arrive: Arrive, held_ns: IntArray, collector: IntArray, committee: Committee) -> IntArray:
-    """Times at which each block's collector has the votes of a quorum, int64[blocks]."""
+    """Return the time at which each block's collector has a quorum of votes, int64[blocks]. Replicas vote at
+    `held_ns`."""
     votes_ns = arrive(held_ns, np.arange(held_ns.shape[1]), collector[:, None])
     return reached_at(votes_ns, committee.quorum, committee.stakes)
 
 
 def _at(times_ns: IntArray, replica: IntArray) -> IntArray:
-    """The time of one replica for each block, int64[blocks]."""
+    """Select `times_ns[block, replica[block]]` for each block."""
     return np.take_along_axis(times_ns, replica[:, None], axis=1)[:, 0]
 
 
 def _proposed(arrive: Arrive, start_ns: IntArray, leader: IntArray, up: BoolArray) -> IntArray:
-    """Times at which replicas hold what `leader` proposes, int64[blocks, replicas]."""
+    """Return the times at which replicas receive a broadcast that `leader` sends at `start_ns`, int64[blocks,
+    replicas]."""
     return np.where(up, arrive(start_ns[:, None], leader[:, None], np.arange(up.shape[1])), FAR)
 
 
 def phase(arrive: Arrive, sent_ns: IntArray, committee: Committee) -> IntArray:
-    """One all-to-all phase: when each replica has a quorum of votes and has voted itself."""
+    """Return the time at which each replica completes an all-to-all phase: it has voted and has received a quorum of
+    votes."""
     return np.maximum(heard(arrive, sent_ns, committee), sent_ns)
 
 
 def heard(arrive: Arrive, sent_ns: IntArray, committee: Committee) -> IntArray:
-    """Times at which each replica has what a quorum sends to all, int64[blocks, replicas]."""
+    """Return the time at which each replica has received a quorum of the votes broadcast at `sent_ns`, int64[blocks,
+    replicas]."""
     blocks, n = sent_ns.shape
     everybody, done_ns = np.arange(n), np.empty_like(sent_ns)
     together = max(1, AT_ONCE // (blocks * n))
@@ -295,12 +313,12 @@ def heard(arrive: Arrive, sent_ns: IntArray, committee: Committee) -> IntArray:
 
 
 def _relay(arrive: Arrive, held_ns: IntArray, done_ns: IntArray, from_ns: IntArray) -> IntArray:
-    """Times at which each replica holds the block and a certificate, which it could put together at `done_ns`.
+    """Return the time at which each replica has both the block and a certificate, if replicas forward certificates.
 
-    All send the certificate on as soon as they have it, but not before `from_ns`: the first to do so cannot get it
-    sooner, then the first of the others, and so on.
+    `done_ns` is when each replica could assemble the certificate itself. It forwards the certificate as soon as it has
+    one, but not before `from_ns`. Replicas are settled in order of time, as in Dijkstra's algorithm.
     """
-    waiting = held_ns < FAR  # who never holds the block takes no part
+    waiting = held_ns < FAR  # a replica that never receives the block takes no part
     done_ns = np.where(waiting, np.maximum(done_ns, from_ns), held_ns)
     blocks, everybody = np.arange(len(done_ns)), np.arange(done_ns.shape[1])
     for _ in everybody:
@@ -312,7 +330,7 @@ def _relay(arrive: Arrive, held_ns: IntArray, done_ns: IntArray, from_ns: IntArr
 
 
 def rank(times_ns: IntArray, counted: BoolArray, share: float) -> IntArray:
-    """The ⌈share·m⌉-th smallest of the m values that count in each row, int64[blocks]."""
+    """Return the ⌈share·m⌉-th smallest of the m `counted` values in each row, int64[blocks]."""
     ascending = np.sort(np.where(counted, times_ns, 2 * FAR), axis=1)
     position = np.maximum(1, np.ceil(share * counted.sum(axis=1) - 1e-9).astype(np.int64)) - 1
     ranked: IntArray = np.take_along_axis(ascending, position[:, None], axis=1)[:, 0]
@@ -320,10 +338,9 @@ def rank(times_ns: IntArray, counted: BoolArray, share: float) -> IntArray:
 
 
 def batches(first: IntArray, last: IntArray, at_most: int) -> Iterator[slice]:
-    """Divide blocks, each of which needs the steps `first[i]` to `last[i]`, so that a batch needs `at_most` steps, and
-    no long time in which there is no block.
+    """Yield slices of consecutive blocks that span at most `at_most` delay steps and contain no long idle gap.
 
-    A block that needs more is a batch of its own.
+    Block i needs the steps `first[i]` to `last[i]`. A block that needs more than `at_most` steps forms its own batch.
     """
     begin, lowest, highest = 0, int(first[0]), int(last[0])
     for index, (low, high) in enumerate(zip(first.tolist(), last.tolist(), strict=True)):
