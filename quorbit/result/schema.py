@@ -17,15 +17,15 @@ from quorbit.result.model import TABLES, Result
 from quorbit.scenario.reference import JsonSchema, scenario_schema
 
 _BLOCKS: Final = (
-    "A block's time starts when its proposer's host takes the proposal, before signing. A block's base is the replicas "
-    "that are honest and up at that instant, the proposer among them at time 0."
+    "A block's times are measured from the moment its proposer's host takes the proposal, before signing. A block's "
+    "live replicas are those that are honest and up at that moment. The proposer receives the block at time 0."
 )
 _INTRODUCTION: Final = f"""\
 # What every number of a result means
 
 These are the keys of `result.json`, and the attributes of a `Result` in Python: `result.consensus.finality_ms.p50`.
 In a key, `*` stands for any name and `[]` for any entry of a list. A link's `from` and `to` are the attributes `source`
-and `target`, because `from` is a word of Python's own.
+and `target`, because `from` is a Python keyword.
 
 {_BLOCKS}
 
@@ -33,7 +33,7 @@ Under `mysticeti` and `autobahn` all replicas propose at once, and agree on the 
 the chain in a result:
 
 - A block's parent is the block that was committed before it, and its height is its number in the order. A block that
-  nobody has committed yet has height 0, and is neither stale nor a fork.
+  no replica has committed has height 0, and is neither stale nor a fork.
 - `view` is the block's round, or its number among the batches of its replica.
 - Transactions go to replicas in turn, and each replica proposes its own.
 - Under `mysticeti` the zero-load bound ends when the first leader's block above this block can be final. The related
@@ -42,13 +42,13 @@ the chain in a result:
 
 A *summary* is {{count, mean, p50, p90, p99, max}}; a percentile of m values is the ⌈p·m⌉-th smallest. A *rate* is
 {{value, low, high, count, of}}. `low` and `high` are the ends of its 95 % interval (Wilson's). If theory expects a
-value, the rate also has `predicted`. The column *better* says whether a study puts less or more of a number first.
+value, the rate also has `predicted`. The column *better* says whether studies rank lower or higher values first.
 """
 _TABLES: Final = """\
 ## The tables
 
 A run's folder has a Parquet file for each table. In Python each table is an attribute of the `Result`, such as
-`result.blocks`, and is a table of pyarrow. After `pip install "quorbit[notebook]"` its `to_pandas()` works as well.
+`result.blocks`, and is a pyarrow table. After `pip install "quorbit[notebook]"` its `to_pandas()` works as well.
 Times are integer nanoseconds since the start of the run. The metadata of each file has the run's title, question,
 expectation and digest, the format of the run's folder (`schema`) and the release that wrote it (`quorbit`).
 """

@@ -112,7 +112,7 @@ def _mine_lazily(machine: Machine, progress: Callable[[Progress], None] | None, 
     """Run a longest chain with batched mining. Raises `NeedsEventsError` if the run turns out to need the
     event engine."""
     end_ns = machine.setup.config.duration_ns
-    machine.setup.world.whole_plan.forget()  # free the delay matrices: from here on, delays come from regions
+    machine.setup.world.whole_plan.forget()  # free the cached delays, which are no longer needed
 
     def tell(now_ns: int, blocks: int) -> None:
         if progress is not None:

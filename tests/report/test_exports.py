@@ -226,7 +226,7 @@ def test_a_workbook_has_every_number_with_its_meaning_and_every_table(run: Resul
     assert (first, answered) == (["key", "value", "unit", "meaning"], answer(run).text)
     assert run.consensus.finality_ms is not None
     (row,) = (row for row in numbers if row[0] == "consensus.finality_ms.p50")
-    meaning = "Time from a block's proposal to its commit by the median replica of its base."
+    meaning = "Time from a block's proposal to its commit by the median live replica."
     assert row[1:] == [run.consensus.finality_ms.p50, "ms", meaning]
 
 
