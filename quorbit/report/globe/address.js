@@ -1,4 +1,4 @@
-// The address: what is after the # says what is shown, so that a view can be shared and found again.
+// The URL fragment stores the state of the view, so that it can be shared and bookmarked.
 
 function addressOf(view) {
   const { scene, camera } = view, parts = new URLSearchParams();
@@ -13,7 +13,7 @@ function addressOf(view) {
   return `#${parts.toString().replaceAll("%2F", "/").replaceAll("%2C", ",")}`;
 }
 
-// Show what an address says; whatever it does not say, or says wrongly, stays as it is.
+// Restore the view from a URL fragment. Missing and invalid values are ignored.
 function follow(view, address) {
   const parts = new URLSearchParams(address.slice(1)), { scene } = view;
   const number = (name, most) => Math.min(most, Math.max(0, Number(parts.get(name)) || 0));

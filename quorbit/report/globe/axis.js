@@ -1,14 +1,15 @@
-// The axis of a block's life: where a time stands along it, from 0 to 1, and which times are written below.
+// The time axis of one block: maps times to positions from 0 to 1, and chooses the tick labels.
 
-// A pause that is so much of what the axis shows is drawn as a gap of this width: a longest chain has its blocks
-// everywhere after moments, and makes them final much later.
+// A pause longer than this share of the axis is drawn as a gap of this width. A longest chain, for example, spreads its
+// blocks quickly but finalises them much later.
 const LONG_PAUSE = 0.7, GAP = 0.08;
-// What is left free after the last time, and on both sides of a gap, as a share of what the axis shows.
+// Padding after the last time and on both sides of a gap, as a share of the time shown.
 const MARGIN = 0.04;
-// Least distance of two written times, and how far along the last one may stand.
+// Minimum distance between two tick labels, and the largest position of the last label.
 const APART = 0.2, LAST = 0.93;
 
-// The axis for ascending times in ms. `knots` are times with their places; every second piece between them is a gap.
+// Build the axis for sorted times in ms. `knots` pairs times with positions; every second interval between them is a
+// gap.
 function axisOf(times_ms) {
   const stops = [0, ...times_ms], pauses = stops.slice(1).map((end, index) => [stops[index], end]);
   pauses.sort((one, other) => other[1] - other[0] - (one[1] - one[0]));
@@ -32,7 +33,7 @@ function axisOf(times_ms) {
 const placeOf = ({ knots }, ms) => between(knots, ms, 0, 1);
 const msAt = ({ knots }, place) => between(knots, place, 1, 0);
 
-// What belongs to a value of one column of knots in the other column.
+// Interpolate between the knots, from time to position or from position to time.
 function between(knots, value, known, wanted) {
   const next = Math.max(1, knots.findIndex((knot) => value <= knot[known])), one = knots[next - 1], other = knots[next];
   const share = (value - one[known]) / (other[known] - one[known]);
@@ -42,7 +43,7 @@ function between(knots, value, known, wanted) {
 const piecesOf = ({ knots }, first) => knots.slice(1).map((knot, index) => [knots[index], knot]).filter((_, index) => index % 2 === first);
 const gapsOf = (axis) => piecesOf(axis, 1);
 
-// Round times with their places and texts, some on every side of a gap, the last one first.
+// Return round tick times with their positions and labels, in descending order, with ticks on both sides of each gap.
 function ticksOf(axis) {
   const [unit_ms, unit] = unitOf(axis.end_ms), ticks = [], pieces = piecesOf(axis, 0);
   const shown = pieces.reduce((sum, [[from], [to]]) => sum + to - from, 0) / unit_ms;
@@ -59,7 +60,7 @@ function ticksOf(axis) {
   return ticks;
 }
 
-// The multiples of a step between two numbers; where there are none, those of a finer one.
+// Return the multiples of a step between two numbers, using a smaller step if there are none.
 function multiples(from, to, step) {
   const first = Math.ceil(from / step), count = Math.floor(to / step) - first + 1;
   if (count < 1) return multiples(from, to, step / 10);

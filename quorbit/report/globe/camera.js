@@ -1,16 +1,16 @@
 // The camera: it looks at the centre of the Earth, from a longitude, a latitude and a distance in Earth radii.
 
 const EARTH_KM = 6371;
-// Half the height that is seen of what stands one radius away.
+// Half the visible height at a distance of one Earth radius.
 const OPENING = 0.27;
-// A little less than the Earth's radius, so that places on the ground do not sink into it.
+// Slightly less than the Earth's radius, so that ground stations are not hidden below the surface.
 const HORIZON = 0.99;
 
 class Camera {
   longitude = 0;
   latitude = 0.3;
   distance = 4.6;
-  // Where on the canvas the Earth's centre stands, and half the room around it, in pixels.
+  // Position of the Earth's centre on the canvas, and half the size of the free area around it, in pixels.
   centre = [1, 1];
   room = 1;
 
@@ -32,7 +32,7 @@ class Camera {
     };
   }
 
-  // What shaders need to know: `view` is the matrix from Earth radii to the screen, column after column.
+  // Return the shaders' uniforms. `view` is the column-major matrix from Earth radii to screen coordinates.
   uniforms(width, height) {
     const { right, up, back } = this.axes(), [x, y] = this.centre, scale = (2 * this.room) / OPENING;
     const depth = [...back.map((part) => -part), this.distance];
@@ -48,14 +48,14 @@ class Camera {
     };
   }
 
-  // A function that gives the pixel at which a position in km is seen, or null behind the Earth.
+  // Return a function that projects a position in km to a pixel, or to null if the Earth hides it.
   projector() {
     const { right, up, back } = this.axes(), { distance, room, centre } = this;
     return (km, index) => {
       const x = km[index] / EARTH_KM, y = km[index + 1] / EARTH_KM, z = km[index + 2] / EARTH_KM;
       const across = x * right[0] + y * right[1], along = x * up[0] + y * up[1] + z * up[2];
       const high = x * back[0] + y * back[1] + z * back[2], depth = distance - high, aside = Math.hypot(across, along);
-      // What the Earth hides stands beyond the point at which the line of sight comes nearest to its centre.
+      // A hidden point lies beyond the line of sight's closest approach to the Earth's centre.
       const beyond = high * distance < x * x + y * y + z * z;
       if (!(depth > 0) || (beyond && aside * distance < HORIZON * Math.hypot(aside, depth))) return null;
       const scale = room / OPENING / depth;
@@ -63,7 +63,7 @@ class Camera {
     };
   }
 
-  // The place seen nearest to a pixel, at most `reach` pixels away, or -1.
+  // Return the visible endpoint nearest to a pixel and at most `reach` pixels from it, or -1.
   nearest(km, [x, y], reach) {
     const project = this.projector();
     let found = -1, least = reach;

@@ -1,4 +1,4 @@
-// Packed columns: what quorbit/report/globe/packed_columns.py has packed, as arrays of numbers.
+// Unpacks the blob written by quorbit/report/globe/packed_columns.py into typed arrays.
 
 const ARRAYS = {
   u1: Uint8Array, u2: Uint16Array, u4: Uint32Array,

@@ -1,4 +1,4 @@
-// What mouse, fingers and keys do.
+// Mouse, touch and keyboard input.
 
 const ZOOM = 1.1, TURN = 0.08;
 const TAP_PX = 6;
@@ -10,7 +10,7 @@ function control(view) {
     if (isForGlobe(event, canvas)) pressed(view, event);
   });
   canvas.addEventListener("wheel", (event) => {
-    // Inside a report the wheel scrolls it, unless the globe was asked.
+    // Inside a report, the wheel scrolls the page unless the globe has focus or Ctrl is pressed.
     if (window !== parent && !event.ctrlKey && document.activeElement !== canvas) return;
     event.preventDefault();
     view.approach(Math.exp(event.deltaY * 0.001));
@@ -35,11 +35,11 @@ function changeMode(view, mode) {
   else view.showBlock(nearestBlock(view.scene, view.run_s));
 }
 
-// The keys that a control needs for itself, by its type: buttons are `submit`. A type that is not here needs all keys.
+// The keys that each type of control handles itself; buttons have the type `submit`. Other types handle all keys.
 const OWN_KEYS = { submit: /^( |Enter)$/, radio: /^Arrow/, range: /^(Arrow|Page|Home|End)/ };
 
-// Whether a key is meant for the globe: in a page of its own whatever no control needs. In a report it must be asked
-// first, as keys scroll the report.
+// Return true if the globe should handle a key: on its own page, any key that no control needs. Inside a report, keys
+// scroll the page unless the globe has focus.
 function isForGlobe({ target, key }, canvas) {
   if (target === canvas || window !== parent) return target === canvas;
   return target === document.body || (target.type in OWN_KEYS && !OWN_KEYS[target.type].test(key));
@@ -65,7 +65,7 @@ function pressed(view, event) {
   act();
 }
 
-// One pointer turns the globe, two bring it nearer, and one that does not move picks a place.
+// Dragging with one pointer rotates the globe, pinching zooms, and a tap selects an endpoint.
 function controlPointers(view, canvas) {
   const fingers = new Map();
   let moved_px = 0;
@@ -113,7 +113,7 @@ function nearestBlock(scene, at_s) {
   return Array.from(scene.height.keys()).reduce((best, block) => (apart(block) < apart(best) ? block : best), 0);
 }
 
-// The line of the whole run: in it one picks a block, or a time.
+// Let the timeline select a block or a time, depending on the mode.
 function controlRun(view) {
   const line = $("run-time");
   line.addEventListener("input", () => {

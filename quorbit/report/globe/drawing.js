@@ -1,4 +1,4 @@
-// WebGL2 in a few words: programs, tables of numbers that shaders read, and a canvas to copy from.
+// Small WebGL2 helpers: shader programs, data textures and an offscreen buffer.
 
 function makeProgram(gl, vertex, fragment) {
   const program = gl.createProgram();
@@ -18,7 +18,7 @@ function makeProgram(gl, vertex, fragment) {
   return { program, uniforms };
 }
 
-// Draw `count` vertices, which know their number and look up everything else in `values`, by the names of uniforms.
+// Draw `count` vertices without attributes. `values` sets the uniforms by name.
 function draw(gl, { program, uniforms }, mode, count, values) {
   gl.useProgram(program);
   let unit = 0;
@@ -37,7 +37,7 @@ function draw(gl, { program, uniforms }, mode, count, values) {
   gl.drawArrays(mode, 0, count);
 }
 
-// A table of rows with three or four numbers each.
+// A data texture with three or four numbers per row.
 class Table {
   constructor(gl, rows, numbers) {
     this.gl = gl;
@@ -48,7 +48,7 @@ class Table {
     this.texture = unfilteredTexture(gl, numbers === 3 ? gl.RGB32F : gl.RGBA32F, this.width, this.height);
   }
 
-  // Send `values` to the shaders.
+  // Upload `values` to the GPU.
   upload() {
     const { gl, width, height } = this, format = this.numbers === 3 ? gl.RGB : gl.RGBA;
     gl.bindTexture(gl.TEXTURE_2D, this.texture);
@@ -69,7 +69,7 @@ function unfilteredTexture(gl, format, width, height) {
   return texture;
 }
 
-// What changes with the camera alone is painted here once, and copied to the screen each frame.
+// An offscreen buffer for layers that change only with the camera. It is copied to the screen in each frame.
 class Backdrop {
   constructor(gl, width, height) {
     Object.assign(this, { gl, width, height });

@@ -1,7 +1,7 @@
 // The globe: the Earth, the links, and the marks of all places, in three or four draw calls.
 
 const ROLE = { relay: 0, member: 1, proposer: 2, ground: 3, down: 4 };
-// Pieces of which a fibre is made, as it bends with the ground.
+// Number of segments in a fibre link, which follows the curve of the ground.
 const FIBRE_PIECES = 10;
 
 class Globe {
@@ -18,7 +18,7 @@ class Globe {
     this.earth = makeProgram(gl, "earth.vert", "earth.frag");
     this.links = makeProgram(gl, "link.vert", "link.frag");
     this.places = makeProgram(gl, "place.vert", "place.frag");
-    // No attributes: vertices know their number and look up the rest.
+    // There are no vertex attributes: shaders look up their data by vertex index.
     gl.bindVertexArray(gl.createVertexArray());
     gl.blendFunc(gl.ONE, gl.ONE_MINUS_SRC_ALPHA);
   }
@@ -33,13 +33,13 @@ class Globe {
     this.#seen = "";
   }
 
-  // What each place knows of a block: four numbers, see place.vert.
+  // Upload each endpoint's state for the current block, as four numbers; see place.vert.
   setLives(lives) {
     this.#tables.lives.values.set(lives);
     this.#tables.lives.upload();
   }
 
-  // The links to draw: rows of the scene's, with their delays in ms and their loads from 0 to 1.
+  // Upload the links to draw: their rows in the scene, their delays in ms and their loads from 0 to 1.
   setLinks(links, delays, loads) {
     const isFibre = (index) => this.scene.link_kind[links[index]] === FIBRE;
     const all = links.map((_, index) => index);
@@ -58,7 +58,7 @@ class Globe {
     table?.upload();
   }
 
-  // Paint the sky at a time; `now_ms` counts from the chosen block's proposal, and `loads` colours links by load.
+  // Paint the globe at a time. `now_ms` counts from the selected block's proposal, and `loads` colours links by load.
   paint(at_s, now_ms, loads) {
     const gl = this.#gl, { width, height } = this.canvas, { scene, camera } = this, tables = this.#tables;
     const km = positionsAt(scene, at_s);
@@ -105,7 +105,7 @@ class Globe {
   }
 }
 
-// The coastline painted flat once; the shader wraps it around the sphere.
+// Paint the land once on a flat map, which the shader wraps around the sphere.
 function landTexture(gl, scene) {
   const sheet = document.createElement("canvas"), pen = sheet.getContext("2d"), texture = gl.createTexture();
   sheet.width = 2048;

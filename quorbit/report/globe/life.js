@@ -1,4 +1,4 @@
-// The life of a block: when light, the block itself and its commit came to each place.
+// The history of one block: at each endpoint, its earliest possible arrival, its reception and its commit.
 
 const NEVER_MS = 1e9;
 
@@ -13,7 +13,7 @@ function lifeOf(scene, block) {
   return { block, at_s, source, links, delays, light_ms, held_ms, committed_ms, quiet_ms, axis };
 }
 
-// Where messages wait for contacts: when the block could first be at each replica's place, if nothing else took time.
+// For store-and-forward networks: the block's earliest arrival at each replica, counting only the waits for contacts.
 function contactFront(scene, block) {
   const front_ms = new Float32Array(scene.names.length).fill(Infinity);
   ofBlock(scene, scene.contacts_ms, block).forEach((ms, replica) => {
@@ -22,15 +22,15 @@ function contactFront(scene, block) {
   return front_ms;
 }
 
-// Before the first block: nothing has come anywhere.
+// Return an empty history, for scenes without blocks.
 function noLife(scene) {
   const never = new Float32Array(scene.replicas).fill(NaN), dark = new Float32Array(scene.names.length).fill(Infinity);
   const came = { light_ms: dark, held_ms: never, committed_ms: never };
   return { ...came, block: -1, at_s: 0, source: -1, links: [], delays: [], quiet_ms: [], axis: axisOf([]) };
 }
 
-// The times that the story of a block is about, ascending: those of its finality among them, but not the last replica
-// that was down for minutes.
+// Return the sorted times that a block's axis must cover. They include its finality, but not replicas that were down
+// for minutes.
 function toldOf(held, committed, finality_ms) {
   const typical = committed[committed.length >> 1] ?? 0;
   if (!typical) return held;
@@ -42,7 +42,7 @@ function ascending(values) {
   return Float32Array.from(values).filter((value) => !Number.isNaN(value)).sort();
 }
 
-// What shaders know of each place: see place.vert.
+// Pack each endpoint's state for the shaders; see place.vert.
 function livesOf(scene, life, down) {
   const lives = new Float32Array(4 * scene.names.length);
   const known = (value) => (Number.isFinite(value) ? value : NEVER_MS);
@@ -52,7 +52,7 @@ function livesOf(scene, life, down) {
   }
   for (let replica = 0; replica < scene.replicas; replica++) {
     const place = scene.member[replica], held = known(life.held_ms[replica]);
-    // Where replicas themselves pass blocks on, they do so once they hold them.
+    // If replicas forward blocks themselves, they do so when they receive them.
     const leaves = scene.floods ? held : lives[4 * place];
     const role = place === life.source ? ROLE.proposer : ROLE.member;
     lives.set([leaves, held, known(life.committed_ms[replica]), role], 4 * place);
@@ -61,7 +61,7 @@ function livesOf(scene, life, down) {
   return lives;
 }
 
-// Places that are out of service at a time.
+// Return the endpoints that are down at a time.
 function downAt(scene, at_s) {
   return Array.from(scene.down).filter((_, row) => scene.down_begin_s[row] <= at_s && at_s < scene.down_end_s[row]);
 }

@@ -1,9 +1,9 @@
-// The light front: when a message could first be at each place, if nothing but the way there took time.
+// The earliest possible arrival of a message at each endpoint, counting only propagation delay.
 
 const LIGHT_KM_PER_MS = 299.792458;
 const FIBRE = 2;
 
-// The rows of the links that stand at a time.
+// Return the rows of the links that are up at a time.
 function linksAt(scene, at_s) {
   const standing = [];
   for (let row = 0; row < (scene.link_kind?.length ?? 0); row++) {
@@ -12,7 +12,7 @@ function linksAt(scene, at_s) {
   return standing;
 }
 
-// Delays in ms of these links, in their order. The network refreshes its own every `update_s`, and so do we.
+// Return the delays in ms of these links. Like the simulator, this updates them every `update_s`.
 function delaysOf(scene, links, at_s) {
   const km = positionsAt(scene, Math.floor(at_s / scene.update_s) * scene.update_s);
   return Float32Array.from(links, (row) => {
@@ -23,7 +23,7 @@ function delaysOf(scene, links, at_s) {
   });
 }
 
-// For each place the links that touch it, as places in `links`: those of place p stand from first[p] to first[p + 1].
+// Build adjacency lists, as indices into `links`. The links of endpoint p are at first[p] up to first[p + 1].
 function linksByPlace(scene, links) {
   const places = scene.names.length, first = new Uint32Array(places + 1), touching = new Uint32Array(2 * links.length);
   for (const row of links) for (const end of [0, 1]) first[scene.link[2 * row + end] + 1]++;
@@ -35,7 +35,7 @@ function linksByPlace(scene, links) {
   return { first, touching };
 }
 
-// Dijkstra's algorithm: ms after which light from `source` is at each place, Infinity where it never comes.
+// Dijkstra's algorithm: return the delay in ms from `source` to each endpoint, or Infinity if there is no route.
 function lightFront(scene, links, delays, source) {
   const { first, touching } = linksByPlace(scene, links);
   const front_ms = new Float32Array(scene.names.length).fill(Infinity);
@@ -44,7 +44,7 @@ function lightFront(scene, links, delays, source) {
   queue.push(0, source);
   while (queue.size) {
     const [at_ms, place] = queue.pop();
-    // Places on the ground that do not relay are ends of ways.
+    // Routes cannot pass through ground endpoints that do not relay.
     if (at_ms > front_ms[place] || !(scene.relays[place] || place === source)) continue;
     for (let each = first[place]; each < first[place + 1]; each++) {
       const index = touching[each], one = scene.link[2 * links[index]], other = scene.link[2 * links[index] + 1];

@@ -1,4 +1,4 @@
-// A link is dim; light on it shines and leaves a trace. In the whole run its colour is its load.
+// In block mode, a link is dim and a pulse on it leaves a trail. In run mode, its colour shows its load.
 uniform float now_ms, width_px;
 uniform bool loads;
 in vec4 light;

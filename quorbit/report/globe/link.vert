@@ -1,5 +1,5 @@
-// A link as a band of `segments` pieces: a laser is straight, a fibre follows the ground. Light that runs along it is
-// told by when it left each end.
+// Draws a link as a band of `segments` pieces: a laser is straight, a fibre follows the ground. The pulses along it are
+// animated from the times at which they left each end.
 uniform sampler2D places, lives, links;
 uniform int segments, satellites;
 uniform float width_px;
@@ -26,7 +26,7 @@ void main() {
     begin = on_ground(first, last, shares.x);
     end = on_ground(first, last, shares.y);
   }
-  // Decided at the ends, so that what is behind the Earth costs nothing.
+  // Cull by the link's ends, so that links behind the Earth cost nothing.
   float near = float(!hidden(begin)), far = float(!hidden(end)), last = float(corner & 1);
   if (near + far == 0.) {
     gl_Position = vec4(2, 2, 2, 1);

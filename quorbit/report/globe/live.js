@@ -1,4 +1,4 @@
-// A run that still goes on: its server sends the scene anew whenever there is more to show, until the run is over.
+// The live view: the server sends an updated scene from time to time until the run ends.
 
 const scenes = new EventSource("scenes");
 
@@ -9,7 +9,7 @@ scenes.onmessage = async ({ data }) => {
   while (!window.view) await new Promise((ready) => setTimeout(ready, 50));
   const { view } = window, { mode, block_ms, run_s } = view;
   view.take(scene);
-  // Whoever is looking goes on from where they were.
+  // Keep the viewer's playback position.
   if (mode === "run") view.showRun(run_s);
   else view.block_ms = Math.min(block_ms, view.life.axis.end_ms);
   say("notice", over ? "The run is over." : `The run is at ${sinceStart(scene, scene.proposed_s[scene.blocks - 1], 1)}.`);

@@ -9,7 +9,7 @@ function windowAt(scene, at_s) {
   return window;
 }
 
-// Loads in a window by row of the scene's links.
+// Return the loads in one time window, indexed like the scene's links.
 function loadsIn(scene, window) {
   const mbps = new Float32Array(scene.link_kind.length), peak = scene.columns.load.peak_mbps;
   let row = 0;

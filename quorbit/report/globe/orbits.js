@@ -1,4 +1,4 @@
-// Where every place is at a time: a cubic between two keyframes, each of which has positions and velocities.
+// Positions of endpoints over time, by cubic interpolation between keyframes of position and velocity.
 
 function keyframesAt(scene, at_s) {
   const times = scene.keyframe_s;
@@ -19,7 +19,7 @@ function hermite(share, step_s) {
   ];
 }
 
-// Earth-fixed positions in km, three numbers a place.
+// Return the Earth-fixed positions in km, with three numbers per endpoint.
 function positionsAt(scene, at_s) {
   const { before, step_s, share } = keyframesAt(scene, at_s);
   const [a, b, c, d] = hermite(share, step_s);

@@ -1,4 +1,5 @@
-// The panel: what is shown, in words and numbers, and the coverage of a block over time.
+// The side panel: text about the current block or time, and the curves of replicas that received and committed the
+// block.
 
 const CURVE_WIDTH = 300, CURVE_HEIGHT = 100;
 
@@ -31,7 +32,7 @@ function drawCurves(scene, life) {
   $("curves").querySelector("svg").setAttribute("aria-label", `Share of replicas over time. ${half}.`);
 }
 
-// Times below the curves, and a shaded band where a pause is left out.
+// Draw the time labels below the curves, and shade each pause that the axis omits.
 function drawAxis(axis) {
   const bands = gapsOf(axis).map(([[, from], [, to]]) => [from * CURVE_WIDTH, to * CURVE_WIDTH]);
   $("pauses").setAttribute("d", bands.map(([from, to]) => `M${from},0H${to}V${CURVE_HEIGHT}H${from}z`).join(""));
@@ -41,7 +42,7 @@ function drawAxis(axis) {
   ticks.forEach(({ place }, index) => ($("ticks").children[index].style.left = `${100 * place}%`));
 }
 
-// Steps from none to all replicas; of thousands, some hundred are drawn.
+// Return the SVG path of the share of replicas reached over time. Large committees are thinned to a few hundred steps.
 function coverage(times_ms, axis) {
   if (!times_ms.length) return "";
   const times = ascending(times_ms).filter((time) => time <= axis.end_ms);

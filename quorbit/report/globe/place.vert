@@ -1,4 +1,4 @@
-// A place as a mark whose shape says what it is, and what it knows of the block.
+// Draws an endpoint as a marker whose look shows its kind and its state for the current block.
 uniform sampler2D places, lives;
 uniform vec3 sun;
 uniform float now_ms, mark_px, member_px;
@@ -9,7 +9,7 @@ flat out float across;
 const int DOT = 0, RING = 1, DISC = 2, DIAMOND = 3, CROSS = 4, SQUARE = 5;
 const int MEMBER = 1, PROPOSER = 2, GROUND = 3, DOWN = 4;
 
-// Whether the Earth hides the Sun from a place.
+// Whether an endpoint is in the Earth's shadow.
 bool dark(vec3 place) {
   return dot(place, sun) < 0. && length(cross(place, sun)) < 1.;
 }

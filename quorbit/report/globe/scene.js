@@ -1,4 +1,4 @@
-// A scene: what quorbit/report/globe/scene.py has packed, as named columns of numbers.
+// Unpacks the scene written by quorbit/report/globe/scene.py into named columns.
 
 async function unpackScene(manifest, base64) {
   const scene = { ...manifest, ...(await unpackColumns(manifest.columns, base64)) };
@@ -10,7 +10,7 @@ async function unpackScene(manifest, base64) {
   return scene;
 }
 
-// The rows of a block's replicas in a column by block and replica.
+// Return one block's values from a column that is indexed by block and replica.
 function ofBlock(scene, column, block) {
   return column.subarray(block * scene.replicas, (block + 1) * scene.replicas);
 }

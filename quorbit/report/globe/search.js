@@ -1,8 +1,8 @@
-// Search by name: places, replicas and blocks.
+// Search for endpoints, replicas and blocks by name.
 
 const MOST_OFFERED = 12;
 
-// What a text means: { place } or { block }, or null.
+// Resolve a search text to { place } or { block }, or null if nothing matches.
 function find(scene, text) {
   const wanted = text.trim().toLowerCase(), [, kind, number] = wanted.match(/^(replica|block)?\s*(\d+)$/) ?? [];
   if (kind === "replica") return number < scene.replicas ? { place: scene.member[number] } : null;
@@ -12,7 +12,7 @@ function find(scene, text) {
   return place >= 0 ? { place } : blockCalled(scene, wanted);
 }
 
-// By height, of which the final block comes first, or by the first digits of its hash.
+// Find a block by its height, preferring the final one, or by a prefix of its hash.
 function blockCalled(scene, name) {
   const blocks = Array.from(scene.height.keys());
   const named = blocks.filter((block) => String(scene.height[block]) === name);
@@ -21,7 +21,7 @@ function blockCalled(scene, name) {
   return block === undefined ? null : { block };
 }
 
-// Names that a text may begin or end.
+// Return the endpoint names that contain a text, for autocompletion.
 function offers(scene, text) {
   const wanted = text.trim().toLowerCase();
   return wanted ? scene.names.filter((name) => name.toLowerCase().includes(wanted)).slice(0, MOST_OFFERED) : [];

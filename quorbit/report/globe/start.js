@@ -1,4 +1,4 @@
-// The page begins here: the scene is unpacked, and the globe drawn, or a sentence says why not.
+// Entry point: unpack the scene and draw the globe, or show why that failed.
 
 const ADDRESS_MS = 500;
 
@@ -7,7 +7,7 @@ function fit(view) {
   if (!page.width) return;
   canvas.width = Math.round(page.width * sharpness);
   canvas.height = Math.round(page.height * sharpness);
-  // The Earth stands where the panel leaves most room: beside it, or above it.
+  // Centre the Earth in the larger free area, beside or above the panel.
   const panel = $("panel").getBoundingClientRect(), footer = $("footer").getBoundingClientRect();
   const top = $("header").getBoundingClientRect().bottom;
   const beside = { left: panel.right, right: page.width, top: 0, bottom: footer.top };
@@ -19,14 +19,14 @@ function fit(view) {
   view.changed();
 }
 
-// Keep the address true, a little later: browsers refuse to change it many times a second.
+// Update the URL fragment periodically, because browsers limit how often it may change.
 function keepAddress(view) {
   setInterval(() => {
     if (view.playing || document.activeElement?.type === "range") return;
     const address = addressOf(view);
     if (address !== location.hash) history.replaceState(null, "", address);
   }, ADDRESS_MS);
-  // The event knows what was asked for; by now the address may have been put back.
+  // Read the event's URL: the timer may already have overwritten `location.hash`.
   addEventListener("hashchange", (event) => follow(view, new URL(event.newURL).hash));
 }
 
@@ -35,7 +35,7 @@ function giveUp(error) {
   const why = lacking ? "this browser has no WebGL2" : `something went wrong (${error.message})`;
   main.className = "without";
   main.textContent = `The globe cannot be drawn: ${why}.`;
-  // Inside a report no empty box stays behind.
+  // Inside a report, shrink the frame so that no empty box remains.
   if (window.frameElement) window.frameElement.style.height = `${main.offsetHeight}px`;
 }
 
@@ -53,7 +53,7 @@ async function start() {
     follow(view, location.hash);
     keepAddress(view);
   }
-  // For the console, for tests, and for whoever has a later scene of the same run: see `View.take`.
+  // Expose these to the console, to tests and to live.js.
   Object.assign(window, { view, unpackScene });
 }
 

@@ -1,6 +1,6 @@
-// The run as a line of blocks, with its faults and the views that were given up.
+// The timeline below the globe: blocks, faults and view changes.
 
-// What became of a block, as people say it.
+// Return a block's state at the end of the run: "final", "stale" or "open".
 function fateOf(scene, block) {
   if (scene.final[block]) return "final";
   return scene.height[block] <= scene.highest_final ? "stale" : "open";
@@ -19,7 +19,7 @@ function drawRun(scene) {
   const paths = { final: "", open: "", stale: "", faults: "", "view-changes": "" };
   for (let block = 0; block < scene.blocks; block++) {
     const fate = fateOf(scene, block);
-    // Stale blocks stand below the others: shape as well as colour.
+    // Draw stale blocks lower, so that they differ in position as well as colour.
     paths[fate] += `M${x(scene.proposed_s[block])},${fate === "stale" ? 17 : 4}h${width}v11h${-width}z`;
   }
   for (const { window_s: [begin_s, end_s = scene.duration_s] } of scene.faults) {

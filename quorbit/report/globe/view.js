@@ -1,8 +1,8 @@
-// The view: one block in slow motion, or the whole run with its loads. It holds what is shown, and paints it.
+// The view: holds the display state, and paints either one block in slow motion or the whole run with its link loads.
 
-// What a second of watching shows at speed 1: a ninth of a block's life, a thirtieth of the run.
+// Playback time in seconds at speed 1, for one block and for the whole run.
 const BLOCK_S = 9, RUN_S = 30;
-// How many times faster the quiet part of a block's life passes.
+// Speed-up of playback between a block's last reception and its first commit.
 const QUIET_PACE = 4;
 const LONGEST_FRAME_MS = 80;
 const TURNING_MS = 450;
@@ -15,10 +15,10 @@ class View {
   playing = false;
   // Whether the globe is on the screen: in a report it may be scrolled away.
   #seen = true;
-  // The place that was picked, and the one under the mouse; -1 for none.
+  // The selected endpoint and the endpoint under the mouse; -1 for none.
   chosen = -1;
   hovered = -1;
-  // Whether somebody has turned the globe; until then it shows the proposer's side.
+  // Whether the user has rotated the globe. Until then, the camera follows the proposer.
   turned = false;
   #goal = null;
   #awaited = false;
@@ -40,7 +40,7 @@ class View {
     this.play(!calm);
   }
 
-  // Show this scene from now on. It may be that of the same run a little later, with more rows in its columns.
+  // Display a scene. In the live view, this is called again with later scenes of the same run.
   take(scene) {
     this.scene = scene;
     this.globe.show(scene);
@@ -60,7 +60,7 @@ class View {
     if (block >= 0 && this.mode === "block") describeBlock(this.scene, this.life);
   }
 
-  // Paint soon. While nothing changes no frame is asked for, so that a page that lies open costs nothing.
+  // Request a repaint. No frames are requested while nothing changes, so an idle page uses no CPU.
   changed() {
     if (this.#awaited || !this.#seen) return;
     this.#awaited = true;
@@ -93,7 +93,7 @@ class View {
     this.changed();
   }
 
-  // The next block, or with -1 the one before, in order of proposal.
+  // Show the next block in order of proposal, or the previous block if `by` is -1.
   step(by) {
     const { blocks } = this.scene;
     this.showBlock((this.life.block + by + blocks) % blocks);
@@ -120,7 +120,7 @@ class View {
     this.changed();
   }
 
-  // Turn to a place until somebody turns the globe.
+  // Select an endpoint and rotate the globe towards it.
   showPlace(place) {
     this.choose(place);
     this.#lookAt(place);
@@ -147,7 +147,7 @@ class View {
     this.changed();
   }
 
-  // The place seen at a pixel of the page, or -1.
+  // Return the endpoint within `reach` pixels of a point on the page, or -1.
   placeAt(x, y, reach) {
     const scale = this.globe.canvas.width / this.globe.canvas.clientWidth;
     return this.camera.nearest(this.#km, [x * scale, y * scale], reach * scale);
@@ -160,7 +160,7 @@ class View {
 
   #lookAt(place) {
     const km = positionsAt(this.scene, this.at_s), [x, y, z] = km.subarray(3 * place);
-    // A little beside it, so that what spreads from there is seen as well.
+    // Aim slightly beside the endpoint, so that the block's spread is visible too.
     this.#goal = [Math.atan2(y, x) + 0.25, 0.75 * Math.atan2(z, Math.hypot(x, y)) + 0.1];
   }
 
@@ -210,14 +210,14 @@ class View {
     this.#mark();
   }
 
-  // Links are sent anew when others stand, and in the whole run when their loads change.
+  // Upload the links to the GPU again if the set of links or, in run mode, their loads have changed.
   #setLinks(at_s) {
     const { scene, life } = this;
     if (!scene.link_kind) return;
     if (this.mode === "block") {
       if (this.#painted.links === `block ${life.block}`) return;
       this.#painted.links = `block ${life.block}`;
-      // Of fibres, those that the block can take: the rest would hide the map.
+      // Draw only the fibre links that the block can use; the rest would hide the map.
       const used = life.links.map((_, index) => index).filter((index) => this.#carries(life.links[index]));
       const [rows, delays] = [life.links, life.delays].map((all) => used.map((index) => all[index]));
       this.globe.setLinks(rows, delays, used.map(() => 0));
@@ -237,7 +237,7 @@ class View {
     return scene.link_kind[link] !== FIBRE || ends.some((place) => scene.relays[place] || place === life.source);
   }
 
-  // A ring around the place that was picked, and beside it what is known of it.
+  // Draw a ring around the hovered or selected endpoint, with a tooltip of its details.
   #mark() {
     const place = this.hovered >= 0 ? this.hovered : this.chosen, { scene, life } = this;
     const seen = place >= 0 ? this.camera.projector()(this.#km, 3 * place) : null;
@@ -268,7 +268,7 @@ class View {
   }
 }
 
-// The final block whose finality is the median; without one, the block that most replicas held.
+// Return the final block with the median finality or, if none is final, the block that most replicas received.
 function typicalBlock(scene) {
   const blocks = Array.from(scene.height.keys());
   const final = blocks.filter((block) => scene.final[block] && !Number.isNaN(scene.finality_ms[block]));

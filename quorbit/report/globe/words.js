@@ -1,24 +1,23 @@
-// Numbers and names as people read them.
+// Formatting of numbers and names for display.
 
 const $ = (id) => document.getElementById(id);
 
-// Numbers and their units stay on one line.
+// A no-break space keeps a number and its unit on one line.
 const SPACE = "\u00a0";
 
-// The ms in the unit that suits a time of so many, and its name. See quorbit/time_units.py, from which TIME_UNITS comes;
-// nothing here is told in less than ms.
+// Return [size in ms, name] of the unit for a time, at least ms. TIME_UNITS comes from quorbit/time_units.py.
 function unitOf(ms) {
   return TIME_UNITS.filter(([least_ms]) => least_ms <= Math.max(ms, 1)).pop()[1];
 }
 
-// A time; where it passes before one's eyes, in the unit of the longest one if that is minutes or more.
+// Format a time. If `longest_ms` is ten minutes or more, use its unit, so that the unit stays fixed during playback.
 function lasting(ms, longest_ms = ms) {
   const [unit_ms, name] = unitOf(longest_ms >= 600_000 ? longest_ms : ms);
   const digits = unit_ms === 1 && ms >= 100 ? counted(ms) : (ms / unit_ms).toFixed(unit_ms > 60_000 ? 2 : 1);
   return digits + SPACE + name;
 }
 
-// A time since the start of the run, in the one unit that all of them have: seconds or more.
+// Format a time since the start of the run, in one unit for the whole scene: seconds or larger.
 function sinceStart(scene, at_s, digits) {
   const [unit_ms, name] = unitOf(Math.max(10_000, 1e3 * scene.shown_s));
   return ((1e3 * at_s) / unit_ms).toFixed(digits) + SPACE + name;
@@ -28,8 +27,8 @@ function counted(number) {
   return Math.round(number).toLocaleString("en");
 }
 
-// Put text and elements in the place of what an element holds. An element is given as [tag, text, class]: names come
-// from scenarios and are never read as HTML.
+// Replace an element's children with strings and [tag, text, class] elements. Names come from scenarios, so they are
+// never parsed as HTML.
 function say(id, ...parts) {
   $(id).replaceChildren(...parts.map((part) => {
     if (typeof part === "string") return part;
@@ -44,7 +43,7 @@ function blockName(scene, block) {
   return scene.block_name[block].toString(16).padStart(8, "0");
 }
 
-// Who sits at a place: "replica 3", "replicas 3 and 7", "a client".
+// Describe the replicas and clients at an endpoint: "replica 3", "replicas 3, 7", "a client".
 function membersAt(scene, place) {
   const replicas = [], clients = [];
   scene.member.forEach((at, member) => {
