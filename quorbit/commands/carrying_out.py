@@ -1,4 +1,4 @@
-"""A study from its first run to its folder: the runs are made, compared, printed and kept."""
+"""Runs a planned study for the CLI: executes its jobs with progress, then prints and stores the findings."""
 
 import os
 import sys
@@ -42,14 +42,14 @@ STUDIES: Final = Path("studies")
 MOST_REPETITIONS: Final = 1000
 """Number of repetitions at which `--until` gives up."""
 MOST_RUNS: Final = 1_000_000
-"""Greatest number of runs in a study; all are prepared and kept in memory before the first begins."""
+"""Maximum number of runs in a study. All jobs are built and kept in memory before the first one starts."""
 _MORE: Final = 10
 """Number of repetitions that `--until` adds at a time."""
 
 
 @dataclass(frozen=True)
 class Carrying:
-    """How a study is carried out, and how its comparison is printed."""
+    """The command-line options for running a study: workers or cluster, output folder and output format."""
 
     workers: int | None
     scheduler: str | None
@@ -58,7 +58,8 @@ class Carrying:
 
 
 def make_study(plan: "Plan", carrying: Carrying) -> int:
-    """Make the runs, then print and store the findings. After Ctrl-C, use the repetitions that are complete."""
+    """Run a study, print and store its findings, and return the exit code. After Ctrl-C, complete repetitions
+    are used."""
     from quorbit.study.comparison import Comparison
 
     study, sweep = plan.study, plan.sweep
@@ -75,7 +76,7 @@ def make_study(plan: "Plan", carrying: Carrying) -> int:
     groups: list[list[Job]] = []
 
     def whole() -> "list[Row]":
-        """The rows of all repetitions that are whole."""
+        """Return the rows of all complete repetitions."""
         made = [rows.of(group) for group in groups]
         return [row for group, some in zip(groups, made, strict=True) if len(some) == len(group) for row in some]
 
@@ -94,15 +95,15 @@ def make_study(plan: "Plan", carrying: Carrying) -> int:
     except KeyboardInterrupt:
         stopped = True
     jobs = [job for group in groups for job in group]
-    if not whole():  # only Ctrl-C can come so early
+    if not whole():  # Ctrl-C came during the first repetition
         found = f"{len(rows.of(jobs))} of {len(sweep.variants)} runs of the first repetition are made"
         print(f"stopped before there was anything to compare: {found}; the same command goes on", file=sys.stderr)
         return INTERRUPTED
-    with uninterrupted():  # another Ctrl-C must not lose what the first one kept
+    with uninterrupted():  # a second Ctrl-C must not lose the results
         findings = plan.analyse(whole(), command_line("quorbit", *sys.argv[1:]))
         try:
             print_comparison(findings, carrying.form)
-        finally:  # nor a closed pipe
+        finally:  # store the results even if stdout is a closed pipe
             _keep(folder, findings, jobs, rows)
     if stopped:
         return INTERRUPTED
@@ -124,7 +125,8 @@ def compare_runs(name: str, sweep: "Sweep", study: "Study", carrying: Carrying) 
 
 
 def _search_loads(plan: "Plan", rows: "Rows", execute: "Execute") -> "Plan":
-    """Make the runs that find the knees of a saturation study; any other plan stays as it is."""
+    """Run the search for the knees of a saturation study, and return the plan with its loads. Other plans are
+    unchanged."""
     from quorbit.study.sweep import carry_out
 
     def run(jobs: "Sequence[Job]") -> "list[Row]":
@@ -137,7 +139,7 @@ def _search_loads(plan: "Plan", rows: "Rows", execute: "Execute") -> "Plan":
 
 
 def _rows_in(folder: Path) -> "Rows":
-    """The runs that a folder has already. Raises BadParameter where a later release, or something else, has written."""
+    """Open the rows already stored in a study's folder. Raises BadParameter if they have a newer or unknown format."""
     from quorbit.study.stored_study import check_replaceable
     from quorbit.study.sweep import Rows
 
@@ -149,8 +151,8 @@ def _rows_in(folder: Path) -> "Rows":
 
 
 def _keep(folder: Path, study: "Findings", jobs: "Sequence[Job]", rows: "Rows") -> None:
-    """Write a study, its runs, and the scenario of each variant's first run that failed; say where they are, and which
-    commands go on from there."""
+    """Write a study's folder, including the scenario of each variant's first failed run, and print follow-up
+    commands."""
     from quorbit.study.run_table import tabulate_runs
     from quorbit.study.stored_study import write_study
 
@@ -173,14 +175,17 @@ def _keep(folder: Path, study: "Findings", jobs: "Sequence[Job]", rows: "Rows") 
 
 
 def _counts(study: "Study") -> Iterator[int]:
-    """Numbers of repetitions after which to look whether they are enough."""
+    """Yield the repetition counts at which to check whether `--until` is satisfied."""
     yield study.repeat
     if study.until is not None:
         yield from range(study.repeat + _MORE, MOST_REPETITIONS + 1, _MORE)
 
 
 def _execute(carrying: Carrying) -> "Execute":
-    """Who makes the runs: processes here, or the workers of a cluster. Raises BadParameter where there is none."""
+    """Return the function that runs jobs: on local processes, or on a Dask cluster if `--scheduler` is given.
+
+    Raises BadParameter if Dask is not installed or the scheduler does not answer.
+    """
     if carrying.scheduler is None:
         from quorbit.study.workers import on_all_cores
 
@@ -198,8 +203,7 @@ def _execute(carrying: Carrying) -> "Execute":
 
 
 def _at_once(carrying: Carrying, study: "Study") -> int:
-    """How many runs are under way together, as far as one knows: each repetition has one worker, and clusters have
-    many."""
+    """Estimate the number of parallel runs. A repetition uses one worker, and a cluster is assumed to have enough."""
     workers = study.repeat if carrying.scheduler is not None else carrying.workers or os.cpu_count() or 1
     return min(workers, study.repeat)
 
@@ -207,7 +211,7 @@ def _at_once(carrying: Carrying, study: "Study") -> int:
 def _make(
     groups: "Sequence[Sequence[Job]]", rows: "Rows", execute: "Execute", line: ProgressLine, forecast: Forecast
 ) -> None:
-    """Make the runs that are missing, and say how far that has come."""
+    """Run the jobs that have no row yet, updating the status line and the time forecast."""
     from quorbit.study.sweep import carry_out
 
     total, began_s = sum(map(len, groups)), time.monotonic()
@@ -221,7 +225,7 @@ def _make(
 
 
 def check_form(form: str) -> None:
-    """Raise BadParameter for a format in which studies cannot be printed."""
+    """Raise BadParameter if `form` is not an output format of studies."""
     if form not in FORMS:
         raise typer.BadParameter(f"{form}: must be one of {', '.join(FORMS)}", param_hint="--format")
 

@@ -1,4 +1,4 @@
-"""The answer of a study in sentences: a trend along a numeric key, and a ranking of categories."""
+"""Writes the answer of a study in sentences: the trend along a numeric key, or the ranking of categories."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from quorbit.study.verdict import NEGLIGIBLE, Contender
 from quorbit.time_units import three_digits
 
 MOST_SENTENCES: Final = 5
-"""The largest number of variants that each get a sentence, or that a tie lists."""
+"""Maximum number of variants that get a sentence each, or that are named in a tie."""
 WITH_THE_WAIT: Final = "consensus.transaction_latency_ms.mean"
-"""The latency that senders see. The finality of blocks leaves out how long a transaction waits for a block."""
+"""The metric for the latency that clients see. Unlike finality, it includes a transaction's wait for a block."""
 LONGER: Final = 1.1
-"""A ranking by finality gets a remark if transactions take this many times as long in its winner as elsewhere."""
+"""A ranking by finality gets a remark if its winner's transaction latency exceeds the best by this factor."""
 
 
 def write_answer(comparison: Comparison) -> list[str]:
@@ -70,7 +70,7 @@ class _Writer:
         return self.design.label(variant, factors)
 
     def _doubt(self, name: str) -> str:
-        """Return the summary of a variant's first caveat that biases its value; "" if it has none."""
+        """Return the summary of the first caveat that biases a variant's value, or "" if there is none."""
         biased = (each for each in self.caveats if each.marked and each.kind not in ("unfilled", "failed"))
         return next((each.summary for each in biased if name in each.variants), "")
 
@@ -91,7 +91,10 @@ class _Writer:
     # Trends
 
     def _describe_trends(self) -> Iterator[str]:
-        """Describe each curve, without its doubtful points. If all curves are doubtful, say so in the same sentence."""
+        """Yield a sentence on each curve's trend, leaving out points that have caveats.
+
+        If no curve has two points without caveats, all points are used, and the sentence includes the caveat.
+        """
         design = self.design
         curves = [found for group in design.groups() if (found := [one for one in group if self.estimates[one].count])]
         sound = [found for curve in curves if len(found := [one for one in curve if not self._doubt(one)]) > 1]
@@ -111,7 +114,7 @@ class _Writer:
             yield f"Of the other {len(shapes)} series, it {join_words(counts)}."
 
     def _describe_trend(self, curve: Sequence[str]) -> tuple[str, str]:
-        """Return the shape of a curve in a few words, and a predicate with its values."""
+        """Return a curve's shape in a few words, such as "rises", and a longer description with its values."""
         design, first, last = self.design, curve[0], curve[-1]
         if first == last:
             return "has one value", f"is {self._value(first)} at {design.level(first).phrase}"
@@ -144,7 +147,8 @@ class _Writer:
     # Categories at each level of the other factors
 
     def _compare_across(self, factor: int) -> Iterator[str]:
-        """Compare the levels of a factor wherever all other factors are the same. Doubtful values take no part."""
+        """Yield sentences that compare a factor's levels with all other factors fixed. Values with caveats are
+        excluded."""
         design = self.design
         groups = [
             [one for one in group if self.estimates[one].count and not self._doubt(one)]
@@ -233,13 +237,13 @@ class _Writer:
         name = self._name(contender.name)
         if math.isnan(contender.ratio):  # the best value is 0
             return f"{name} has {self._value(contender.name)}"
-        # The best variant is among those that fail least, whatever the others do when they do not fail.
+        # A variant with a better mean can rank lower, because the best one is chosen among those that fail least.
         better = self.metric.has_a_better and (contender.ratio > 1) == self.metric.more_is_better
         interval = f"({three_digits(contender.low)} to {three_digits(contender.high)})"
         return f"{self._format_ratios(name, [contender.ratio])} {interval}{', but fails more often' if better else ''}"
 
     def _mention_waiting(self) -> Iterator[str]:
-        """Remark on it if transactions are final sooner in another variant than in the one whose blocks are."""
+        """Yield a remark if the variant with the best finality has a clearly worse transaction latency than another."""
         rows = [row for rows in self.comparison.runs.values() for row in rows]
         if not self.metric.key.startswith("consensus.finality") or not any(
             WITH_THE_WAIT in row.numbers for row in rows

@@ -1,8 +1,8 @@
-"""Repetitions: the same scenario with everything drawn anew that it leaves to chance.
+"""Derives the repetitions of a scenario by redrawing its random inputs.
 
-A new seed alone moves transactions, by nanoseconds. What decides a measurement is when the run starts, which satellites
-vote and who leads first, so these are drawn as well. The draws depend on the study's seed, on the number of the
-repetition and on what is drawn, and never on the variant, so that variants can be compared pair by pair.
+A new seed alone changes little but the timing of transactions. Results depend more on the start time, the placement of
+replicas and the first leader, so these are drawn too. A draw depends only on the study's seed, the repetition's number
+and the input's name. It never depends on the variant, which makes paired comparisons possible.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from quorbit.scenario import Scenario, Walker
 
 DAY_S: Final = 86_400
 MOST: Final = 2**16
-"""Numbers of places and of leaders are drawn below this; they count past the last to the first."""
+"""Upper limit for random placement offsets and first leaders. Values wrap around at the actual count."""
 OVER: Final = {"start": "the start time", "places": "the placement", "leader": "the first leader", "chance": "the seed"}
 """What repetitions can vary, by its name in `--over`, and its name in sentences."""
 
 
 def check_over(names: Iterable[str]) -> None:
-    """Raise ValueError with a sentence for what repetitions cannot vary."""
+    """Raise ValueError if a name is not one of the inputs that repetitions can vary."""
     for name in names:
         if name not in OVER:
             raise ValueError(f"{name}: must be some of {', '.join(OVER)}")
@@ -38,10 +38,10 @@ def with_epochs(scenario: Scenario, start: datetime | None) -> Scenario:
 
 
 def repetition(scenario: Scenario, number: int, start: datetime | None, over: tuple[str, ...], seed: int) -> Scenario:
-    """Repetition `number` of a scenario in the study of that seed, varying what `over` names.
+    """Return repetition `number` of a scenario, with the inputs named in `over` drawn from the study's `seed`.
 
-    `start` is when the scenario starts: element sets decide it where the file leaves it open. It is None, and stays so,
-    where nothing flies.
+    `start` is the scenario's resolved start time, which may come from its element sets. It is None if the scenario has
+    no satellites.
     """
 
     def draw(what: str, below: int) -> int:
@@ -58,7 +58,7 @@ def repetition(scenario: Scenario, number: int, start: datetime | None, over: tu
     for place, block in enumerate(scenario.committee):
         offset = block.offset
         if block.select == "random" and offset is None:
-            offset = scenario.seed  # a new seed must not move them unless places are to vary
+            offset = scenario.seed  # keep the placement under a new seed, unless `over` varies it
         if "places" in over and block.select in ("spread", "random"):
             offset = draw(f"places/{place}", MOST)
         committee.append(block.model_copy(update={"offset": offset}))

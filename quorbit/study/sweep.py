@@ -1,7 +1,7 @@
-"""A sweep: every variant of a scenario, repetition by repetition, on all cores, with each row kept at once.
+"""Generates the jobs of a study, one per variant and repetition, and tracks which of them have stored rows.
 
-All variants of one repetition run in the same worker, one after the other, and share what they can. Rows are recognised
-by their keys, so a sweep that was stopped goes on where it was.
+All variants of one repetition run in order in the same worker, so that they can share a network. Rows are looked up by
+cache key, so an interrupted sweep resumes where it stopped.
 """
 
 from __future__ import annotations
@@ -22,17 +22,18 @@ from quorbit.study.run_key import run_key
 from quorbit.world.build import start_of
 
 Execute = Callable[[Sequence[Sequence[Job]], Path], Iterator[None]]
-"""Makes groups of runs, each group in one worker, and writes their rows at the end of a file as they are done.
+"""A function that runs groups of jobs, each group in one worker, and appends their rows to a file as they finish.
 
-It yields now and then, for whoever looks how far that has come.
+It yields periodically so that the caller can show progress.
 """
 
 
 @dataclass(frozen=True)
 class Sweep:
-    """The runs of a study: variants by name, and what repetitions vary.
+    """The scenarios of a study by variant name, and the random inputs (`over`) that its repetitions vary.
 
-    `finish`, by variant, changes a scenario after it was drawn: for what hangs on where the satellites are.
+    `finish` has a function per variant that is applied after the random draw, for changes that depend on the
+    satellites' positions.
     """
 
     variants: dict[str, Scenario]
@@ -46,14 +47,14 @@ class Sweep:
         over: Sequence[str] = (),
         finish: Mapping[str, Callable[[Scenario], Scenario]] | None = None,
     ) -> Sweep:
-        """Vary what the scenarios leave open, and of that only what `over` names, if it names anything."""
+        """Create a sweep that varies the inputs in `over`, or the default ones, where they apply to any scenario."""
         varied = [what for what in over or OVER if any(_open(what, one) for one in variants.values())]
         if "start" in varied:
             variants = {name: with_epochs(one, start_of(one)) for name, one in variants.items()}
         return cls(variants, tuple(varied), finish)
 
     def jobs(self, number: int) -> list[Job]:
-        """The runs of one repetition."""
+        """Return the job of each variant for repetition `number`."""
         found = []
         seed = next(iter(self.variants.values())).seed
         for name, scenario in self.variants.items():
@@ -65,7 +66,7 @@ class Sweep:
 
 
 def _open(what: str, scenario: Scenario) -> bool:
-    """True if a scenario leaves this to chance."""
+    """Return True if the random input `what`, such as "leader", can affect this scenario."""
     if what == "leader":
         return not isinstance(load_protocol(scenario.consensus.protocol).facts.shape, Lottery)
     if what == "places":
@@ -74,10 +75,10 @@ def _open(what: str, scenario: Scenario) -> bool:
 
 
 class Rows:
-    """The rows of a study in a file, one a line in JSON. A line that was cut off by the study's end is no row, and runs
-    that ended for a reason outside their scenario before this study began are to be made again.
+    """The rows in a study's `runs.jsonl`, by cache key. Truncated lines are skipped.
 
-    Raises `NewerFormatError` for a file that a later release has written to, and ValueError for one of another kind.
+    Existing rows of runs that failed for an external reason, such as a killed process, are ignored so that those runs
+    are retried. Raises `NewerFormatError` for a later release's file, and ValueError for a file of another kind.
     """
 
     def __init__(self, file: Path) -> None:
@@ -88,7 +89,7 @@ class Rows:
         self._rows = {key: row for key, row in self._rows.items() if not row.outside}
 
     def read_on(self) -> None:
-        """Take in the whole lines that were written since the last time."""
+        """Read the complete lines that were appended since the last call."""
         if not self.file.exists():
             return
         with self.file.open("rb") as stream:
@@ -98,7 +99,7 @@ class Rows:
         self._read_bytes += len(lines)
         for line in lines.splitlines():
             row = read_row(line, self.file)
-            # Of two studies that make the same run at once, one may have been luckier.
+            # If two concurrent studies ran the same job, an external failure must not replace the other's result.
             if row is not None and not (row.outside and row.key in self._rows):
                 self._rows[row.key] = row
 
@@ -106,7 +107,8 @@ class Rows:
         return key in self._rows
 
     def of(self, jobs: Sequence[Job]) -> list[Row]:
-        """The rows of those jobs that are done; equal runs of two variants have one row, under both names."""
+        """Return the rows of the finished jobs. Variants with identical runs get the same row, each under its
+        own name."""
         return [
             msgspec.structs.replace(self._rows[job.key], variant=job.variant, repetition=job.repetition)
             for job in jobs
@@ -115,7 +117,7 @@ class Rows:
 
 
 def carry_out(groups: Sequence[Sequence[Job]], rows: Rows, execute: Execute) -> Iterator[int]:
-    """Make all runs that have no row yet, and yield now and then how many have one."""
+    """Run all jobs that have no row yet, periodically yielding the number of jobs that are done."""
 
     def missing() -> list[list[Job]]:
         return [[job for job in group if job.key not in rows] for group in groups]
