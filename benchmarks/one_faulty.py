@@ -1,6 +1,8 @@
 """The cost of one faulty replica, for every protocol: blocks, time and messages.
 
-`python -m benchmarks.one_faulty [PROTOCOL ...]` prints the table of `docs/protocols.md`. A committee is as small as can
+`python -m benchmarks.one_faulty [PROTOCOL ...]` prints the tables of `docs/protocol-measurements.md`.
+
+A committee is as small as can
 tolerate one Byzantine replica; where planes agree first, it is four planes of four. That replica does each thing of the
 menu in turn, and what a search of 50 runs has found to slow the protocol most (see `quorbit.fuzz.search`). Each runs in
 the same ten networks, whose pairs of replicas draw delays of 5 to 45 ms; Δ is 50 ms. Computing takes no time. What
@@ -25,6 +27,7 @@ from quorbit.network.arrays import IntArray
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
 from quorbit.node.trace import Observer
 from quorbit.node.wire import Envelope
+from quorbit.scenario.models import label_of
 
 DELTA_MS: Final = 50.0
 DURATION_S: Final = 3.0
@@ -115,8 +118,8 @@ def faults(name: str) -> Iterator[tuple[str, Tables]]:
         yield "assembler", {"behaviour": "assembler", "habits": worst["fault"][0]["habits"]}
 
 
-def row(name: str) -> str:
-    """One protocol's line of the table."""
+def worst_costs(name: str) -> tuple[tuple[str, str], ...]:
+    """Return a protocol's worst throughput, stall and message count, each with the behaviour that causes it."""
     usual = [cost(tables_of(name, network, None)) for network in range(NETWORKS)]
     tried = {
         behaviour: [cost(tables_of(name, network, fault)) for network in range(NETWORKS)]
@@ -134,10 +137,7 @@ def row(name: str) -> str:
     fewest = min(blocks, key=lambda each: fmean(blocks[each]))
     longest = max(pauses, key=lambda each: fmean(pauses[each]))
     most = max(messages, key=lambda each: fmean(messages[each]))
-    return (
-        f"| {name} | {_mean(blocks[fewest])} | `{fewest}` | {_mean(pauses[longest])} | `{longest}` |"
-        f" {_mean(messages[most], 1)} | `{most}` |"
-    )
+    return (_mean(blocks[fewest]), fewest), (_mean(pauses[longest]), longest), (_mean(messages[most], 1), most)
 
 
 def _mean(values: Sequence[float], digits: int = 0) -> str:
@@ -148,12 +148,14 @@ def _mean(values: Sequence[float], digits: int = 0) -> str:
 
 
 def main(names: Sequence[str]) -> int:
-    """Print the table."""
-    print("| | blocks left, % | by | longest pause, ms | by | messages a block, times the usual | by |")
-    print("| --- | --: | --- | --: | --- | --: | --- |")
-    bearing = (each for each in PROTOCOLS if each != "longest_chain" and not load_protocol(each).facts.crashes_only)
-    for name in names or bearing:
-        print(row(name), flush=True)
+    """Print one table for each kind of cost."""
+    tolerant = (each for each in PROTOCOLS if each != "longest_chain" and not load_protocol(each).facts.crashes_only)
+    costs = {label_of("consensus.protocol").value(name): worst_costs(name) for name in names or tolerant}
+    for index, heading in enumerate(("Throughput retained (%)", "Longest stall (ms)", "Messages per block, relative")):
+        print(f"| Protocol | {heading} | Worst attack |\n| --- | --: | --- |")
+        for name, found in costs.items():
+            print(f"| {name} | {found[index][0]} | `{found[index][1]}` |")
+        print()
     return 0
 
 

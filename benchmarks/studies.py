@@ -18,7 +18,7 @@ ROOT: Final = Path(__file__).parent.parent
 PAGES: Final = tuple(
     ROOT / page
     for page in (
-        "docs/protocols.md",
+        "docs/protocol-measurements.md",
         "docs/studies.md",
         "docs/gallery.md",
         "docs/can-a-blockchain-live-in-orbit.md",

@@ -88,7 +88,7 @@ def settings(row: str) -> list[str]:
 
 @pytest.mark.validate
 def test_a_dark_plane_costs_what_the_page_says() -> None:
-    page = (ROOT / "docs/protocols.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/protocol-measurements.md").read_text(encoding="utf-8")
     (block,) = re.findall(r"^(quorbit run smoke .*?)^```", page, re.DOTALL | re.MULTILINE)
     (table,) = re.findall(r"^<!-- dark_plane:.*?\n(.*?)^<!-- /dark_plane", page, re.DOTALL | re.MULTILINE)
     for row in table.splitlines()[2:]:

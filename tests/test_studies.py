@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from benchmarks.studies import BLOCK, PAGES
@@ -10,6 +12,7 @@ from quorbit.example_menu import STUDIES
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
 from quorbit.protocol import Committee, Lottery
 from quorbit.report.digits import number
+from quorbit.scenario.models import label_of
 from quorbit.study.comparison import Comparison
 from quorbit.study.row import rows_of
 from quorbit.study.study_file import read_study
@@ -18,13 +21,19 @@ from quorbit.study.variants import variants_of
 from quorbit.study.worlds import worlds_of
 
 
-def table(study: str) -> list[list[str]]:
-    """The cells of a study's table, the same on every page that has it."""
-    found = {
+def tables(study: str) -> list[list[list[str]]]:
+    """Return the cells of each table that the docs show for a study."""
+    (block,) = {
         block[0] for page in PAGES for block in BLOCK.finditer(page.read_text(encoding="utf-8")) if block[2] == study
     }
-    (block,) = found
-    return [[cell.strip() for cell in line.split("|")[1:-1]] for line in block.splitlines() if line.startswith("| ")]
+    found = re.findall(r"(?:^\|.*\n)+", block, re.MULTILINE)
+    return [[[cell.strip() for cell in line.split("|")[1:-1]] for line in each.splitlines()] for each in found]
+
+
+def assert_rows(study: str, protocols: set[str]) -> None:
+    assert tables(study)
+    for table in tables(study):
+        assert {row[0] for row in table[2:]} == {label_of("consensus.protocol").value(name) for name in protocols}
 
 
 @pytest.mark.parametrize(("study", "silent"), [("protocols", 0), ("silent_replicas", 16), ("contact_gaps", 0)])
@@ -38,18 +47,18 @@ def test_every_protocol_with_finality_has_a_row(study: str, silent: int) -> None
         left_out = isinstance(facts.shape, Lottery) or facts.crashes_only or facts.by_plane
         if not left_out and committee.n - committee.quorum >= silent:
             able.add(name)
-    assert {row[0] for row in table(study)[2:]} == able
+    assert_rows(study, able)
 
 
 def test_every_protocol_that_can_draw_its_leaders_has_a_row() -> None:
     able = {name for name in PROTOCOLS if load_protocol(name).facts.recent_voters}
-    assert {row[0] for row in table("who_leads")[2:]} == able
+    assert_rows("who_leads", able)
 
 
 def test_every_protocol_that_tolerates_a_byzantine_replica_has_its_cost_listed() -> None:
     facts = [load_protocol(name).facts for name in PROTOCOLS]
     able = {each.name for each in facts if not (isinstance(each.shape, Lottery) or each.crashes_only)}
-    assert {row[0] for row in table("one_faulty")[2:]} == able
+    assert_rows("one_faulty", able)
 
 
 @pytest.mark.validate
@@ -60,9 +69,7 @@ def test_a_cell_is_what_its_runs_give() -> None:
     scenario = load_scenario(study.scenario, (*study.settings, *variant.settings))
     sweep = Sweep.of({"pbft": scenario}, study.over, {"pbft": worlds_of(scenario)[world]})
     rows = [row for each in range(1, study.repeat + 1) for row in rows_of(sweep.jobs(each))]
-    header, _, *found = table("protocols")
-    cells, place = next(row for row in found if row[0] == "pbft")[1:], header[0].split(" / ").index(world)
-    for cell, metric in zip(cells, study.columns.values(), strict=True):
+    for (header, _, *found), metric in zip(tables("protocols"), study.columns.values(), strict=True):
         (measured,) = Comparison.of(rows, metric, sweep.over).estimates.values()
-        printed = cell.split(" / ")[place]
+        printed = next(row for row in found if row[0] == "PBFT")[header.index("Over fibre")]
         assert number(measured.mean, measured.high - measured.low).removesuffix(".0") == printed

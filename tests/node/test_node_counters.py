@@ -10,6 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from quorbit.network.transport.connections import TransportAccount
 from quorbit.node.cpu import Work
 from quorbit.node.process.node_counters import Lateness, NodeCounters, decode_counters, encode_counters, total
 
@@ -71,6 +72,7 @@ def test_frames_are_counted_by_why_they_were_refused() -> None:
 
 
 FIRST = NodeCounters(
+    transport=TransportAccount(retransmitted_bytes=1448.0, messages=[3, 1]),
     verifications=10,
     refused={"replayed": 1},
     affected={0: 5, 2: 1},
