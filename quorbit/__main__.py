@@ -11,7 +11,7 @@ def main() -> int:
     try:
         from quorbit import ctrl_c
 
-        ctrl_c.never_lose_it()
+        ctrl_c.install_interrupt_hook()
         from quorbit.cli import main as run
 
         code = run()

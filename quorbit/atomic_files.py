@@ -22,34 +22,34 @@ _SCRATCH: Final = "quorbit-scratch-"
 
 
 @contextmanager
-def whole_file(file: Path) -> Iterator[Path]:
+def atomic_file(file: Path) -> Iterator[Path]:
     """Yield a temporary path that atomically replaces `file` if the `with` block succeeds. Raises OSError."""
     place = file.resolve()
     # Write directly to a device or pipe such as /dev/stdout, and to an existing file in a read-only folder.
     if file.exists() and not (place.is_file() and os.access(place.parent, os.W_OK)):
         yield file
         return
-    with _unfinished(place.parent, (_PREFIX,)) as unfinished:
+    with _staging_folder(place.parent, (_PREFIX,)) as unfinished:
         yield unfinished / place.name
         if place.exists():
             shutil.copymode(place, unfinished / place.name)
         (unfinished / place.name).replace(place)
 
 
-def write_whole(file: Path, content: str | bytes) -> None:
+def write_atomically(file: Path, content: str | bytes) -> None:
     """Write a file atomically, encoding text as UTF-8. Raises OSError."""
-    with whole_file(file) as unfinished:
+    with atomic_file(file) as unfinished:
         unfinished.write_bytes(content.encode() if isinstance(content, str) else content)
 
 
 @contextmanager
-def whole_folder(folder: Path) -> Iterator[Path]:
+def atomic_folder(folder: Path) -> Iterator[Path]:
     """Yield a staging folder whose files are moved into `folder` together if the `with` block succeeds.
 
     If two processes write at once, the later one's files replace all files of the same names. Raises OSError.
     """
     folder.mkdir(parents=True, exist_ok=True)
-    with _unfinished(folder, _PREFIXES) as unfinished:
+    with _staging_folder(folder, _PREFIXES) as unfinished:
         yield unfinished
         with _locked(folder):
             for file in sorted(unfinished.iterdir()):
@@ -62,12 +62,12 @@ def whole_folder(folder: Path) -> Iterator[Path]:
 def scratch_folder() -> Iterator[Path]:
     """Yield a private temporary folder, and delete it afterwards. Also delete those that killed processes left. Raises
     OSError."""
-    with _unfinished(Path(gettempdir()).resolve(), (_SCRATCH,)) as made:
+    with _staging_folder(Path(gettempdir()).resolve(), (_SCRATCH,)) as made:
         yield made
 
 
 @contextmanager
-def _unfinished(folder: Path, prefixes: tuple[str, ...]) -> Iterator[Path]:
+def _staging_folder(folder: Path, prefixes: tuple[str, ...]) -> Iterator[Path]:
     """Yield a locked staging folder inside `folder`, named with the first prefix, and delete it afterwards.
 
     Unlocked folders with any of the prefixes were left by killed writers, and are deleted first.

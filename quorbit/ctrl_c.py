@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 EXIT_CODE: Final = 130
 """The exit code of a command that Ctrl-C has ended."""
-_AGAIN_S: Final = 0.01
+_RETRY_S: Final = 0.01
 """Delay before a swallowed KeyboardInterrupt is raised again."""
 
 
@@ -39,13 +39,13 @@ def ignore() -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)
 
 
-def never_lose_it() -> None:
+def install_interrupt_hook() -> None:
     """Install a hook that raises KeyboardInterrupt again in the main thread if a callback swallowed it."""
     print_it = sys.unraisablehook
 
     def hook(lost: UnraisableHookArgs) -> None:
         if issubclass(lost.exc_type, KeyboardInterrupt):
-            again = Timer(_AGAIN_S, interrupt_main)
+            again = Timer(_RETRY_S, interrupt_main)
             again.daemon = True
             again.start()
         else:

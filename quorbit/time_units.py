@@ -39,7 +39,7 @@ UNITS: Final = (
 2 days."""
 
 
-MOST_IN_COLUMN: Final = 1e6
+MAX_IN_COLUMN: Final = 1e6
 """Upper limit on the numbers in a column of times; above it, a larger unit is chosen."""
 
 
@@ -58,17 +58,17 @@ def column_unit(typical_ms: Iterable[float], longest_ms: float = 0.0) -> TimeUni
     there = [time_ms for time_ms in typical_ms if 0 < time_ms < math.inf]
     if not there:
         return MILLISECONDS
-    least, most = unit_of(math.sqrt(min(there) * max(there))), max(*there, longest_ms) / MOST_IN_COLUMN
+    least, most = unit_of(math.sqrt(min(there) * max(there))), max(*there, longest_ms) / MAX_IN_COLUMN
     return next((unit for _, unit in UNITS if unit >= least and unit.ms > most), UNITS[-1][1])
 
 
-def length_text(length_s: float) -> str:
+def format_duration(length_s: float) -> str:
     """Format a duration with its unit. Durations below ten minutes are given in seconds, as in scenario files."""
     unit = unit_of(1e3 * length_s)
     return f"{length_s:g} s" if unit.ms <= SECONDS.ms else f"{three_digits(1e3 * length_s / unit.ms)} {unit.name}"
 
 
-def seconds_in(text: str) -> float:
+def parse_seconds(text: str) -> float:
     """Parse a duration such as `2400`, `40min` or `2.5 h` into seconds. Raises ValueError for invalid text."""
     number, unit = re.split(r" *(?=[a-zµ]*$)", text.strip(), maxsplit=1)
     named = {each.name: each.s for _, each in UNITS} | {"": 1.0, "day": 86_400.0}
@@ -86,7 +86,7 @@ def clock_unit(length_s: float) -> TimeUnit:
     return max(SECONDS, unit_of(1e3 * length_s))
 
 
-def moment_texts(moments_s: Sequence[float]) -> list[str]:
+def format_timestamps(moments_s: Sequence[float]) -> list[str]:
     """Format timestamps for a column, in one unit that suits the median gap between them."""
     gaps_s = [after - before for before, after in pairwise(sorted(moments_s)) if after - before >= 0.001]
     unit = clock_unit(median(gaps_s or moments_s or [0.0]))

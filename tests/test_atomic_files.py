@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from quorbit.atomic_files import scratch_folder, whole_file, whole_folder, write_whole
+from quorbit.atomic_files import atomic_file, atomic_folder, scratch_folder, write_atomically
 
 STOPS_WITHIN = """
 import sys, time
@@ -27,7 +27,7 @@ def names(folder: Path) -> list[str]:
 
 
 def write_beyond_the_limit(file: Path) -> None:
-    with whole_file(file) as unfinished:
+    with atomic_file(file) as unfinished:
         unfinished.write_text("ne")
         raise OSError(errno.EFBIG, os.strerror(errno.EFBIG))
 
@@ -35,7 +35,7 @@ def write_beyond_the_limit(file: Path) -> None:
 def test_a_pipe_gets_what_is_written():
     """Where it has no place in a folder: /dev/stdout leads to `pipe:[4711]`."""
     reading, writing = os.pipe()
-    write_whole(Path(f"/dev/fd/{writing}"), "whole")
+    write_atomically(Path(f"/dev/fd/{writing}"), "whole")
     os.close(writing)
     with os.fdopen(reading) as pipe:
         assert pipe.read() == "whole"
@@ -43,7 +43,7 @@ def test_a_pipe_gets_what_is_written():
 
 def test_a_failed_writer_leaves_the_old_file(tmp_path):
     file = tmp_path / "page.html"
-    write_whole(file, "old")
+    write_atomically(file, "old")
     with pytest.raises(OSError, match="File too large"):
         write_beyond_the_limit(file)
     assert file.read_text() == "old"
@@ -52,15 +52,15 @@ def test_a_failed_writer_leaves_the_old_file(tmp_path):
 
 def test_a_file_keeps_its_mode_and_a_link_its_target(tmp_path):
     file, link = tmp_path / "page.html", tmp_path / "link"
-    write_whole(file, "old")
+    write_atomically(file, "old")
     file.chmod(0o640)
     link.symlink_to(file)
-    write_whole(link, b"new")
+    write_atomically(link, b"new")
     assert (file.read_text(), file.stat().st_mode & 0o777, link.is_symlink()) == ("new", 0o640, True)
 
 
 def test_devices_can_be_written_to():
-    write_whole(Path("/dev/null"), "anything")
+    write_atomically(Path("/dev/null"), "anything")
 
 
 def test_what_a_killed_writer_left_goes_with_the_next_one_and_a_living_ones_stays(tmp_path):
@@ -76,7 +76,7 @@ def test_what_a_killed_writer_left_goes_with_the_next_one_and_a_living_ones_stay
         assert len(names(tmp_path)) == 2
         writers[0].send_signal(signal.SIGKILL)
         writers[0].wait()
-        with whole_folder(tmp_path) as unfinished:
+        with atomic_folder(tmp_path) as unfinished:
             (unfinished / "a").write_text("whole")
         left = names(tmp_path)
         assert (tmp_path / "a").read_text() == "whole"
@@ -101,8 +101,8 @@ def test_what_a_killed_process_left_among_temporary_files_goes_with_the_next_run
 
 
 def test_the_files_of_two_writers_never_mix(tmp_path):
-    with whole_folder(tmp_path) as first:
-        with whole_folder(tmp_path) as second:
+    with atomic_folder(tmp_path) as first:
+        with atomic_folder(tmp_path) as second:
             for name in "abc":
                 (first / name).write_text("first")
                 (second / name).write_text("second")

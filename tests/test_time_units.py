@@ -12,9 +12,9 @@ from quorbit.time_units import (
     UNITS,
     clock_unit,
     column_unit,
-    length_text,
-    moment_texts,
-    seconds_in,
+    format_duration,
+    format_timestamps,
+    parse_seconds,
     unit_of,
 )
 
@@ -54,7 +54,7 @@ def test_no_time_has_many_digits_before_its_unit(time_ms):
 def test_runs_last_seconds_up_to_ten_minutes():
     lengths_s = (0.5, 9.5, 60, 301, 600, 5_400, 7_200, 86_400, 259_200)
     told = ["0.5 s", "9.5 s", "60 s", "301 s", "10 min", "90 min", "2 h", "24 h", "3 days"]
-    assert [length_text(length_s) for length_s in lengths_s] == told
+    assert [format_duration(length_s) for length_s in lengths_s] == told
     assert (lasting(0.123, 0.01), lasting(34_800)) == ("0.12 s", "9.67 h")
 
 
@@ -75,12 +75,12 @@ def test_a_column_has_a_unit_in_which_its_least_and_its_greatest_can_be_read():
 
 
 def test_moments_stand_in_the_unit_of_what_lies_between_them():
-    assert moment_texts([0.1, 0.1154, 0.2]) == ["0.100 s", "0.115 s", "0.200 s"]
+    assert format_timestamps([0.1, 0.1154, 0.2]) == ["0.100 s", "0.115 s", "0.200 s"]
     # Replicas that take a moment to compute do not make anybody read seconds.
-    assert moment_texts([0, 1_200, 1_200.0004, 2_400]) == ["0.000 min", "20.000 min", "20.000 min", "40.000 min"]
-    assert moment_texts([80_000, 80_000.05, 80_000.1]) == ["80000.000 s", "80000.050 s", "80000.100 s"]
-    assert moment_texts([72_345.6]) == ["20.096 h"]
-    assert moment_texts([]) == []
+    assert format_timestamps([0, 1_200, 1_200.0004, 2_400]) == ["0.000 min", "20.000 min", "20.000 min", "40.000 min"]
+    assert format_timestamps([80_000, 80_000.05, 80_000.1]) == ["80000.000 s", "80000.050 s", "80000.100 s"]
+    assert format_timestamps([72_345.6]) == ["20.096 h"]
+    assert format_timestamps([]) == []
 
 
 def test_a_clock_never_counts_less_than_seconds():
@@ -90,9 +90,9 @@ def test_a_clock_never_counts_less_than_seconds():
 
 
 def test_a_time_can_be_written_as_it_is_told():
-    assert [seconds_in(text) for text in ("2400", "0.05", "1e3", "40min", "2.5 h", "1 day", "3days", "250ms")] == [
+    assert [parse_seconds(text) for text in ("2400", "0.05", "1e3", "40min", "2.5 h", "1 day", "3days", "250ms")] == [
         2400, 0.05, 1000, 2400, 9000, 86_400, 259_200, 0.25,
     ]  # fmt: skip
     for text in ("-1", "", "x", "1..2", "2 weeks", "nan", "inf", "min", "3 x 4"):
         with pytest.raises(ValueError, match="must be seconds"):
-            seconds_in(text)
+            parse_seconds(text)

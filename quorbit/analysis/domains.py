@@ -30,7 +30,7 @@ from quorbit.scenario.fault_menu import FAULTS
 from quorbit.scenario.space import GroundStationTable
 from quorbit.world.build import World
 from quorbit.world.episodes import Episodes, outages_of
-from quorbit.world.plans import plan_of
+from quorbit.world.plans import build_delay_map
 from quorbit.world.run_settings import committee_of
 
 SLAB_KM: Final = 50.0
@@ -238,7 +238,9 @@ def _halted_until_s(world: World, committee: Committee, down: BoolArray, at_s: f
     scenario, at_ns = world.scenario, round(at_s * SECOND_NS)
     mesh = world.network.mesh()
     outage = Outage(at_ns, None, frozenset(mesh.node_names[place] for place in np.flatnonzero(down).tolist()))
-    delays = plan_of(scenario, world.plan.endpoints, world.topology, [*outages_of(scenario, world.episodes), outage])
+    delays = build_delay_map(
+        scenario, world.plan.endpoints, world.topology, [*outages_of(scenario, world.episodes), outage]
+    )
     delays.reuse_links(world.plan, at_ns)
     without, lost = world.over(delays).network, down[mesh.senders]
     if int(_stakes(committee)[~lost].sum()) < committee.quorum:

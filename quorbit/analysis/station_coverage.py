@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorbit.network.space.constants import DAY_S
-from quorbit.time_units import length_text
+from quorbit.time_units import format_duration
 from quorbit.world.build import World
 
 MOST_LOOKS: Final = 600_000
@@ -29,8 +29,8 @@ def why_uncounted(world: World, until_s: float) -> str | None:
     if satellites <= most:
         return None
     return (
-        f"passes over ground stations are not counted: for {stations:,} of them and {length_text(until_s)} that is done"
-        f" for up to {most:,} satellites, and there are {satellites:,}"
+        f"passes over ground stations are not counted: for {stations:,} of them and {format_duration(until_s)}"
+        f" that is done for up to {most:,} satellites, and there are {satellites:,}"
     )
 
 

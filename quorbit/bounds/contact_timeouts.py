@@ -19,16 +19,16 @@ from quorbit.network.arrays import BoolArray, IntArray
 from quorbit.network.model import DAY_NS
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.scenario.mistakes import Mistake
-from quorbit.time_units import length_text
-from quorbit.world.build import World, short_delta
+from quorbit.time_units import format_duration
+from quorbit.world.build import World, short_delta_warning
 from quorbit.world.run_settings import Setup, committee_of, protocol_parameters
 from quorbit.world.storing import (
     always_linked,
     contacts_until,
+    describe_disconnected_replicas,
     longest_wait_s,
-    usual_pass_s,
-    waits_over_ns,
-    who_is_apart,
+    median_pass_s,
+    wait_horizon_ns,
 )
 
 if TYPE_CHECKING:
@@ -63,7 +63,7 @@ def setup_of(world: World, protocol: type[Replica]) -> Setup:
         return Setup(world, protocol)
     scenario, duration_ns = world.scenario, world.network.duration_ns
     if duration_ns <= SHORT_RUN_NS and always_linked(world, duration_ns):
-        warnings = tuple(dict.fromkeys((*world.warnings, *short_delta(scenario, world.plan))))
+        warnings = tuple(dict.fromkeys((*world.warnings, *short_delta_warning(scenario, world.plan))))
         return Setup(replace(world, warnings=warnings), protocol)
     consensus, found = scenario.consensus, from_contacts(world, protocol)
     parameters = consensus.parameters | {key: value for key, value in found.items() if key in INTERVALS}
@@ -84,30 +84,31 @@ def _too_short(world: World, timeout_ms: float | None) -> Iterator[str]:
     consensus, duration_s = world.scenario.consensus, world.scenario.duration_s
     longest_s = longest_wait_s(world)
     if longest_s is None:
-        yield who_is_apart(world)
+        yield describe_disconnected_replicas(world)
         return
     if longest_s == 1:  # the second that is added for the route: no message waits
-        yield from short_delta(world.scenario, world.plan)
+        yield from short_delta_warning(world.scenario, world.plan)
         return
     if duration_s < longest_s:
         yield (
-            f"duration_s = {duration_s:g} is short for this network: a message may wait for {length_text(longest_s)},"
-            " and a decision takes several"
+            f"duration_s = {duration_s:g} is short for this network: a message may wait for"
+            f" {format_duration(longest_s)}, and a decision takes several"
         )
     elif timeout_ms is not None and duration_s * 1e3 < timeout_ms:
         yield (
             f"duration_s = {duration_s:g} is short for this network: the first view lasts"
-            f" {length_text(timeout_ms / 1e3)}, so that nothing becomes final if its leader fails"
+            f" {format_duration(timeout_ms / 1e3)}, so that nothing becomes final if its leader fails"
         )
     if "delta_ms" in consensus.model_fields_set and consensus.delta_ms < longest_s * 1e3:
         yield (
             f"consensus.delta_ms = {consensus.delta_ms:g} is too short for this network: a message may wait for"
-            f" {length_text(longest_s)}; left out, Δ follows from the contacts"
+            f" {format_duration(longest_s)}; left out, Δ follows from the contacts"
         )
     if consensus.timeout_ms is not None and consensus.timeout_ms < longest_s * 1e3:
         yield (
             f"consensus.timeout_ms = {consensus.timeout_ms:g} is too short for this network: a message may wait for"
-            f" {length_text(longest_s)}, and a round trip takes two; left out, the timeout follows from the contacts"
+            f" {format_duration(longest_s)}, and a round trip takes two;"
+            " left out, the timeout follows from the contacts"
         )
 
 
@@ -116,7 +117,7 @@ def _intact_contacts(scenario: Scenario, found: Mapping[str, float]) -> Iterator
     kinds = dict.fromkeys(each.kind for each in scenario.fault if bound_ignores(each.kind, each.behaviour, waits=True))
     if kinds and "delta_ms" in found:
         yield (
-            f"the bound and Δ = {length_text(found['delta_ms'] / 1e3)} are those of the intact network: under its"
+            f"the bound and Δ = {format_duration(found['delta_ms'] / 1e3)} are those of the intact network: under its"
             f" faults ({', '.join(kinds)}) messages may wait longer and views time out, whatever the protocol;"
             " consensus.delta_ms and consensus.timeout_ms set longer times"
         )
@@ -129,7 +130,7 @@ def _few_blocks(scenario: Scenario, consensus: Consensus, protocol: type[Replica
     if scenario.duration_s < deep * interval_s:
         yield (
             f"duration_s = {scenario.duration_s:g} is short for this chain: it has a block every"
-            f" {length_text(interval_s)} on average, and the first is final when there are {deep}"
+            f" {format_duration(interval_s)} on average, and the first is final when there are {deep}"
         )
 
 
@@ -138,7 +139,7 @@ def contact_row(world: World, protocol: type[Replica]) -> dict[str, object]:
 
     Δ is None if some replicas can never reach each other and the scenario does not set it.
     """
-    longest_s, plan = longest_wait_s(world), contacts_until(world, waits_over_ns(world))
+    longest_s, plan = longest_wait_s(world), contacts_until(world, wait_horizon_ns(world))
     consensus, delta_s = world.scenario.consensus, None
     if longest_s is not None or "delta_ms" in consensus.model_fields_set:
         consensus = setup_of(world, protocol).scenario.consensus
@@ -146,7 +147,7 @@ def contact_row(world: World, protocol: type[Replica]) -> dict[str, object]:
     mining_s, interval_ms = consensus.parameters.get(MINING_INTERVAL), _interval_ms(consensus.parameters)
     return {
         "contacts_per_day": len(plan.contacts) / 2 / (plan.until_ns / DAY_NS),
-        "usual_pass_s": usual_pass_s(world),
+        "usual_pass_s": median_pass_s(world),
         "longest_wait_s": longest_s,
         "protocol": consensus.protocol,
         "delta_s": delta_s,
@@ -169,12 +170,12 @@ def from_contacts(world: World, protocol: type[Replica]) -> Mapping[str, float]:
     found: dict[str, float] = {}
     if "delta_ms" not in consensus.model_fields_set:
         if longest_s is None:
-            text = f"must be given, as {who_is_apart(world)}"
+            text = f"must be given, as {describe_disconnected_replicas(world)}"
             raise world.scenario.error([Mistake(("consensus", "delta_ms"), text)])
         found["delta_ms"] = longest_s * 1e3
     for pace in PACES:
         if pace in protocol.Parameters.__struct_fields__ and pace not in consensus.parameters:
-            found[pace] = usual_pass_s(world) * 1e3
+            found[pace] = median_pass_s(world) * 1e3
     if MINING_INTERVAL in protocol.Parameters.__struct_fields__ and MINING_INTERVAL not in consensus.parameters:
         found |= {} if longest_s is None else {MINING_INTERVAL: float(longest_s)}
     takes_time = facts.timeout_deltas is not None and not isinstance(facts.shape, Lockstep | Dag | Lottery | None)
@@ -194,7 +195,7 @@ def slowest_decision_s(
 
     The result is within a factor of `ROOM` of the true maximum, unless the search budget `MOST_TRIED` runs out.
     """
-    over_ns, committee = waits_over_ns(world), committee_of(world, protocol)
+    over_ns, committee = wait_horizon_ns(world), committee_of(world, protocol)
     plan = contacts_until(world, over_ns + round(STEPS * longest_wait_s) * SECOND_NS)
     arrive, turns = ContactArrivals(plan), range(turns_needed(facts, 1))
     # A wait is longest just after a contact has ended.

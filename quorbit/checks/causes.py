@@ -21,7 +21,7 @@ from quorbit.network.arrays import NEVER_NS, UNREACHABLE
 from quorbit.network.routes.contact_graph import ContactGraph
 from quorbit.node.lanes import Lanes
 from quorbit.scenario.quantities import seconds
-from quorbit.time_units import length_text
+from quorbit.time_units import format_duration
 from quorbit.world.run_settings import epoch_length_ns, view_ns_of
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from quorbit.world.fault_effects import FaultEffect
     from quorbit.world.run_settings import Setup
 
-MOST_LEADERS: Final = 100
+MAX_SAMPLED_LEADERS: Final = 100
 """Approximate number of leaders that are sampled to find the longest round trip to a quorum."""
 FEW_VIEW_CHANGES, FEW_PER_BLOCK = 2, 0.1
 """Minimum number of view changes, in total and per proposed block, for a warning that the timeout is too short."""
@@ -50,30 +50,30 @@ def cause_warnings(
 ) -> Iterator[str]:
     """Yield warnings that explain why blocks or transactions did not become final. The load is blamed only if no other
     cause is found."""
-    oversized = list(_oversized_block(setup, metrics))
-    timeouts = oversized or list(_slow_transport(setup, metrics))
-    yield from timeouts or _short_timeout(setup, metrics, lossy=bool(network.drops))
+    oversized = list(_oversized_block_warning(setup, metrics))
+    timeouts = oversized or list(_slow_transport_warning(setup, metrics))
+    yield from timeouts or _short_timeout_warning(setup, metrics, lossy=bool(network.drops))
     yield from missing_transport(setup, metrics)
     if isinstance(pool, Lanes):
         yield from client_warnings(setup, pool, effects, metrics.duration_ns)
     if workload.stable is False:
-        cause = "a block fits into no pass" if oversized else _stall(metrics)
+        cause = "a block fits into no pass" if oversized else _describe_stall(metrics)
         if cause is None and isinstance(pool, Lanes):
             cause = backlog_cause(setup, pool, metrics, workload.backlog)
         yield from workload_warnings(workload, cause)
 
 
-def _stall(metrics: BlockMetrics) -> str | None:
+def _describe_stall(metrics: BlockMetrics) -> str | None:
     """Describe the longest gap between final blocks in the run's second half, if it covers most of that half. Otherwise
     return None."""
     half_ns, (_, final_ns) = metrics.duration_ns // 2, metrics.final_ns
     longest_ns = int(np.diff(np.sort(final_ns[final_ns > half_ns]), prepend=half_ns, append=metrics.duration_ns).max())
     if 2 * longest_ns <= half_ns:
         return None
-    return f"no block became final for {length_text(round(longest_ns / 1e9, 2))} of that time"
+    return f"no block became final for {format_duration(round(longest_ns / 1e9, 2))} of that time"
 
 
-def _slow_transport(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
+def _slow_transport_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
     """Warn if views timed out or no block became final, and slow start on new connections explains it."""
     ledger = metrics.ledger
     failed = len(ledger.view_changes_ns) >= FEW_VIEW_CHANGES or metrics.finality_ms is None
@@ -81,7 +81,7 @@ def _slow_transport(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
         yield from slow_transport(setup, ledger, _round_trip_ns(setup))
 
 
-def _short_timeout(setup: Setup, metrics: BlockMetrics, *, lossy: bool) -> Iterator[str]:
+def _short_timeout_warning(setup: Setup, metrics: BlockMetrics, *, lossy: bool) -> Iterator[str]:
     """Warn if views failed and the timeout is below a round trip, or if many failed with no fault to explain it."""
     ledger, consensus, nothing_final = metrics.ledger, setup.scenario.consensus, metrics.finality_ms is None
     if setup.facts.timeout_deltas is None or not (ledger.view_changes_ns or nothing_final):
@@ -111,14 +111,14 @@ def _short_timeout(setup: Setup, metrics: BlockMetrics, *, lossy: bool) -> Itera
 def _round_trip_ns(setup: Setup) -> int:
     """Find the longest round trip from a leader to a quorum at the start; 0 if no leader reaches a quorum."""
     delay_ns, committee = setup.world.plan.at(0).delay_ns, setup.committee
-    leaders = slice(0, None, 1 + committee.n // MOST_LEADERS)
+    leaders = slice(0, None, 1 + committee.n // MAX_SAMPLED_LEADERS)
     there_ns, back_ns = delay_ns[leaders], delay_ns[:, leaders].T
     both_ns = np.where((there_ns == UNREACHABLE) | (back_ns == UNREACHABLE), NEVER_NS, there_ns + back_ns)
     quorum_ns = reached_at(both_ns, committee.quorum, committee.stakes)
     return int(quorum_ns.max(initial=0, where=quorum_ns != NEVER_NS))
 
 
-def _oversized_block(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
+def _oversized_block_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
     """Warn if the largest block that some replica lacks is larger than any pass towards that replica can carry."""
     contacts, ledger = setup.world.network.contacts, metrics.ledger
     if contacts is None:

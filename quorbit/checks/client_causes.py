@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from quorbit.scenario.fault_menu import FAULTS
-from quorbit.world.missing_routes import blind_stations
+from quorbit.world.missing_routes import describe_uncovered_stations
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import BlockMetrics
@@ -87,7 +87,7 @@ def _why_no_route(setup: Setup, client: int, effects: Sequence[FaultEffect], *, 
     if world.topology is None or table.at.startswith("net/"):
         key = "terrestrial" if isinstance(network.terrestrial, Path) else "file" if network.file else None
         return lacks + (f", and network.{key} gives it no link to a replica" if key and not outages else suspects)
-    blind = blind_stations([table.at], world.topology)
+    blind = describe_uncovered_stations([table.at], world.topology)
     return f"{lacks}; at the start {blind or 'no chain of links leads from it to a replica'}{suspects}"
 
 

@@ -44,7 +44,7 @@ class FetchedBytes(Check):
 
     def __init__(self, setup: Setup) -> None:
         super().__init__()
-        self._excuse = _why_not_applicable(setup)
+        self._inapplicable_reason = _why_not_applicable(setup)
         self._delta_ns = round(setup.scenario.consensus.delta_ms * 1e6)
         self._bytes_per_delta = _slowest_bits_per_s(setup) / 8 * self._delta_ns / 1e9
         self._one_chain = not isinstance(setup.facts.shape, Dag | Lottery)
@@ -68,13 +68,13 @@ class FetchedBytes(Check):
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
         to, message = envelope.to, envelope.message
-        if to is None or self._excuse or not message.payload_bytes or message.proposes() is not None:
+        if to is None or self._inapplicable_reason or not message.payload_bytes or message.proposes() is not None:
             return
         blocks = [each for each in getattr(message, "blocks", ()) if isinstance(each, Block)]
         if not blocks or to in self._down or (due_ns[0] < 0 and due_ns[0] != UNDER_WAY):
             return
         if due_ns[0] - now_ns > self._delta_ns:
-            self._excuse = "answers take longer than Δ"
+            self._inapplicable_reason = "answers take longer than Δ"
         self.seen += 1
         account = self._accounts[to]
         new = [each for each in blocks if each.id not in account.blocks and each.height > self._heights.get(to, 0)]
@@ -85,20 +85,20 @@ class FetchedBytes(Check):
             each.missed += sum(block.payload.size_bytes for block in new)
         if account.fetched > FACTOR * account.missed + ALLOWANCE_BYTES and to not in self._blamed:
             self._blamed.add(to)
-            self.violate(f"replica {to} has {_ratio(account)}", now_ns, [to], ())
+            self.violate(f"replica {to} has {_describe_account(account)}", now_ns, [to], ())
 
     def verdict(self) -> Verdict:
-        excuse = self._excuse
-        if not excuse and self._all.missed > self._blocks * self._bytes_per_delta:
-            excuse = "the slowest link takes longer than Δ for one block"
-        if excuse:
-            return Verdict(self.name, True, f"not applicable: {excuse}", applies=False)
+        reason = self._inapplicable_reason
+        if not reason and self._all.missed > self._blocks * self._bytes_per_delta:
+            reason = "the slowest link takes longer than Δ for one block"
+        if reason:
+            return Verdict(self.name, True, f"not applicable: {reason}", applies=False)
         if not self.seen:
             return super().verdict()
-        return Verdict(self.name, not self.broken, _ratio(self._all), tuple(self.violations), self.first)
+        return Verdict(self.name, not self.broken, _describe_account(self._all), tuple(self.violations), self.first)
 
 
-def _ratio(account: _Account) -> str:
+def _describe_account(account: _Account) -> str:
     return f"fetched {account.fetched:,} bytes for {account.missed:,} that were missed"
 
 

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Annotated
 
-from quorbit.checks.proposers import Entitled
+from quorbit.checks.proposers import ProposerRule
 from quorbit.consensus.messages import GENESIS, Block, Certificate, Message, QuorumCertificate, votes_in
 from quorbit.consensus.replica import NUMBERED, Dag, Lottery, ProtocolFacts, ViewNames
 from quorbit.consensus.types import BlockId, Committee, ReplicaId, View
@@ -24,10 +24,10 @@ from quorbit.node.keys import Notary
 from quorbit.node.mempool import Pool
 from quorbit.node.trace import Observer
 from quorbit.node.wire import Envelope
-from quorbit.time_units import length_text
+from quorbit.time_units import format_duration
 
-_REMEMBERED = 1 << 16
-_SHOWN = 5
+_CACHE_LIMIT = 1 << 16
+_MAX_MESSAGES = 5
 
 
 class Violation(ReportPart, frozen=True, kw_only=True):
@@ -79,7 +79,7 @@ class Check(Observer):
     def violate(self, sentence: str, now_ns: int, replicas: Sequence[ReplicaId], blocks: Iterable[BlockId]) -> None:
         """Record a violation with its time, replicas and blocks. Only the first few messages are kept."""
         self.broken += 1
-        if len(self.violations) < _SHOWN:
+        if len(self.violations) < _MAX_MESSAGES:
             self.violations.append(sentence)
         if self.first is None:
             self.first = _violation(self.name, sentence, now_ns, replicas, blocks)
@@ -124,7 +124,7 @@ class Agreement(Check):
         super().__init__()
         self._faulty = faulty
         self._at_height: Heights = {0: (GENESIS.id, ReplicaId(0))}
-        self._in_group: Cache[tuple[tuple[ReplicaId, ...], bytes], Heights] = Cache(limit=_REMEMBERED)
+        self._in_group: Cache[tuple[tuple[ReplicaId, ...], bytes], Heights] = Cache(limit=_CACHE_LIMIT)
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         self._compare(self._at_height, now_ns, replica, block)
@@ -264,7 +264,7 @@ class Validity(Check):
         committee: Committee,
         notary: Notary,
         mempool: Pool,
-        entitled: Entitled,
+        entitled: ProposerRule,
         name_of: ViewNames = NUMBERED,
     ) -> None:
         super().__init__()
@@ -351,7 +351,7 @@ class NoDoubleVote(Check):
         self._name_of = name_of
         self._honest = honest
         self._by_height = "height" in facts.one_vote_per
-        self._votes: Cache[tuple[ReplicaId, str, View, int], BlockId] = Cache(limit=_REMEMBERED)
+        self._votes: Cache[tuple[ReplicaId, str, View, int], BlockId] = Cache(limit=_CACHE_LIMIT)
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
         sender = envelope.sender
@@ -391,8 +391,8 @@ class CertificateSoundness(Check):
         self._committee = committee
         self._size = facts.certificate_size(committee)
         self._notary = notary
-        self._checked: Cache[Certificate, None] = Cache(limit=_REMEMBERED >> 6)
-        self._voters: Cache[tuple[str, View, int], dict[BlockId, int]] = Cache(limit=_REMEMBERED)
+        self._checked: Cache[Certificate, None] = Cache(limit=_CACHE_LIMIT >> 6)
+        self._voters: Cache[tuple[str, View, int], dict[BlockId, int]] = Cache(limit=_CACHE_LIMIT)
         """Bitmask of the signers seen in certificates, by (phase, view, height) and then by block."""
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
@@ -476,13 +476,13 @@ def recovery_verdict(last_commits_ns: Mapping[int, int], after_ns: int, end_ns: 
 
     `last_commits_ns` has each replica's last commit time, or -1 if it never committed.
     """
-    after = length_text(after_ns / 1e9)
+    after = format_duration(after_ns / 1e9)
     if after_ns >= end_ns:
         return _not_applicable("recovery", f"the run ends before {after}")
     if not last_commits_ns:
         return _not_applicable("recovery", "no honest replica is up at the end of the run")
     stuck = sorted(replica for replica, at_ns in last_commits_ns.items() if at_ns < after_ns)
-    violations = tuple(f"replica {replica} has committed nothing after {after}" for replica in stuck[:_SHOWN])
+    violations = tuple(f"replica {replica} has committed nothing after {after}" for replica in stuck[:_MAX_MESSAGES])
     detail = f"{len(last_commits_ns) - len(stuck)} of {len(last_commits_ns)} replicas went on after {after}"
     first = _violation("recovery", violations[0], None, stuck) if stuck else None
     return Verdict("recovery", not stuck, detail, violations, first)

@@ -17,7 +17,7 @@ from quorbit.checks.invariants import (
     NoDoubleVote,
     Validity,
 )
-from quorbit.checks.proposers import entitled_in
+from quorbit.checks.proposers import proposer_rule
 from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import Dag, Lottery
 from quorbit.consensus.types import Committee, ReplicaId
@@ -32,9 +32,9 @@ from quorbit.node.trace import Observer
 from quorbit.node.wire import can_aggregate
 from quorbit.scenario.fault_menu import FAULTS
 from quorbit.world.run_settings import Setup, protocol_parameters
-from quorbit.world.stakes import committee_with, in_stakes
+from quorbit.world.stakes import committee_with, format_stake
 
-AMPLE: Final = 3.0
+LARGE_DELTA_RATIO: Final = 3.0
 """Ratio of the default Δ to the slowest route's delay above which a warning suggests a smaller Δ."""
 
 
@@ -75,7 +75,7 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
         recorder=recorder(ledger, mined=mined),
         checks=[
             *order,
-            Validity(facts, committee, notary, mempool, entitled_in(setup), setup.view_name),
+            Validity(facts, committee, notary, mempool, proposer_rule(setup), setup.view_name),
             NoDoubleVote(facts, honest, setup.view_name),
             CertificateSoundness(facts, committee, notary, honest, setup.view_name),
             *([Elections(honest, setup.view_name)] if facts.elected else []),
@@ -96,9 +96,9 @@ def setup_warnings(setup: Setup) -> Iterator[str]:
     yield from setup.scenario.network.unused_by_transport()
     yield from _quorum_warning(setup)
     yield from _weights_warning(setup)
-    yield from _too_many_warning(setup)
-    yield from _too_few_warning(setup)
-    yield from _ample_delta_warning(setup)
+    yield from _too_many_byzantine_warning(setup)
+    yield from _lost_quorum_warning(setup)
+    yield from _large_default_delta_warning(setup)
     yield from _verification_warning(setup)
 
 
@@ -120,11 +120,11 @@ def _quorum_warning(setup: Setup) -> Iterator[str]:
         return
     kind = "unsafe" if committee.quorum < safe else "larger than needed"
     pair = "a quorum and any certificate" if facts.small_certificates else "any two quorums"
-    n, from_votes = in_stakes(committee.total, committee), in_stakes(safe, committee)
+    n, from_votes = format_stake(committee.total, committee), format_stake(safe, committee)
     yield f"consensus.quorum = {given} is {kind} for n = {n}: {pair} share an honest replica from {from_votes}"
 
 
-def _too_many_warning(setup: Setup) -> Iterator[str]:
+def _too_many_byzantine_warning(setup: Setup) -> Iterator[str]:
     committee, faulty = setup.committee, setup.config.faulty
     who = f"{len(faulty)} of n = {committee.n} replicas are Byzantine"
     nothing = "the protocol promises nothing"
@@ -140,25 +140,25 @@ def _too_many_warning(setup: Setup) -> Iterator[str]:
         if not committee.bears([ReplicaId(each) for each in faulty]):
             yield f"{who} and have more than {f} of {len(committee.planes)} planes in their hands: {nothing}"
     elif votes > f:
-        few, all_, most = (in_stakes(each, committee) for each in (votes, committee.total, f))
+        few, all_, most = (format_stake(each, committee) for each in (votes, committee.total, f))
         with_stakes = "" if committee.stakes is None else f" with {few} of {all_} votes"
         yield f"{who}{with_stakes}, more than f = {most}: {nothing}"
 
 
-def _too_few_warning(setup: Setup) -> Iterator[str]:
+def _lost_quorum_warning(setup: Setup) -> Iterator[str]:
     committee = setup.committee
     crashed = {replica for replica, windows in enumerate(setup.down) if any(end_ns is None for _, end_ns in windows)}
-    cut_off = _cut_off_for_good(setup) - crashed
+    cut_off = _permanently_cut_off(setup) - crashed
     gone = [ReplicaId(replica) for replica in sorted(crashed | cut_off)]
     left = committee.total - committee.votes(committee.silenced(gone, most=lambda size: Committee.of(size).spare))
     if gone and left < committee.quorum and not isinstance(setup.facts.shape, Lottery):
-        some, all_, quorum = (in_stakes(votes, committee) for votes in (left, committee.total, committee.quorum))
+        some, all_, quorum = (format_stake(votes, committee) for votes in (left, committee.total, committee.quorum))
         few = f"only {some} of {all_} votes are left, fewer than the quorum of {quorum}"
         how = " or ".join([*(["crash"] if crashed else []), *(["are cut off"] if cut_off else [])])
         yield f"too many replicas {how} for good: {few}, and nothing becomes final after that"
 
 
-def _ample_delta_warning(setup: Setup) -> Iterator[str]:
+def _large_default_delta_warning(setup: Setup) -> Iterator[str]:
     """Warn if a run with faults uses the default Δ and that is far above the delays. Timeouts then dominate when
     leaders are down."""
     scenario, consensus = setup.scenario, setup.scenario.consensus
@@ -167,14 +167,14 @@ def _ample_delta_warning(setup: Setup) -> Iterator[str]:
         return
     start = setup.world.plan.at(0)
     slowest_ms = start.delay_ns.max(initial=0, where=start.reachable) / 1e6
-    if consensus.delta_ms > AMPLE * slowest_ms > 0:
+    if consensus.delta_ms > LARGE_DELTA_RATIO * slowest_ms > 0:
         yield (
             f"consensus.delta_ms was left out and is {consensus.delta_ms:g}, but the slowest route takes"
             f" {slowest_ms:.3g} ms: with a smaller one, replicas give up sooner on leaders that are down"
         )
 
 
-def _cut_off_for_good(setup: Setup) -> set[int]:
+def _permanently_cut_off(setup: Setup) -> set[int]:
     """Return the replicas at endpoints with a permanent outage. They cannot even reach each other."""
     return {
         replica

@@ -9,18 +9,22 @@ from quorbit.consensus.recent_voters import Elect
 from quorbit.consensus.types import BlockId, ReplicaId
 from quorbit.world.run_settings import Setup
 
-Entitled = Callable[[Block, Message], Collection[ReplicaId]]
+ProposerRule = Callable[[Block, Message], Collection[ReplicaId]]
 """A function `(block, proposing message)` that returns the replicas allowed to propose the block. It must be called for
 every proposal, in order."""
 
 
-def entitled_in(setup: Setup) -> Entitled:
+def proposer_rule(setup: Setup) -> ProposerRule:
     """Return the function that says which replicas may propose a block in this run."""
     elect = setup.config.elect
-    return (lambda block, _: setup.proposers(block.view)) if elect is None else Successors(elect, setup.proposers)
+    return (
+        (lambda block, _: setup.proposers(block.view))
+        if elect is None
+        else RecentVoterProposers(elect, setup.proposers)
+    )
 
 
-class Successors:
+class RecentVoterProposers:
     """Tracks the allowed proposers when leaders are drawn from recent voters.
 
     A leader that proposes one block with different certificates makes several replicas valid leaders of the next view.

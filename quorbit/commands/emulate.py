@@ -29,7 +29,7 @@ from quorbit.commands.terminal import (
     sentences_for_mistakes,
     warn,
 )
-from quorbit.time_units import length_text
+from quorbit.time_units import format_duration
 
 if TYPE_CHECKING:
     from quorbit.emulate.emulation_result import EmulationResult
@@ -104,7 +104,8 @@ def _emulate_programs(
         link_latest(folder)
     since = " from when all programs are ready" if scenario.times_from == "ready" else ""
     print(
-        f"{len(world.plan.endpoints)} members for {length_text(scenario.duration_s)}{since}; logs in {folder / 'logs'}",
+        f"{len(world.plan.endpoints)} members for {format_duration(scenario.duration_s)}{since};"
+        f" logs in {folder / 'logs'}",
         file=sys.stderr,
     )
     with Interruption() as interruption:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, TypedDict
 
 import tomli_w
 
-from quorbit.atomic_files import write_whole
+from quorbit.atomic_files import write_atomically
 from quorbit.commands.step_scripts import SUFFIX
 from quorbit.fuzz.campaign import Campaign, shrunk, shrunk_schedule, shrunk_search
 from quorbit.fuzz.draw import Tables
@@ -81,14 +81,14 @@ def _script_failure(campaign: Campaign, out: Path) -> Failure:
     file = out / f"fuzz-{campaign.protocol.rpartition(':')[2]}-{campaign.seed}-{number}{SUFFIX}"
     file.parent.mkdir(parents=True, exist_ok=True)
     comment = f"Found by quorbit fuzz, seed {campaign.seed}, and shrunk. quorbit trace shows what happens."
-    write_whole(file, format_script(script, "\n".join((comment, *sentences))))
+    write_atomically(file, format_script(script, "\n".join((comment, *sentences))))
     return {"number": number, "checks": list(trial.failed), "sentences": list(sentences), "scenario": str(file)}
 
 
 def written_failure(campaign: Campaign, file: Path, number: int, tables: Tables, trial: Trial) -> Failure:
     """Write a scenario that fails to a file; what to say of it."""
     file.parent.mkdir(parents=True, exist_ok=True)
-    write_whole(file, _scenario_text(campaign, tables, trial))
+    write_atomically(file, _scenario_text(campaign, tables, trial))
     return {
         "number": number,
         "checks": list(trial.failed),

@@ -6,7 +6,7 @@ from typing import TextIO
 from rich.console import Console, ConsoleOptions, RenderableType
 from rich.segment import Segment
 
-from quorbit.scenario.quantities import UNSEEN
+from quorbit.scenario.quantities import CONTROL_CHARACTERS
 
 
 class LiteralConsole(Console):
@@ -18,4 +18,4 @@ class LiteralConsole(Console):
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterator[Segment]:
         """Render an object, removing from its text any control characters that a terminal would interpret."""
         for segment in super().render(renderable, options):
-            yield segment if segment.control else segment._replace(text=UNSEEN.sub("", segment.text))
+            yield segment if segment.control else segment._replace(text=CONTROL_CHARACTERS.sub("", segment.text))

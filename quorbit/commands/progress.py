@@ -7,7 +7,7 @@ from threading import Event, Thread
 from types import TracebackType
 from typing import TYPE_CHECKING, Final, Self, TextIO, TypeVar
 
-from quorbit.time_units import clock_unit, length_text
+from quorbit.time_units import clock_unit, format_duration
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -112,7 +112,7 @@ class Forecast:
             return
         self._said = True
         more, them = f"{missing:,} more run{'s' * (missing > 1)}", "them" if missing > 1 else "it"
-        minutes = length_text(60 * round(left_s / 60))
+        minutes = format_duration(60 * round(left_s / 60))
         self._line.tell(f"{more}, about {minutes}; Ctrl-C stops {them}, and the same command goes on")
 
 
@@ -128,7 +128,7 @@ def progress_text(progress: "Progress") -> str:
 
 def virtual_text(progress: "Progress | NodesProgress") -> str:
     """Format the elapsed and the total scenario time: `12.0 / 60 s`."""
-    return f"{progress.virtual_s / clock_unit(progress.duration_s).s:.1f} / {length_text(progress.duration_s)}"
+    return f"{progress.virtual_s / clock_unit(progress.duration_s).s:.1f} / {format_duration(progress.duration_s)}"
 
 
 def eta_text(passed_s: float, share: float) -> str:

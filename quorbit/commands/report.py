@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from quorbit.atomic_files import write_whole
+from quorbit.atomic_files import write_atomically
 from quorbit.commands.carrying_out import check_form, print_comparison
 from quorbit.commands.options import RunFolder, Show, StudyMetrics
 from quorbit.commands.progress import ProgressLine
@@ -89,7 +89,7 @@ def report(
     if page is None:
         page = _run_page(run, run_protocol)
     with sentence_if_unwritable(file, "--out"):
-        write_whole(file, page)
+        write_atomically(file, page)
     if study is not None and read_study_in(folder) != study:  # a sweep has replaced it meanwhile
         return report(run, out, show, metric=metric)
     print_page(file, show)

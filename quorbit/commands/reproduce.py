@@ -60,12 +60,12 @@ def reproduce(
 
 def _select_names(ids: Sequence[str]) -> Sequence[str]:
     """The names that were given, or all. Raises BadParameter for one that nothing has."""
-    from quorbit.scenario.quantities import nothing_called
+    from quorbit.scenario.quantities import unknown_name_message
 
     known = published_names()
     for name in ids:
         if name not in known:
-            raise typer.BadParameter(nothing_called(name, "published experiment", known), param_hint="ID")
+            raise typer.BadParameter(unknown_name_message(name, "published experiment", known), param_hint="ID")
     return ids or known
 
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from quorbit.atomic_files import write_whole
+from quorbit.atomic_files import write_atomically
 from quorbit.commands.options import ArtefactsFolder, AsJson, ScenarioFile, Seed, Sets, settings_of
 from quorbit.commands.progress import NodesTable, ProgressLine
 from quorbit.commands.run_folder import link_latest, run_folder
@@ -153,7 +153,7 @@ def _write_report(result: "Result", folder: Path) -> None:
     with ProgressLine("drawing the report"):
         page = report_page(result, folder)
     with sentence_if_unwritable(folder, "--out"):
-        write_whole(folder / "report.html", page)
+        write_atomically(folder / "report.html", page)
 
 
 def _begin_live(until_kept: ExitStack, world: "World") -> "LiveView":

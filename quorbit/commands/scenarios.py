@@ -11,7 +11,7 @@ from typing import Annotated
 
 import typer
 
-from quorbit.atomic_files import write_whole
+from quorbit.atomic_files import write_atomically
 from quorbit.commands.options import AsJson, examples_beginning
 from quorbit.commands.terminal import DONE, WIDE, print_json
 from quorbit.escaping import command_line
@@ -72,9 +72,9 @@ def _copy_example(name: str) -> None:
     """Copy an example and its data files into the current folder. Refuses to overwrite files with different content."""
     name, examples = name.removesuffix(".toml").removeprefix("studies/"), all_examples()
     if name not in examples:
-        from quorbit.scenario.quantities import nothing_called
+        from quorbit.scenario.quantities import unknown_name_message
 
-        raise typer.BadParameter(nothing_called(name, "example", list(examples)), param_hint="--copy")
+        raise typer.BadParameter(unknown_name_message(name, "example", list(examples)), param_hint="--copy")
     example = examples[name]
     files = example.files()
     sources = {file: FOLDER / file for file in files} | {files[0]: example.file}
@@ -86,7 +86,7 @@ def _copy_example(name: str) -> None:
     try:
         for file in reversed(files):  # write the scenario last, so that it never lacks its data files
             file.parent.mkdir(parents=True, exist_ok=True)
-            write_whole(file, sources[file].read_bytes())
+            write_atomically(file, sources[file].read_bytes())
     except OSError as error:
         raise typer.BadParameter(
             f"{error.filename}: cannot be written: {error.strerror}", param_hint="--copy"

@@ -66,14 +66,14 @@ def sky(
     if (out or show) and not view:
         raise typer.BadParameter("goes with --view", param_hint="--out" if out else "--open")
     from quorbit.scenario.load import load_scenario, with_cities
-    from quorbit.scenario.quantities import ETERNITY_S
+    from quorbit.scenario.quantities import MAX_TIME_S
 
     settings = settings_of(seed, sets)
     loaded = load_scenario(scenario, settings, to_run=domains)
     last_s = max(at_s, default=0.0)
     if last_s >= loaded.duration_s and (domains or any(fault.recurs for fault in loaded.fault)):
         # Extend the run: a cut is demonstrated by a run, and orbit-driven faults exist only until its end.
-        settings += (f"duration_s={min(last_s + 60, ETERNITY_S):.12g}",)
+        settings += (f"duration_s={min(last_s + 60, MAX_TIME_S):.12g}",)
         loaded = load_scenario(scenario, settings, to_run=domains)
     loaded = with_cities(loaded, [*(between or ()), *(spread_from or ())])
     if view:
@@ -98,7 +98,7 @@ def sky(
 
 def _seconds_of(written: Sequence[str]) -> tuple[float, ...]:
     """Parse the values of `--at` into seconds. They are numbers, or ranges such as 0..86400:3600."""
-    from quorbit.scenario.quantities import ETERNITY, ETERNITY_S
+    from quorbit.scenario.quantities import MAX_TIME_S, MAX_TIME_TEXT
     from quorbit.scenario.value_lists import values_of
 
     try:
@@ -107,8 +107,8 @@ def _seconds_of(written: Sequence[str]) -> tuple[float, ...]:
         why = str(error) if any(".." in text for text in written) else "must be seconds, such as 60 or 0..86400:3600"
         raise typer.BadParameter(why, param_hint="'--at'") from None
     for instant_s in at_s:
-        if not 0 <= instant_s <= ETERNITY_S:
-            raise typer.BadParameter(f"{instant_s:g}: must be between 0 and {ETERNITY}", param_hint="'--at'")
+        if not 0 <= instant_s <= MAX_TIME_S:
+            raise typer.BadParameter(f"{instant_s:g}: must be between 0 and {MAX_TIME_TEXT}", param_hint="'--at'")
     return at_s
 
 
@@ -129,7 +129,7 @@ def _show_network(
     from quorbit.analysis.survey import span_s, survey
     from quorbit.commands.sky_files import DELAY_COLUMNS, delay_rows, write_delays, write_links
     from quorbit.world.build import build_world
-    from quorbit.world.storing import longest_wait_s, who_is_apart
+    from quorbit.world.storing import describe_disconnected_replicas, longest_wait_s
 
     with ProgressLine("building the network") as line:
         until_s = span_s(scenario, at_s)
@@ -157,7 +157,7 @@ def _show_network(
                 write_delays(delays, rows)
     warn(world.warnings)
     if "contacts" in found and found["contacts"]["longest_wait_s"] is None:
-        warn([who_is_apart(world)])
+        warn([describe_disconnected_replicas(world)])
     if "stations" in found and (why := why_uncounted(world, watched_s(at_s))) is not None:
         warn([why])
     if as_json:
@@ -171,16 +171,16 @@ def _show_network(
 def _check_span(scenario: "Scenario", until_s: float, *, delays: bool) -> None:
     """Reject a span up to `until_s` that has too many link reconfigurations or, with `delays`, too many delay
     updates."""
-    from quorbit.world.resource_estimate import LIFT, LIMITS, change_needs, require
+    from quorbit.world.resource_estimate import LIFT_LIMIT_HINT, LIMITS_VARIABLE, change_needs, require_resources
 
     interval_s = scenario.network.reconfiguration_interval_s
-    if scenario.shell and until_s > _MOST_CHOICES * interval_s and os.environ.get(LIMITS) != "off":
+    if scenario.shell and until_s > _MOST_CHOICES * interval_s and os.environ.get(LIMITS_VARIABLE) != "off":
         raise typer.BadParameter(
             f"the {until_s:g} s from the start have more than {_MOST_CHOICES:,} choices of links; ask for an earlier"
-            f" end, move start, or raise network.reconfiguration_interval_s = {interval_s:g}; {LIFT}",
+            f" end, move start, or raise network.reconfiguration_interval_s = {interval_s:g}; {LIFT_LIMIT_HINT}",
             param_hint="--at or duration_s",
         )
-    require(scenario, change_needs(scenario, until_s, delays=delays))
+    require_resources(scenario, change_needs(scenario, until_s, delays=delays))
 
 
 def _contacts(world: "World") -> dict[str, object]:
@@ -232,7 +232,7 @@ def _show_arrivals(scenario: "Scenario", at_s: Sequence[float], places: Sequence
     """Print how long a block from each endpoint in `places` takes to reach all satellites."""
     from quorbit.analysis.block_propagation import arrival_rows
     from quorbit.world.build import build_world
-    from quorbit.world.storing import without_waiting
+    from quorbit.world.storing import snapshot_option_warning
 
     with ProgressLine("building the network") as line:
         world = build_world(scenario.model_copy(update={"committee": (), "client": ()}), line.begin, to_run=False)
@@ -240,7 +240,7 @@ def _show_arrivals(scenario: "Scenario", at_s: Sequence[float], places: Sequence
             rows = arrival_rows(world, places, at_s, line.each)
         except ValueError as error:
             raise typer.BadParameter(str(error), param_hint="--spread-from") from None
-    warn([*world.warnings, *without_waiting(world, "--spread-from")])
+    warn([*world.warnings, *snapshot_option_warning(world, "--spread-from")])
     if as_json:
         satellites = 0 if world.constellation is None else len(world.constellation)
         print_json({"satellites": satellites, "arrivals": rows})

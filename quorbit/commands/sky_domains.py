@@ -16,7 +16,7 @@ from quorbit.report.digits import number
 from quorbit.scenario import Scenario
 from quorbit.scenario.check_protocol import is_lottery
 from quorbit.world.build import World, build_world
-from quorbit.world.storing import without_waiting
+from quorbit.world.storing import snapshot_option_warning
 
 _MOST_COLUMNS: Final = 10_000_000
 _BY_CONTACTS: Final = (
@@ -50,7 +50,7 @@ def show_domains(
                 raise typer.BadParameter("needs satellites, which keep the data", param_hint="--data")
             line.begin("finding routes")
             found["data"] = data_in_orbit(world, coding, at_s)
-    warn([*world.warnings, *(without_waiting(world, "--data") if data is not None else ())])
+    warn([*world.warnings, *(snapshot_option_warning(world, "--data") if data is not None else ())])
     if as_json:
         print_json(found)
         return

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 import typer
 
-from quorbit.atomic_files import whole_file, write_whole
+from quorbit.atomic_files import atomic_file, write_atomically
 from quorbit.commands.progress import ProgressLine
 from quorbit.commands.terminal import print_page, sentence_if_unwritable, warn
 from quorbit.escaping import write_csv
@@ -39,7 +39,7 @@ def write_delays(file: Path, rows: Iterable[DelayRow]) -> None:
     """Write delay rows as a CSV file that `model = "matrix"` can replay."""
     with (
         sentence_if_unwritable(file, "--delays"),
-        whole_file(file) as unfinished,
+        atomic_file(file) as unfinished,
         unfinished.open("w", newline="", encoding="utf-8") as stream,
     ):
         write_csv(stream, chain([DELAY_COLUMNS], rows))
@@ -53,7 +53,7 @@ def write_links(file: Path, world: "World", at_s: float) -> None:
         raise typer.BadParameter(
             "this scenario has no satellites, so there are no links to write", param_hint="--graph"
         )
-    with sentence_if_unwritable(file, "--graph"), whole_file(file) as unfinished:
+    with sentence_if_unwritable(file, "--graph"), atomic_file(file) as unfinished:
         write_graph(unfinished, link_graph(world.topology, at_s, world.links_at(at_s)))
 
 
@@ -74,5 +74,5 @@ def write_view(file: Path, scenario: "Scenario", at_s: Sequence[float], show: bo
             raise typer.BadParameter(str(error), param_hint="--view") from None
     warn(world.warnings)
     with sentence_if_unwritable(file, "--out"):
-        write_whole(file, page)
+        write_atomically(file, page)
     print_page(file, show)

@@ -8,7 +8,7 @@ from rich.table import Table
 from rich.text import Text
 
 from quorbit.report.digits import NAMED, counted, rate
-from quorbit.time_units import length_text
+from quorbit.time_units import format_duration
 
 _LABELS: Final = {
     "until_s": "counted over, s",
@@ -54,16 +54,16 @@ def _describe_contacts(contacts: Mapping[str, Any]) -> str:
         "the first view lasts {}": contacts["first_view_s"],
         "blocks are {} apart": contacts["block_interval_s"],
     }
-    told = ", ".join(what.format(length_text(time_s)) for what, time_s in times.items() if time_s)
+    told = ", ".join(what.format(format_duration(time_s)) for what, time_s in times.items() if time_s)
     longest_s = contacts["longest_wait_s"]
     takes = (
         "Some members can never reach each other."
         if longest_s is None
-        else f"Delivery between members takes up to {length_text(longest_s)}."
+        else f"Delivery between members takes up to {format_duration(longest_s)}."
     )
     come = (
         f"Messages wait for a contact, of which there are {contacts['contacts_per_day']:.0f} a day, usually for"
-        f" {length_text(contacts['usual_pass_s'])}."
+        f" {format_duration(contacts['usual_pass_s'])}."
         if contacts["usual_pass_s"]
         else "Messages wait for a contact, but no link comes or goes."
     )
@@ -72,7 +72,7 @@ def _describe_contacts(contacts: Mapping[str, Any]) -> str:
 
 def _stations_table(rows: Sequence[Mapping[str, Any]]) -> Table:
     """Build the table of ground-station coverage. With many stations, list only those with the longest gaps."""
-    over = length_text(rows[0]["until_s"])
+    over = format_duration(rows[0]["until_s"])
     title = f"what stations see over {over}"
     if len(rows) > MOST_STATIONS:
         title = f"what the {MOST_STATIONS} of {len(rows):,} stations with the longest gaps see over {over}"
@@ -101,7 +101,7 @@ def route_tables(found: Mapping[str, Any]) -> Group:
     longest_s = found.get("longest_wait_s", 0)
     if longest_s is not None and longest_s <= 1:  # there is always a route
         return Group(*parts[:-1])
-    there = "may never get there" if longest_s is None else f"are there after {length_text(longest_s)} at most"
+    there = "may never get there" if longest_s is None else f"are there after {format_duration(longest_s)} at most"
     return Group(*parts, Text(f"Messages that wait for contacts {there}."))
 
 

@@ -11,7 +11,7 @@ from quorbit.commands.progress import ProgressLine
 from quorbit.commands.run_folder import LATEST_RUN, load_run_protocol, read_run
 from quorbit.commands.step_scripts import is_script, play_script
 from quorbit.commands.terminal import DONE, print_json, print_table, sentences_for_mistakes, warn
-from quorbit.time_units import seconds_in
+from quorbit.time_units import parse_seconds
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -25,7 +25,7 @@ MOST_LINES: Final = 200
 
 def _seconds(written: str | float) -> float:
     try:
-        return seconds_in(str(written))
+        return parse_seconds(str(written))
     except ValueError as error:
         raise typer.BadParameter(str(error)) from None
 

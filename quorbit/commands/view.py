@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from quorbit.atomic_files import write_whole
+from quorbit.atomic_files import write_atomically
 from quorbit.commands.options import RunFolder, Show
 from quorbit.commands.progress import ProgressLine
 from quorbit.commands.run_folder import (
@@ -47,6 +47,6 @@ def view(
     with ProgressLine("drawing"):
         page = globe_page(result) if isinstance(result, Result) else page_of(emulation_scene(result))
     with sentence_if_unwritable(file, "--out"):
-        write_whole(file, page)
+        write_atomically(file, page)
     print_page(file, show)
     return DONE

@@ -14,7 +14,7 @@ from quorbit.network.delivery.stack import channels
 from quorbit.network.model import DeliveryParts
 from quorbit.network.routes.timetable import EVERYBODY, Timetable
 from quorbit.node.random_streams import numpy_random, python_random
-from quorbit.world.plans import plan_of
+from quorbit.world.plans import build_delay_map
 from quorbit.world.run_settings import conditions_of
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 def still_transport_of(world: World, clock: VirtualClock) -> Forwarding:
     """Build a static, fault-free transport with the delays of time 0, for use while programs get ready."""
     conditions = conditions_of(world).undisturbed()
-    plan = plan_of(world.scenario, world.plan.endpoints, world.topology, ())
+    plan = build_delay_map(world.scenario, world.plan.endpoints, world.topology, ())
     stack = channels(conditions, Timetable.of(plan, EVERYBODY, 0), partial(numpy_random, world.scenario.seed))
     return Direct(clock, InOrder(stack.channel))
 

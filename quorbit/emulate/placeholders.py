@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from quorbit.emulate.isolation import StartedProgram
-from quorbit.scenario.programs import OF_ONE
+from quorbit.scenario.programs import NODE_PLACEHOLDER
 
 if TYPE_CHECKING:
     from quorbit.scenario import Program
@@ -61,7 +61,7 @@ def expand_placeholders(text: str, own: Place, places: Sequence[Place], start_s:
 
 def _expand_for_member(text: str, own: Place, places: Sequence[Place]) -> str:
     """Expand the number, address, place and folder placeholders, for `own` or for the member whose number they give."""
-    return OF_ONE.sub(lambda found: str(getattr(places[int(found[2])] if found[2] else own, found[1])), text)
+    return NODE_PLACEHOLDER.sub(lambda found: str(getattr(places[int(found[2])] if found[2] else own, found[1])), text)
 
 
 def started_at(

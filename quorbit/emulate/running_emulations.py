@@ -15,7 +15,7 @@ from typing import IO, Any, Final
 from quorbit.emulate.emulation_result import EMULATION_FILE, RUNNING_FILE
 from quorbit.emulate.isolation import environment_inside
 from quorbit.escaping import command_line
-from quorbit.scenario.quantities import nothing_called
+from quorbit.scenario.quantities import unknown_name_message
 
 _NAMESPACES: Final = ("user", "net", "mnt", "pid")
 """The namespaces to join. The user namespace comes first, because it grants the right to join the others."""
@@ -119,7 +119,7 @@ def running_member(folder: Path, name: str) -> Mapping[str, Any]:
         if name in (str(member["number"]), member["place"]) or member["place"].endswith(f"/{name}")
     ]
     if not found:
-        raise ValueError(nothing_called(name, "member that is up", [member["place"] for member in members]))
+        raise ValueError(unknown_name_message(name, "member that is up", [member["place"] for member in members]))
     return found[0]
 
 

@@ -28,7 +28,7 @@ from quorbit.node.random_streams import seed_bytes
 from quorbit.node.trace import Observer, Trace
 from quorbit.node.wire import Envelope
 from quorbit.result.fold import EngineReport, fold
-from quorbit.world.episodes import united
+from quorbit.world.episodes import merge_intervals
 from quorbit.world.fault_effects import fault_effects
 from quorbit.world.run_settings import Setup
 
@@ -195,7 +195,7 @@ def _engine_report(
         "undelivered": missing,
         "frames_refused": dict(sorted(refused.items())),
         "frames_resent": account.resent,
-        "broker_outages_s": [[round(begin_s, 3), round(end_s, 3)] for begin_s, end_s in united(outages)],
+        "broker_outages_s": [[round(begin_s, 3), round(end_s, 3)] for begin_s, end_s in merge_intervals(outages)],
         "node_deaths": sum(len(deaths) for deaths in gathered.deaths_ns),
     }
 

@@ -10,7 +10,7 @@ import numpy as np
 from quorbit.measure.ledger import NOT_YET
 from quorbit.measure.statistics import MS, Summary
 from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
-from quorbit.time_units import length_text
+from quorbit.time_units import format_duration
 
 FAR_LONGER: Final = 4
 """A stall is reported if the last pause exceeds this multiple of the usual pause. With mined blocks, about 1 run in
@@ -45,5 +45,5 @@ def standstill_warning(
     mean_ns = sum(each**2 for each in before_ns) / max(1, sum(before_ns))
     usual_ns = max(mean_ns, 0.0 if finality_ms is None else finality_ms.p50 * MS)
     if last_ns > FAR_LONGER * usual_ns + timeout_ns:
-        since, lasted = (length_text(round(each / 1e9, 2)) for each in (until_ns - last_ns, last_ns))
+        since, lasted = (format_duration(round(each / 1e9, 2)) for each in (until_ns - last_ns, last_ns))
         yield f"nothing new was committed after {since}, in the last {lasted} of the run"

@@ -14,7 +14,7 @@ from quorbit.measure.pauses import pauses_ns
 from quorbit.measure.statistics import MS
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.report.digits import counted, lasting, named_replicas, rate, rate_in_words, time_text, times_between
-from quorbit.time_units import length_text, moment_texts, three_digits
+from quorbit.time_units import format_duration, format_timestamps, three_digits
 
 if TYPE_CHECKING:
     from quorbit.checks.invariants import Violation
@@ -85,7 +85,7 @@ def _describe_run(result: Result) -> Answer:
         return _describe_longest_chain(result)
     elif consensus.finality_ms is None:
         scope = " for half of the replicas" if consensus.committed_blocks else ""
-        return Answer("In ", length_text(result.engine.virtual_s), f" no block became final{scope}.")
+        return Answer("In ", format_duration(result.engine.virtual_s), f" no block became final{scope}.")
     else:
         found = _describe_blocks(result, consensus.finality_ms)
     silent = consensus.never_committed
@@ -133,7 +133,7 @@ def has_stalled(result: Result) -> bool:
 
 
 def _describe_violation(found: Violation) -> Answer:
-    at = "" if found.at_s is None else f" after {moment_texts([found.at_s])[0]}"
+    at = "" if found.at_s is None else f" after {format_timestamps([found.at_s])[0]}"
     if found.check in UNNAMED_CHECKS:
         return Answer("", "Failed", f"{at}: {found.sentence}.")
     return Answer("", f"{found.check.capitalize()} failed", f"{at}: {found.sentence}.")
@@ -153,7 +153,7 @@ def _describe_no_transaction(result: Result) -> Answer:
     finality_ms, sent = result.consensus.finality_ms, f"{result.workload.submitted:,}"
     block = "Nor did any block" if finality_ms is None else f"A block takes {time_text(finality_ms.p50)}"
     after = f" became final, of {sent} that clients sent."
-    found = Answer(f"In {length_text(result.engine.virtual_s)} ", "no transaction", after)
+    found = Answer(f"In {format_duration(result.engine.virtual_s)} ", "no transaction", after)
     return found.with_details(f"{block}{_compare_with_bound(result)}.")
 
 
@@ -244,7 +244,7 @@ def _longest_stall_s(result: Result) -> float | None:
 def _describe_longest_chain(result: Result) -> Answer:
     stale = result.consensus.stale_rate
     if stale.value is None:
-        return Answer("In ", length_text(result.engine.virtual_s), " no block became final.")
+        return Answer("In ", format_duration(result.engine.virtual_s), " no block became final.")
     figure, _, counts = rate_in_words(replace(stale, predicted=None), "blocks").partition(" (")
     found = Answer("", figure[:1].upper() + figure[1:], " of the blocks went stale.")
     return found.with_details(*_longest_chain_details(result, counts.removesuffix(")")))

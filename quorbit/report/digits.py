@@ -9,7 +9,7 @@ from itertools import pairwise
 from typing import Final
 
 from quorbit.measure.statistics import Rate
-from quorbit.time_units import MILLISECONDS, SECONDS, TimeUnit, length_text, three_digits, unit_of
+from quorbit.time_units import MILLISECONDS, SECONDS, TimeUnit, format_duration, three_digits, unit_of
 
 _LEAST: Final = 0.0005
 """Smaller non-zero numbers are displayed as "<0.0005"."""
@@ -86,7 +86,7 @@ def times_between(least_ms: float, most_ms: float) -> str:
 
 def lasting(time_s: float, width_s: float = 0.0) -> str:
     """Format a duration in seconds, or in a larger unit if it is long, but never in ms. `width_s` is as in `number`."""
-    return f"{number(time_s, width_s)} s" if unit_of(1e3 * time_s).ms <= SECONDS.ms else length_text(time_s)
+    return f"{number(time_s, width_s)} s" if unit_of(1e3 * time_s).ms <= SECONDS.ms else format_duration(time_s)
 
 
 def counted(count: int, what: str) -> str:

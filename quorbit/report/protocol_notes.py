@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
 
-from quorbit.atomic_files import write_whole
+from quorbit.atomic_files import write_atomically
 from quorbit.consensus.replica import NUMBERED, Lottery, ViewNames
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.node.contract import ProtocolError
@@ -72,7 +72,7 @@ def store_notes(result: Result, folder: Path) -> None:
             notes = _compute(result)
     except (ScenarioError, ProtocolError, TimeStandsStillError):
         return  # the run is still stored, and its page lists the missing parts
-    write_whole(kept / NOTES_FILE, msgspec.json.encode(notes))
+    write_atomically(kept / NOTES_FILE, msgspec.json.encode(notes))
 
 
 def finality_parts_ms(result: Result) -> Mapping[str, float]:

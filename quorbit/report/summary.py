@@ -22,7 +22,7 @@ from quorbit.report.run_tables import (
     facts_table,
     times_table,
 )
-from quorbit.time_units import length_text
+from quorbit.time_units import format_duration
 
 if TYPE_CHECKING:
     from quorbit.measure.statistics import Summary
@@ -78,7 +78,7 @@ def _title(result: Result) -> Text:
     protocol = result.scenario.consensus.protocol
     return Text.assemble(
         (result.scenario.title or protocol, "bold"),
-        f"  {protocol}, {length_text(result.engine.virtual_s)}, seed {result.seed}",
+        f"  {protocol}, {format_duration(result.engine.virtual_s)}, seed {result.seed}",
         (status_marks(partial=result.partial, invalid=result.invalid), BAD),
     )
 

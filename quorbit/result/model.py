@@ -25,7 +25,7 @@ from quorbit.result.earlier_results import MIGRATIONS
 from quorbit.result.stored_run import RunFiles, TabledReport, attributes
 from quorbit.scenario import Scenario
 from quorbit.stored_format import StoredFormat
-from quorbit.time_units import length_text
+from quorbit.time_units import format_duration
 
 if TYPE_CHECKING:
     from pyarrow import Table
@@ -225,7 +225,7 @@ class Result(TabledReport, frozen=True, kw_only=True, eq=False, dict=True):
     def __repr__(self) -> str:
         """Return a one-line summary, because all numbers and tables would fill the screen."""
         state = "FAILED" if not self.ok else "INVALID" if self.invalid else "ok"
-        run = f"{self.scenario.consensus.protocol}, {length_text(self.engine.virtual_s)}, seed {self.seed}"
+        run = f"{self.scenario.consensus.protocol}, {format_duration(self.engine.virtual_s)}, seed {self.seed}"
         return f"<Result: {run}, {'partial, ' * self.partial}{state}, digest {self.digest[:16]}>"
 
     def _repr_html_(self) -> str:

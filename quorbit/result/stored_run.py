@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from quorbit.atomic_files import whole_folder
+from quorbit.atomic_files import atomic_folder
 from quorbit.escaping import command_line
 from quorbit.measure.report_part import ReportPart
 from quorbit.result.table_checks import find_layout_damage, find_value_damage
@@ -118,7 +118,7 @@ class RunFiles(msgspec.Struct, frozen=True):
             "digest": content["digest"],
         }
         files = [self.numbers, *(f"{table}.parquet" for table in self.tables)]
-        with whole_folder(folder) as unfinished:
+        with atomic_folder(folder) as unfinished:
             (unfinished / self.numbers).write_text(text + "\n", encoding="utf-8")
             for name in self.tables:
                 table = tables[name].replace_schema_metadata(about)

@@ -11,7 +11,7 @@ import msgspec
 from quorbit.consensus.replica import Replica
 from quorbit.scenario.lines import KeyPath
 from quorbit.scenario.mistakes import Mistake
-from quorbit.scenario.quantities import ETERNITY, ETERNITY_S
+from quorbit.scenario.quantities import MAX_TIME_S, MAX_TIME_TEXT
 
 _BLOCKS: Final = "duration_blocks"
 _ALTERNATIVES: Final[tuple[tuple[KeyPath, str, str], ...]] = (
@@ -68,8 +68,8 @@ def convert_duration(tables: dict[str, object], protocol: type[Replica] | None) 
     if not duration_s:
         remedy = "give duration_s" if key is None else f"set consensus.parameters.{key}, or give duration_s"
         yield Mistake((_BLOCKS,), f"needs a block interval, and {protocol.facts.name} has none; {remedy}", blocks)
-    elif duration_s > ETERNITY_S:
-        yield Mistake((_BLOCKS,), f"makes a run of {duration_s:g} s, and the longest is {ETERNITY}", blocks)
+    elif duration_s > MAX_TIME_S:
+        yield Mistake((_BLOCKS,), f"makes a run of {duration_s:g} s, and the longest is {MAX_TIME_TEXT}", blocks)
     else:
         tables["duration_s"] = float(f"{duration_s:.12g}")
         del tables[_BLOCKS]

@@ -62,10 +62,10 @@ def key_fields(declared: Mapping[str, Iterable[Key]], choice: str = "") -> Field
         for key in keys:
             found.setdefault(key.name, key)
             meanings.setdefault(key.name, []).append(f'{choice} = "{name}": {key.meaning}' if choice else key.meaning)
-    return {name: _field(key, " ".join(meanings[name])) for name, key in found.items()}
+    return {name: _field_definition(key, " ".join(meanings[name])) for name, key in found.items()}
 
 
-def _field(key: Key, meaning: str) -> tuple[object, object]:
+def _field_definition(key: Key, meaning: str) -> tuple[object, object]:
     kind = VALUES[key.values]
     kind = kind if key.default is not None else kind | None
     return Annotated[kind, label_of_key(key)], Field(default=key.default, description=meaning)

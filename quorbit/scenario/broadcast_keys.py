@@ -7,22 +7,22 @@ from quorbit.network.menu import keys_of
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.scenario.base import Table, key_fields, with_fields
 from quorbit.scenario.labels import Label
-from quorbit.scenario.quantities import Flag, Name, Share, Shares, WholeOrZero
+from quorbit.scenario.quantities import Flag, Name, NonNegativeInteger, Share, Shares
 
-WHOLE: Final = "whole"
+FULL_BLOCKS_ONLY: Final = "whole"
 """The value of `committee.receiver` for replicas that send and receive only full blocks."""
 
 
 RULES_TABLES: Final = {
     name: with_fields(
         Table,
-        key_fields({name: keys_of(way.rules)}),
+        key_fields({name: keys_of(method.rules)}),
         f"{name.title()}Table",
         __name__,
-        f'The keys of dissemination = "{name}": {way.does}.',
+        f'The keys of dissemination = "{name}": {method.does}.',
     )
-    for name, way in DISSEMINATIONS.items()
-    if way.rules is not None
+    for name, method in DISSEMINATIONS.items()
+    if method.rules is not None
 }
 """The generated table class of each dissemination method that has settings, by its key in `[network]`."""
 
@@ -51,13 +51,13 @@ class CompactTable(Table):
 
     enabled: Annotated[Flag, Label("Compact blocks")] = False
     """If true, blocks are sent as compact blocks. This needs dissemination = "unicast" or "gossip"."""
-    reference_bytes: Annotated[WholeOrZero, Label("Reference size")] = 6
+    reference_bytes: Annotated[NonNegativeInteger, Label("Reference size")] = 6
     """Size in bytes of the reference to one transaction."""
     misses: Annotated[Share, Label("Receivers with missing transactions", "%")] = 0.0
     """Share of receivers that lack some transactions of a block."""
     missing: Annotated[Shares, Label("Missing share of a block", "%")] = (0.1,)
     """Share of the block's bytes that such a receiver lacks. Given a list, one entry is drawn at random each time."""
-    request_bytes: Annotated[WholeOrZero, Label("Request size")] = 64
+    request_bytes: Annotated[NonNegativeInteger, Label("Request size")] = 64
     """Size in bytes of a request for missing transactions."""
     receiver: tuple[Receiver, ...] = ()
     """Types of replicas that have their own values of `misses` and `missing`."""

@@ -16,12 +16,12 @@ from quorbit.scenario.quantities import did_you_mean
 from quorbit.scenario.tables import Transactions, read_rtts, read_transactions
 from quorbit.scenario.workload import Client, Workload
 
-_OF_CLIENTS = ("mempool_max_bytes", "share", "share_interval_ms")
+_CLIENT_ONLY_KEYS = ("mempool_max_bytes", "share", "share_interval_ms")
 
 
 def check_client(places: Places, client: Client, path: KeyPath) -> Iterator[Mistake]:
     """Check one client's location, target replica and source of transactions."""
-    for check in (_place, _target, _stream):
+    for check in (_check_location, _check_target_replica, _check_transaction_source):
         try:
             yield from check(places, client, path)
         except UnreadableError:
@@ -32,9 +32,9 @@ def check_workload(places: Places) -> Iterator[Mistake]:
     """Check that `[workload]` has no transaction rate if there are clients, and no mempool keys if there are none."""
     workload = places.draft.workload
     if workload.block_bytes is not None:
-        yield from _exact_size(workload, has_clients=bool(places.draft.client))
+        yield from _check_exact_size(workload, has_clients=bool(places.draft.client))
     if not places.draft.client:
-        for key in _OF_CLIENTS:
+        for key in _CLIENT_ONLY_KEYS:
             value = getattr(workload, key)
             if value != Workload.model_fields[key].default:
                 yield Mistake(("workload", key), "means nothing without a [[client]]", value)
@@ -48,7 +48,7 @@ def check_workload(places: Places) -> Iterator[Mistake]:
         yield Mistake(("workload", "block_max_bytes"), text, workload.block_max_bytes)
 
 
-def _exact_size(workload: Workload, has_clients: bool) -> Iterator[Mistake]:
+def _check_exact_size(workload: Workload, has_clients: bool) -> Iterator[Mistake]:
     """Check that `block_bytes` is not combined with clients, a transaction rate or a different size limit."""
     path, size = ("workload", "block_bytes"), workload.block_bytes
     if has_clients:
@@ -88,11 +88,11 @@ def check_batches(places: Places) -> Iterator[Mistake]:
             yield Mistake(("fault", number, "behaviour"), text, fault.behaviour)
 
 
-def _place(places: Places, client: Client, path: KeyPath) -> Iterator[Mistake]:
+def _check_location(places: Places, client: Client, path: KeyPath) -> Iterator[Mistake]:
     network, kind = places.draft.network, client.at.partition("/")[0]
     where = (*path, "at")
     if kind not in ("sat", "gs", "net", "lab"):
-        text = f"must be an endpoint{places.meant(client.at) or f': {places.kinds} or lab/0'}"
+        text = f"must be an endpoint{places.suggest_endpoint(client.at) or f': {places.kinds} or lab/0'}"
         yield Mistake(where, text, client.at)
     elif (kind == "lab") != network.laboratory:
         text = f'must be lab/0 or another member\'s place in a network of model = "{network.model}"'
@@ -113,7 +113,7 @@ def _place(places: Places, client: Client, path: KeyPath) -> Iterator[Mistake]:
             yield Mistake(where, f"{network.terrestrial.name} has no round-trip times for it", client.at)
 
 
-def _target(places: Places, client: Client, path: KeyPath) -> Iterator[Mistake]:
+def _check_target_replica(places: Places, client: Client, path: KeyPath) -> Iterator[Mistake]:
     if client.to == "nearest":
         return
     if not client.to.startswith("replica/"):
@@ -123,7 +123,7 @@ def _target(places: Places, client: Client, path: KeyPath) -> Iterator[Mistake]:
         yield Mistake((*path, "to"), why, client.to)
 
 
-def _stream(places: Places, client: Client, path: KeyPath) -> Iterator[Mistake]:
+def _check_transaction_source(places: Places, client: Client, path: KeyPath) -> Iterator[Mistake]:
     if client.trace is None:
         if client.transactions_per_s is None:
             yield Mistake((*path, "transactions_per_s"), "missing; a client needs it, or a trace")
@@ -137,10 +137,10 @@ def _stream(places: Places, client: Client, path: KeyPath) -> Iterator[Mistake]:
     except TableError as error:
         yield Mistake((*path, "trace"), f"line {error.line} {error.text}", client.trace.name)
         return
-    yield from _too_long(read, workload, (*path, "trace"), client.trace)
+    yield from _check_largest_transaction(read, workload, (*path, "trace"), client.trace)
 
 
-def _too_long(read: Transactions, workload: Workload, path: KeyPath, file: Path) -> Iterator[Mistake]:
+def _check_largest_transaction(read: Transactions, workload: Workload, path: KeyPath, file: Path) -> Iterator[Mistake]:
     longest = int(read.size_bytes.max())
     if workload.batches is None and longest > workload.block_max_bytes:
         text = f"has a transaction of {longest} bytes, but block_max_bytes = {workload.block_max_bytes}"

@@ -5,25 +5,42 @@ from pathlib import Path
 
 from quorbit.network.table_files import TableError
 from quorbit.scenario.base import UnreadableError
-from quorbit.scenario.broadcast_keys import WHOLE
+from quorbit.scenario.broadcast_keys import FULL_BLOCKS_ONLY
 from quorbit.scenario.lines import KeyPath
-from quorbit.scenario.mistakes import Mistake, key_text, readable
+from quorbit.scenario.mistakes import Mistake, key_text, until_unreadable
 from quorbit.scenario.models import CommitteeTable
-from quorbit.scenario.places import GROUND, LABORATORY, PLACES, PLANE, TERRESTRIAL, Places, called, shells_of
-from quorbit.scenario.quantities import did_you_mean, nothing_called
+from quorbit.scenario.places import (
+    GROUND,
+    LABORATORY,
+    PLACES,
+    PLANE,
+    TERRESTRIAL,
+    Places,
+    format_shell_names,
+    shells_of,
+)
+from quorbit.scenario.quantities import did_you_mean, unknown_name_message
 from quorbit.scenario.space import LABORATORY_MODELS
 from quorbit.scenario.tables import DelayMatrix, read_rtts
 
 _SELECTIONS = ("all", "spread", "random", "first")
 
 
-def check_block(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
+def check_committee_table(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
     """Check that a committee table's location exists, suits the network model, and has enough endpoints."""
-    for check in (_place, _network, _select, _offset, _count, _region, _receiver):
-        yield from readable(check(places, block, path))
+    for check in (
+        _check_location,
+        _check_network_model,
+        _check_select,
+        _check_offset,
+        _check_count,
+        _check_region,
+        _check_receiver,
+    ):
+        yield from until_unreadable(check(places, block, path))
 
 
-def _place(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
+def _check_location(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
     if block.on in (GROUND, TERRESTRIAL):
         if not places.draft.ground_station:
             yield Mistake((*path, "on"), "needs at least one [[ground_station]], or ground_stations", block.on)
@@ -42,7 +59,7 @@ def _place(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mis
         yield Mistake((*path, "on"), "must name at least one shell, and each once", list(shells))
 
 
-def _network(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
+def _check_network_model(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
     network = places.draft.network
     if block.on == LABORATORY and not network.laboratory:
         menu = ", ".join(f'"{model}"' for model in LABORATORY_MODELS)
@@ -53,7 +70,7 @@ def _network(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[M
     elif block.on == TERRESTRIAL and network.terrestrial == "none":
         yield Mistake((*path, "on"), 'needs [network] terrestrial = "fibre" or a CSV', block.on)
     elif block.on == TERRESTRIAL and isinstance(network.terrestrial, Path):
-        matrix = _matrix(read_rtts, network.terrestrial)
+        matrix = _read_matrix(read_rtts, network.terrestrial)
         known = places.labels_in(matrix)
         unknown = [name for name in places.station_names if name not in known and matrix.labelled]
         if unknown:
@@ -61,7 +78,7 @@ def _network(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[M
             yield Mistake((*path, "on"), text, block.on)
 
 
-def _region(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
+def _check_region(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
     network = places.draft.network
     if network.model != "internet":
         if block.region is not None:
@@ -69,33 +86,33 @@ def _region(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mi
     elif block.region is None:
         yield Mistake((*path, "region"), 'missing; model = "internet" needs it')
     elif network.regions_file is not None and block.region not in places.regions:
-        yield Mistake((*path, "region"), nothing_called(block.region, "region", places.regions), block.region)
+        yield Mistake((*path, "region"), unknown_name_message(block.region, "region", places.regions), block.region)
 
 
-def _receiver(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
+def _check_receiver(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
     compact, receiver = places.draft.network.compact, block.receiver
     if receiver is None:
         return
-    known = (WHOLE, *(kind.name for kind in compact.receiver))
+    known = (FULL_BLOCKS_ONLY, *(kind.name for kind in compact.receiver))
     if not compact.enabled:
         yield Mistake((*path, "receiver"), "needs [network.compact] enabled = true", receiver)
     elif receiver not in known:
-        yield Mistake((*path, "receiver"), nothing_called(receiver, "receiver", known), receiver)
+        yield Mistake((*path, "receiver"), unknown_name_message(receiver, "receiver", known), receiver)
 
 
-def _select(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
+def _check_select(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
     select = block.select
     if not isinstance(select, str):
-        yield from _named(places, block, select, path)
+        yield from _check_listed_endpoints(places, block, select, path)
     elif select.startswith(PLANE):
-        yield from _plane(places, block, select, path)
+        yield from _check_plane(places, block, select, path)
     elif select not in _SELECTIONS:
         menu = ", ".join(f'"{name}"' for name in _SELECTIONS)
         text = f'must be one of {menu}, "plane:N", or a list of endpoints{did_you_mean(select, _SELECTIONS)}'
         yield Mistake((*path, "select"), text, select)
 
 
-def _plane(places: Places, block: CommitteeTable, select: str, path: KeyPath) -> Iterator[Mistake]:
+def _check_plane(places: Places, block: CommitteeTable, select: str, path: KeyPath) -> Iterator[Mistake]:
     if block.on in PLACES:
         yield Mistake((*path, "select"), f'has no meaning on "{block.on}", which has no planes', select)
         return
@@ -113,7 +130,9 @@ def _plane(places: Places, block: CommitteeTable, select: str, path: KeyPath) ->
         yield Mistake((*path, "select"), text, select)
 
 
-def _named(places: Places, block: CommitteeTable, names: tuple[str, ...], path: KeyPath) -> Iterator[Mistake]:
+def _check_listed_endpoints(
+    places: Places, block: CommitteeTable, names: tuple[str, ...], path: KeyPath
+) -> Iterator[Mistake]:
     if block.on == LABORATORY:
         yield Mistake((*path, "select"), "has no use in a laboratory, whose replicas are numbered; give count")
         return
@@ -137,12 +156,12 @@ def _named(places: Places, block: CommitteeTable, names: tuple[str, ...], path: 
             )
 
 
-def _offset(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
+def _check_offset(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
     if block.offset is not None and (block.select not in ("spread", "random") or block.on == LABORATORY):
         yield Mistake((*path, "offset"), 'is for select = "spread" or "random"', block.offset)
 
 
-def _count(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
+def _check_count(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
     population = places.population(block)
     if population is None:
         if block.count is None:
@@ -151,16 +170,16 @@ def _count(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mis
     if block.count is None:
         return
     shells = shells_of(block)
-    what = f"satellites of {called(shells)}" if shells else "ground stations"
+    what = f"satellites of {format_shell_names(shells)}" if shells else "ground stations"
     whole = block.select == "all" or block.select not in _SELECTIONS
     if block.count > population:
         yield Mistake((*path, "count"), f"must be at most {population}, the number of {what}", block.count)
-    elif whole and block.count != (size := _whole_size(places, block, population)):
+    elif whole and block.count != (size := _selected_count(places, block, population)):
         text = f"must be {size}, as many as select takes, or be left out"
         yield Mistake((*path, "count"), text, block.count)
 
 
-def _whole_size(places: Places, block: CommitteeTable, population: int) -> int:
+def _selected_count(places: Places, block: CommitteeTable, population: int) -> int:
     return population if block.select == "all" else places.members(block)
 
 
@@ -169,14 +188,14 @@ def check_matrix_size(places: Places) -> Iterator[Mistake]:
     network = places.draft.network
     if network.model != "matrix" or network.file is None:
         return
-    rows = len(_matrix(network.matrix_reader, network.file).labels)
+    rows = len(_read_matrix(network.matrix_reader, network.file).labels)
     if places.laboratory_members > rows:
         last = max(index for index, block in enumerate(places.draft.committee) if block.on == LABORATORY)
         text = f"makes {places.laboratory_members} replicas, but {network.file.name} has {rows} places"
         yield Mistake(("committee", last, "count"), text, places.draft.committee[last].count)
 
 
-def _matrix(read: Callable[[Path], DelayMatrix], file: Path) -> DelayMatrix:
+def _read_matrix(read: Callable[[Path], DelayMatrix], file: Path) -> DelayMatrix:
     try:
         return read(file)
     except TableError:

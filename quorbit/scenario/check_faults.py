@@ -10,45 +10,45 @@ from quorbit.node.protocol_menu import load_protocol
 from quorbit.scenario.check_protocol import facts_of, is_lottery
 from quorbit.scenario.fault_menu import FAULTS, Crash, Misbehaviour
 from quorbit.scenario.lines import KeyPath
-from quorbit.scenario.mistakes import Mistake, readable
+from quorbit.scenario.mistakes import Mistake, until_unreadable
 from quorbit.scenario.models import Fault
 from quorbit.scenario.places import Places
 from quorbit.scenario.quantities import Choice
 
 _BYZANTINE = Misbehaviour.name
 _SCHEDULE = ("leaders", "partitions", "votes_reach")
-_OF_BEHAVIOURS = ("victims", "delay_ms", "habits", *_SCHEDULE)
-_KINDS: dict[str, list[str]] = {key: [_BYZANTINE] for key in ("behaviour", "victims", "habits", *_SCHEDULE)}
+_BEHAVIOUR_KEYS = ("victims", "delay_ms", "habits", *_SCHEDULE)
+_KINDS_BY_KEY: dict[str, list[str]] = {key: [_BYZANTINE] for key in ("behaviour", "victims", "habits", *_SCHEDULE)}
 """For each optional fault key, the kinds of fault that accept it."""
 for _kind in FAULTS.values():
     for _key in _kind.keys:
-        _KINDS.setdefault(_key.name, []).append(_kind.name)
+        _KINDS_BY_KEY.setdefault(_key.name, []).append(_kind.name)
 
 
 def check_fault(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
     """Check one fault against its kind, the run's duration and the scenario's endpoints."""
-    yield from readable(_keys(fault, path))
-    yield from readable(_behaviour(places, fault, path))
-    yield from readable(_targets(places, fault, path))
-    yield from readable(_window(places, fault, path))
-    yield from readable(_during(places, fault, path))
-    yield from readable(_drawn_crashes(fault, path))
-    yield from readable(_schedule(places, fault, path))
-    yield from readable(_habits(places, fault, path))
+    yield from until_unreadable(_check_keys(fault, path))
+    yield from until_unreadable(_check_behaviour(places, fault, path))
+    yield from until_unreadable(_check_targets(places, fault, path))
+    yield from until_unreadable(_check_window(places, fault, path))
+    yield from until_unreadable(_check_condition(places, fault, path))
+    yield from until_unreadable(_check_random_crashes(fault, path))
+    yield from until_unreadable(_check_schedule(places, fault, path))
+    yield from until_unreadable(_check_habits(places, fault, path))
 
 
-def _keys(fault: Fault, path: KeyPath) -> Iterator[Mistake]:
+def _check_keys(fault: Fault, path: KeyPath) -> Iterator[Mistake]:
     needed = [key.name for key in FAULTS[fault.kind].keys if key.needed]
     for key in (*needed, *(("behaviour",) if fault.kind == _BYZANTINE else ())):
         if getattr(fault, key) is None:
             yield Mistake((*path, key), f'missing; kind = "{fault.kind}" needs it')
-    for key, kinds in _KINDS.items():
+    for key, kinds in _KINDS_BY_KEY.items():
         value = getattr(fault, key)
         if value is not None and fault.kind not in kinds:
             yield Mistake((*path, key), f'belongs to kind = "{kinds[0]}", not to kind = "{fault.kind}"', value)
 
 
-def _behaviour(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
+def _check_behaviour(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
     """Check that the Byzantine behaviour exists, applies to the protocol, and accepts the given keys."""
     name = fault.behaviour
     if fault.kind != _BYZANTINE or name is None:
@@ -58,7 +58,7 @@ def _behaviour(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]
         text = Choice().refusal(name, tuple(BEHAVIOURS))
         yield Mistake((*path, "behaviour"), text, name)
         return
-    for key in _OF_BEHAVIOURS:
+    for key in _BEHAVIOUR_KEYS:
         if getattr(fault, key) is not None and key not in behaviour.takes:
             yield Mistake((*path, key), f'means nothing to behaviour = "{name}"', getattr(fault, key))
     if behaviour.aims_at == "clients" and not places.draft.client:
@@ -78,7 +78,7 @@ def _behaviour(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]
         yield Mistake((*path, "behaviour"), f"means nothing in {protocol}, which has no {behaviour.suits}", name)
 
 
-def _habits(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
+def _check_habits(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
     """Check that each entry of `fault.habits` parses and names a message type of the protocol."""
     if facts_of(places.draft.consensus.protocol) is None:
         return
@@ -94,7 +94,7 @@ def _habits(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
             yield Mistake(where, Choice().refusal(says, kinds), text)
 
 
-def _targets(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
+def _check_targets(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
     single = isinstance(fault.target, str)
     if not fault.targets:
         yield Mistake((*path, "target"), "needs at least one target", [])
@@ -102,10 +102,10 @@ def _targets(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
         yield Mistake((*path, "target"), "leaves nobody on the other side of the partition", fault.target)
     for index, target in enumerate(fault.targets):
         where = (*path, "target") if single else (*path, "target", index)
-        yield from readable(_target(places, fault, target, where))
+        yield from until_unreadable(_check_target(places, fault, target, where))
 
 
-def _target(places: Places, fault: Fault, target: str, path: KeyPath) -> Iterator[Mistake]:
+def _check_target(places: Places, fault: Fault, target: str, path: KeyPath) -> Iterator[Mistake]:
     if target.startswith("link/") and not FAULTS[fault.kind].on_links:
         *some, last = (kind.name for kind in FAULTS.values() if kind.on_links)
         yield Mistake(path, f"links can have {', '.join(some)} or {last}, not {fault.kind}", target)
@@ -113,7 +113,7 @@ def _target(places: Places, fault: Fault, target: str, path: KeyPath) -> Iterato
         yield Mistake(path, why, target)
 
 
-def _window(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
+def _check_window(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
     duration_s = places.draft.duration_s
     end_s = duration_s if fault.end_s is None else fault.end_s
     if not fault.begin_s < end_s <= duration_s:
@@ -121,13 +121,13 @@ def _window(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
         yield Mistake((*path, "window_s"), text, fault.window_s)
 
 
-def _during(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
+def _check_condition(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
     """Check that a fault with a `during` condition has satellites to affect, and only the keys of that condition."""
     owners = {key.name: name for name, kind in CONDITIONS.items() for key in keys_of(kind)}
     if fault.during is None:
         for key in (*owners, "after_s"):
             if (value := getattr(fault, key)) is not None:
-                yield Mistake((*path, key), f"means nothing without during{_needed_for(owners.get(key))}", value)
+                yield Mistake((*path, key), f"means nothing without during{_condition_suffix(owners.get(key))}", value)
         return
     if not places.draft.shell:
         yield Mistake((*path, "during"), "needs satellites, and there is no [[shell]]", fault.during)
@@ -146,7 +146,7 @@ def _during(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
         yield Mistake((*path, "during"), "means nothing beside a schedule, which has rounds", fault.during)
 
 
-def _drawn_crashes(fault: Fault, path: KeyPath) -> Iterator[Mistake]:
+def _check_random_crashes(fault: Fault, path: KeyPath) -> Iterator[Mistake]:
     """Check that `crashes_per_day` and `reboot_s` appear only on crash faults, with no condition or during = "belt"."""
     if fault.crashes_per_day is None:
         if fault.reboot_s is not None:
@@ -156,26 +156,26 @@ def _drawn_crashes(fault: Fault, path: KeyPath) -> Iterator[Mistake]:
         yield Mistake((*path, "crashes_per_day"), text, fault.crashes_per_day)
 
 
-def _needed_for(owner: str | None) -> str:
+def _condition_suffix(owner: str | None) -> str:
     return "" if owner is None else f' = "{owner}"'
 
 
 # Schedules of twins
 
 
-def _schedule(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
+def _check_schedule(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
     """Check that a Twins schedule is complete, fits the committee, and is the only one in the scenario."""
     if fault.leaders is None and fault.partitions is None and fault.votes_reach is None:
         return
     for key, other in (("leaders", "partitions"), ("partitions", "leaders")):
         if getattr(fault, key) is None:
             yield Mistake((*path, key), f"missing; a schedule has {other} and {key}")
-    yield from readable(_schedule_alone(places, fault, path))
-    yield from readable(_schedule_leaders(places, fault, path))
-    yield from readable(_schedule_partitions(places, fault, path))
+    yield from until_unreadable(_check_schedule_conflicts(places, fault, path))
+    yield from until_unreadable(_check_schedule_leaders(places, fault, path))
+    yield from until_unreadable(_check_schedule_partitions(places, fault, path))
 
 
-def _schedule_alone(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
+def _check_schedule_conflicts(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
     if len(fault.targets) != 1 or not fault.targets[0].startswith("replica/"):
         yield Mistake(
             (*path, "target"), "must be one replica, such as replica/3: a schedule has one twin", fault.target
@@ -193,7 +193,7 @@ def _schedule_alone(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mis
         yield Mistake((*path, "leaders"), f"means nothing in {name}, which has no views")
 
 
-def _schedule_leaders(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
+def _check_schedule_leaders(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
     if fault.leaders == ():
         yield Mistake((*path, "leaders"), "needs at least one round", [])
     for index, leader in enumerate(fault.leaders or ()):
@@ -201,7 +201,7 @@ def _schedule_leaders(places: Places, fault: Fault, path: KeyPath) -> Iterator[M
             yield Mistake((*path, "leaders", index), f"must be between 0 and {places.replicas - 1}", leader)
 
 
-def _schedule_partitions(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
+def _check_schedule_partitions(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
     if fault.leaders is not None and fault.partitions is not None and len(fault.leaders) != len(fault.partitions):
         rounds = f"{len(fault.leaders)}, one for each leader, not {len(fault.partitions)}"
         yield Mistake((*path, "partitions"), f"must be {rounds}")

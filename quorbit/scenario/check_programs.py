@@ -7,7 +7,7 @@ from quorbit.scenario.formulas import Formula
 from quorbit.scenario.lines import KeyPath
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.places import Places
-from quorbit.scenario.programs import OF_ONE, Program, names_file
+from quorbit.scenario.programs import NODE_PLACEHOLDER, Program, is_file_name
 
 
 def check_program(places: Places, program: Program, path: KeyPath) -> Iterator[Mistake]:
@@ -17,7 +17,7 @@ def check_program(places: Places, program: Program, path: KeyPath) -> Iterator[M
             yield Mistake((*path, "at"), "programs run at members, not on links", target)
         elif (why := places.target_mistake(target)) is not None:
             yield Mistake((*path, "at"), why, target)
-    if not names_file(program.title):
+    if not is_file_name(program.title):
         yield Mistake((*path, "name"), "must be a name for a file", program.title)
     titles = [other.title for other in places.draft.program[: int(path[1])]]
     if program.title in titles:
@@ -31,7 +31,7 @@ def _check_members(places: Places, program: Program, path: KeyPath) -> Iterator[
     words = [((*path, "command", place), word) for place, word in enumerate(program.command)]
     variables = [((*path, "environment", name), value) for name, value in program.environment.items()]
     for place, text in words + variables:
-        for found in OF_ONE.finditer(text):
+        for found in NODE_PLACEHOLDER.finditer(text):
             if found[2] and int(found[2]) >= places.replicas:
                 yield Mistake(place, f"{found[0]}: the last member is {places.replicas - 1}", text)
 

@@ -22,14 +22,14 @@ from quorbit.scenario.lines import KeyPath
 from quorbit.scenario.mistakes import Mistake, ScenarioError
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.places import Places
-from quorbit.scenario.quantities import ETERNITY_S, did_you_mean, whole
+from quorbit.scenario.quantities import MAX_TIME_S, did_you_mean, whole
 
 _KINDS = {"int": "a whole number", "float": "a number", "bool": "true or false", "str": "text", "object": "a table"}
 
 PARAMETERS: Final[KeyPath] = ("consensus", "parameters")
 
 
-def remember_folder(tables: dict[str, object], folder: Path) -> None:
+def fill_in_protocol_folder(tables: dict[str, object], folder: Path) -> None:
     """Fill in `consensus.protocol_folder` if `folder` has the module of the protocol."""
     consensus = tables.get("consensus")
     if isinstance(consensus, dict) and "protocol_folder" not in consensus:
@@ -38,7 +38,7 @@ def remember_folder(tables: dict[str, object], folder: Path) -> None:
             consensus["protocol_folder"] = str(folder.absolute())
 
 
-def make_whole(tables: dict[str, object], protocol: type[Replica] | None) -> None:
+def convert_integer_parameters(tables: dict[str, object], protocol: type[Replica] | None) -> None:
     """Convert floats such as 4.0 to integers in `consensus.parameters`, where the protocol expects an integer."""
     consensus = tables.get("consensus")
     parameters = consensus.get("parameters") if isinstance(consensus, dict) else None
@@ -46,11 +46,11 @@ def make_whole(tables: dict[str, object], protocol: type[Replica] | None) -> Non
         return
     written = {key for key, value in parameters.items() if isinstance(value, float) and value.is_integer()}
     for field in msgspec.structs.fields(protocol.Parameters) if written else ():
-        if field.name in written and _refusal(parameters[field.name], field.type) is not None:
+        if field.name in written and _conversion_error(parameters[field.name], field.type) is not None:
             parameters[field.name] = whole(parameters[field.name])
 
 
-def protocol_in(tables: Mapping[str, object], folder: Path) -> type[Replica] | None:
+def try_load_protocol(tables: Mapping[str, object], folder: Path) -> type[Replica] | None:
     """Load the protocol class that the raw tables name. Return None if that fails; `check_protocol` reports why."""
     consensus = tables.get("consensus")
     if not isinstance(consensus, dict) or not isinstance(name := consensus.get("protocol"), str):
@@ -111,13 +111,13 @@ def _check_parameters(
             yield Mistake((*PARAMETERS, key), text)
         elif isinstance(value, float) and not math.isfinite(value):
             yield Mistake((*PARAMETERS, key), "must be a finite number", value)
-        elif (why := _refusal(value, fields[key].type)) is not None:
+        elif (why := _conversion_error(value, fields[key].type)) is not None:
             yield Mistake((*PARAMETERS, key), why, value)
-        elif (most := _most_of(model, key)) is not None and isinstance(value, int | float) and value > most:
+        elif (most := _parameter_limit(model, key)) is not None and isinstance(value, int | float) and value > most:
             yield Mistake((*PARAMETERS, key), f"must be at most {most:,.0f}", value)
         else:
             right[key] = value
-    if (why := _refusal(right, model)) is not None:
+    if (why := _conversion_error(right, model)) is not None:
         meant = [key for key in right if key in why]
         if len(meant) == 1:
             yield Mistake((*PARAMETERS, meant[0]), why, right[meant[0]])
@@ -125,7 +125,7 @@ def _check_parameters(
             yield Mistake(PARAMETERS, why)
 
 
-def _most_of(model: type[msgspec.Struct], key: str) -> float | None:
+def _parameter_limit(model: type[msgspec.Struct], key: str) -> float | None:
     """Return the upper limit of a built-in protocol's time parameter, which matches that of scenario keys of that unit.
 
     Return None for other parameters, including those that a user's protocol adds.
@@ -133,10 +133,10 @@ def _most_of(model: type[msgspec.Struct], key: str) -> float | None:
     owner = next(each for each in model.__mro__ if key in inspect.get_annotations(each))
     if not owner.__module__.startswith("quorbit.consensus."):
         return None
-    return {"s": ETERNITY_S, "ms": ETERNITY_S * 1e3, "deltas": ETERNITY_S * 1e3}.get(key.rpartition("_")[2])
+    return {"s": MAX_TIME_S, "ms": MAX_TIME_S * 1e3, "deltas": MAX_TIME_S * 1e3}.get(key.rpartition("_")[2])
 
 
-def _refusal(value: object, kind: object) -> str | None:
+def _conversion_error(value: object, kind: object) -> str | None:
     """Return an error message if `value` cannot be converted to the type `kind`, else None."""
     try:
         msgspec.convert(value, kind)
@@ -148,12 +148,12 @@ def _refusal(value: object, kind: object) -> str | None:
         menu = ", ".join(f'"{name}"' for name in get_args(kind))
         return f"must be one of {menu}{did_you_mean(str(value), get_args(kind))}"
     if found := re.fullmatch(r"Expected (.+), got (.+)", why):
-        wanted, given = (_in_words(types) for types in found.groups())
+        wanted, given = (_describe_types(types) for types in found.groups())
         return f"must be {wanted}, not {given}"
     return why
 
 
-def _in_words(types: str) -> str:
+def _describe_types(types: str) -> str:
     return " or ".join(_KINDS.get(one, one) for one in types.split(" | ") if one != "null")
 
 

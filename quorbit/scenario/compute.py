@@ -57,7 +57,7 @@ VERIFICATION_KEYS: Final[Mapping[str, tuple[str, ...]]] = MappingProxyType(
         "aggregate": ("aggregate_base_us", "aggregate_us"),
     }
 )
-"""The `[compute]` keys that each verification method requires. `fill_in` supplies defaults for some of them."""
+"""The `[compute]` keys that each verification method requires. `fill_in_compute` supplies defaults for some of them."""
 
 _SERVER: Final = {"hash_us_per_mb": 1_300.0, "execute_us": 0.4}
 _ED25519: Final = {"sign_us": 24.0, "verify_us": 64.0}
@@ -72,9 +72,9 @@ of `python -m benchmarks.compute`, rounded: Ed25519 by libsodium, BLS12-381 by c
 bytes. libsodium has no batches: in one of 64 a signature takes 0.49 of the time of one alone (134,000 and 273,364
 cycles: ed25519.cr.yp.to)."""
 
-_FOR_EACH_SIGNER: Final = 0.001
+_COST_PER_SIGNER: Final = 0.001
 """Time per additional signer of an aggregate signature, as a fraction of one verification: 1.4 of 1,400 µs."""
-_SCALE: Final = 180
+_HARDENED_SLOWDOWN: Final = 180
 """Factor by which a radiation-hardened core is slower than the server preset. It is estimated, not measured.
 
 The core is a GR740's, a LEON4FT of 250 MHz and 32 bits with 2.1 CoreMark/MHz (its vendor's figure). Compiled for 32
@@ -85,7 +85,7 @@ batch. One factor is used for all operations, because there are no published fig
 
 
 def _scaled(times: Mapping[str, float]) -> dict[str, float]:
-    return {key: time_us * _SCALE for key, time_us in times.items()}
+    return {key: time_us * _HARDENED_SLOWDOWN for key, time_us in times.items()}
 
 
 _PRESETS: Final[Mapping[str, Mapping[str, Mapping[str, float]]]] = {
@@ -94,7 +94,7 @@ _PRESETS: Final[Mapping[str, Mapping[str, Mapping[str, float]]]] = {
 }
 
 
-def fill_in(tables: dict[str, object], facts: ProtocolFacts | None) -> None:
+def fill_in_compute(tables: dict[str, object], facts: ProtocolFacts | None) -> None:
     """Fill in the missing keys of `[compute]` from its preset and verification method.
 
     The method defaults to "aggregate" for a protocol that aggregates signatures. "published" is replaced by the
@@ -115,4 +115,4 @@ def fill_in(tables: dict[str, object], facts: ProtocolFacts | None) -> None:
     verify_us = compute.get("verify_us", Compute.model_fields["verify_us"].default)
     if verification == "aggregate" and isinstance(verify_us, int | float):
         compute.setdefault("aggregate_base_us", verify_us)
-        compute.setdefault("aggregate_us", verify_us * _FOR_EACH_SIGNER)
+        compute.setdefault("aggregate_us", verify_us * _COST_PER_SIGNER)

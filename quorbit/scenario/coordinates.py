@@ -10,14 +10,14 @@ _MINUTES: Final = rf"(?:({_PART}) ?['’′´]? ?{_SECONDS})?"
 _COORDINATE: Final = re.compile(rf"([NSEWO])? ?({_PART}) ?(?:[°º˚]|deg)? ?{_MINUTES}([NSEWO])?")
 """Matches degrees, minutes and seconds, with a hemisphere letter before or after them."""
 _SIGNS: Final[Mapping[str, Mapping[str, int]]] = {"latitude_deg": {"N": 1, "S": -1}, "longitude_deg": {"E": 1, "W": -1}}
-SIDES: Final = {
+COORDINATE_FORMATS: Final = {
     "latitude_deg": "a number, or degrees with N or S",
     "longitude_deg": "a number, or degrees with E or W; O is east in German and west in French",
 }
 """For each coordinate column, the description of valid values that error messages use."""
 
 
-def signs_in(column: str, cells: Iterable[str]) -> Mapping[str, int]:
+def hemisphere_signs(column: str, cells: Iterable[str]) -> Mapping[str, int]:
     """Return the sign (+1 or -1) of each hemisphere letter for a latitude or longitude column.
 
     O means east in German and west in French. It is read as east if the column also has W, and as west if it has E.
@@ -29,7 +29,7 @@ def signs_in(column: str, cells: Iterable[str]) -> Mapping[str, int]:
     return signs
 
 
-def degrees(cell: str, signs: Mapping[str, int]) -> float | None:
+def parse_degrees(cell: str, signs: Mapping[str, int]) -> float | None:
     """Parse a coordinate with a hemisphere letter into degrees north or east. Return None for any other cell.
 
     Raises KeyError if the letter is not in `signs`.

@@ -18,19 +18,19 @@ from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.table_files import TableError
 from quorbit.scenario.base import UnreadableError
-from quorbit.scenario.broadcast_keys import WHOLE
+from quorbit.scenario.broadcast_keys import FULL_BLOCKS_ONLY
 from quorbit.scenario.check_clients import check_batches, check_client, check_workload
-from quorbit.scenario.check_committee import check_block, check_matrix_size
+from quorbit.scenario.check_committee import check_committee_table, check_matrix_size
 from quorbit.scenario.check_faults import check_fault
 from quorbit.scenario.check_programs import check_program
 from quorbit.scenario.check_protocol import check_leaders, check_protocol, check_quorum, check_reversals
 from quorbit.scenario.compute import VERIFICATION_KEYS
 from quorbit.scenario.lines import KeyPath
-from quorbit.scenario.mistakes import ABSENT, Mistake, readable
+from quorbit.scenario.mistakes import ABSENT, Mistake, until_unreadable
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.place_names import place_key
 from quorbit.scenario.places import PLACES, Places
-from quorbit.scenario.quantities import nothing_called
+from quorbit.scenario.quantities import unknown_name_message
 from quorbit.scenario.space import Elements, Shell, Walker
 from quorbit.scenario.tables import read_peers, read_regions, read_rtts
 
@@ -40,15 +40,15 @@ def cross_check(draft: Scenario) -> Iterator[Mistake]:
     places = Places(draft)
     whole: tuple[Callable[[Places], Iterator[Mistake]], ...] = (
         check_names,
-        check_same_places,
+        check_duplicate_stations,
         check_laboratory_keys,
         check_uniform,
-        check_grid,
-        check_other_traffic,
+        check_reconfiguration_offset,
+        check_background_traffic,
         check_delay_matrix,
         check_regions,
         check_terrestrial,
-        check_storing,
+        check_store_and_forward,
         check_dissemination,
         check_transport,
         check_references,
@@ -63,22 +63,22 @@ def cross_check(draft: Scenario) -> Iterator[Mistake]:
         check_batches,
     )
     for check in whole:
-        yield from readable(check(places))
+        yield from until_unreadable(check(places))
     each: tuple[tuple[str, Callable[..., Iterator[Mistake]]], ...] = (
         ("shell", check_walker),
         ("shell", check_links_to),
         ("shell", check_elements),
-        ("committee", check_block),
+        ("committee", check_committee_table),
         ("client", check_client),
         ("fault", check_fault),
         ("program", check_program),
     )
     for key, block_check in each:
-        for index, block in enumerate(_blocks(draft, key)):
-            yield from readable(block_check(places, block, (key, index)))
+        for index, block in enumerate(_tables_of(draft, key)):
+            yield from until_unreadable(block_check(places, block, (key, index)))
 
 
-def _blocks(draft: Scenario, key: str) -> Sequence[object]:
+def _tables_of(draft: Scenario, key: str) -> Sequence[object]:
     try:
         blocks: Sequence[object] = getattr(draft, key)
     except UnreadableError:
@@ -89,7 +89,7 @@ def _blocks(draft: Scenario, key: str) -> Sequence[object]:
 def check_names(places: Places) -> Iterator[Mistake]:
     """Check that the names of shells and of ground stations are unique, and that no shell has a reserved name."""
     for key in ("shell", "ground_station"):
-        blocks = _blocks(places.draft, key)
+        blocks = _tables_of(places.draft, key)
         names = [getattr(block, "name", None) for block in blocks]
         counts = Counter(names)
         for index, name in enumerate(names):
@@ -99,7 +99,7 @@ def check_names(places: Places) -> Iterator[Mistake]:
                 yield Mistake((key, index, "name"), "means a place in [[committee]]; use another", name)
 
 
-def check_same_places(places: Places) -> Iterator[Mistake]:
+def check_duplicate_stations(places: Places) -> Iterator[Mistake]:
     """Check that no ground station is listed twice under two spellings of its name."""
     first: dict[tuple[str, float, float], str] = {}
     for index, station in enumerate(places.draft.ground_station):
@@ -145,7 +145,7 @@ def check_strides(shell: Walker, path: KeyPath) -> Iterator[Mistake]:
     if shell.isl != STRIDES:
         for key in ("in_plane_stride", "cross_plane_strides", "altitude_strides"):
             if (value := getattr(shell, key)) != type(shell).model_fields[key].default:
-                yield Mistake((*path, key), f'belongs to isl = "{STRIDES}"', _shown(value))
+                yield Mistake((*path, key), f'belongs to isl = "{STRIDES}"', _as_written(value))
         return
     places, stride = shell.satellites_per_plane, shell.in_plane_stride
     if gcd(stride, places) > 1:
@@ -158,10 +158,10 @@ def check_strides(shell: Walker, path: KeyPath) -> Iterator[Mistake]:
         strides = getattr(shell, key)
         if len(set(strides)) < len(strides) or max(strides, default=0) >= count:
             text = f"must be different, and less than the number of {what}, {count}"
-            yield Mistake((*path, key), text, _shown(strides))
+            yield Mistake((*path, key), text, _as_written(strides))
 
 
-def _shown(value: object) -> object:
+def _as_written(value: object) -> object:
     return list(value) if isinstance(value, tuple) else value
 
 
@@ -172,7 +172,7 @@ def check_links_to(places: Places, shell: Shell, path: KeyPath) -> Iterator[Mist
         if name == shell.name and shell.isl != STRIDES:
             yield Mistake((*path, "links_to"), "must name other shells, not itself", shell.links_to)
         elif name not in names:
-            yield Mistake((*path, "links_to"), nothing_called(name, "shell", names), shell.links_to)
+            yield Mistake((*path, "links_to"), unknown_name_message(name, "shell", names), shell.links_to)
         elif (shell.isl == STRIDES) != (places.draft.shell[names.index(name)].isl == STRIDES):
             yield Mistake((*path, "links_to"), f'needs isl = "{STRIDES}" at both ends, or at neither', shell.links_to)
 
@@ -218,7 +218,7 @@ def check_uniform(places: Places) -> Iterator[Mistake]:
         yield Mistake(("network", "delay_low_ms"), f"must not be more than delay_high_ms = {high:g}", low)
 
 
-def check_grid(places: Places) -> Iterator[Mistake]:
+def check_reconfiguration_offset(places: Places) -> Iterator[Mistake]:
     """Check that `reconfiguration_offset_s` is less than the reconfiguration interval, which must be finite."""
     offset_s, interval_s = (
         places.draft.network.reconfiguration_offset_s,
@@ -231,7 +231,7 @@ def check_grid(places: Places) -> Iterator[Mistake]:
         yield Mistake(path, f"must be less than reconfiguration_interval_s = {interval_s:g}", offset_s)
 
 
-def check_other_traffic(places: Places) -> Iterator[Mistake]:
+def check_background_traffic(places: Places) -> Iterator[Mistake]:
     """Check that `isl_busy` is used with satellites, and causes a mean wait of at most 1 s per link."""
     network, shells = places.draft.network, places.draft.shell
     if network.isl_busy and not shells:
@@ -250,13 +250,13 @@ def check_other_traffic(places: Places) -> Iterator[Mistake]:
 def check_delay_matrix(places: Places) -> Iterator[Mistake]:
     """Check that the delay table in `network.file` can be parsed."""
     if places.draft.network.file is not None:
-        yield from _table(places.draft.network.matrix_reader, places.draft.network.file, ("network", "file"))
+        yield from _check_data_file(places.draft.network.matrix_reader, places.draft.network.file, ("network", "file"))
 
 
 def check_regions(places: Places) -> Iterator[Mistake]:
     """Check that the table in `network.regions_file` can be parsed."""
     if places.draft.network.regions_file is not None:
-        yield from _table(read_regions, places.draft.network.regions_file, ("network", "regions_file"))
+        yield from _check_data_file(read_regions, places.draft.network.regions_file, ("network", "regions_file"))
 
 
 def check_terrestrial(places: Places) -> Iterator[Mistake]:
@@ -269,14 +269,14 @@ def check_terrestrial(places: Places) -> Iterator[Mistake]:
     if network.hybrid and not places.station_names:
         yield Mistake(("network", "hybrid"), "needs ground stations", True)
     if isinstance(terrestrial, Path):
-        wrong = list(_table(read_rtts, terrestrial, ("network", "terrestrial")))
+        wrong = list(_check_data_file(read_rtts, terrestrial, ("network", "terrestrial")))
         if not wrong and not read_rtts(terrestrial).labelled:
             text = "needs the names of the stations over its columns and before its rows"
             wrong.append(Mistake(("network", "terrestrial"), text, terrestrial.name))
         yield from wrong
 
 
-def check_storing(places: Places) -> Iterator[Mistake]:
+def check_store_and_forward(places: Places) -> Iterator[Mistake]:
     """Check that `store_and_forward` is used with satellites, the latency model and no access jitter, and that its keys
     are not set without it."""
     network, path = places.draft.network, ("network", "store_and_forward")
@@ -308,12 +308,12 @@ def check_dissemination(places: Places) -> Iterator[Mistake]:
     settings."""
     network = places.draft.network
     how = network.dissemination
-    way = DISSEMINATIONS[how]
-    if way.over_links and network.model != "links":
+    method = DISSEMINATIONS[how]
+    if method.over_links and network.model != "links":
         yield Mistake(("network", "dissemination"), 'goes over single links: it needs model = "links"', how)
-    if network.compact.enabled and not way.compacts:
+    if network.compact.enabled and not method.compacts:
         yield Mistake(("network", "compact", "enabled"), f'does not go with dissemination = "{how}"', True)
-    kinds = [WHOLE, *(kind.name for kind in network.compact.receiver)]
+    kinds = [FULL_BLOCKS_ONLY, *(kind.name for kind in network.compact.receiver)]
     for index, name in enumerate(kinds[1:]):
         if name in kinds[: index + 1]:
             yield Mistake(("network", "compact", "receiver", index, "name"), "is taken; each needs its own", name)
@@ -321,7 +321,7 @@ def check_dissemination(places: Places) -> Iterator[Mistake]:
     for key, text in gossip.mistakes().items():
         yield Mistake(("network", "gossip", key), text, getattr(gossip, key))
     if gossip.peers_file is not None:
-        yield from _table(read_peers, gossip.peers_file, ("network", "gossip", "peers_file"))
+        yield from _check_data_file(read_peers, gossip.peers_file, ("network", "gossip", "peers_file"))
 
 
 def check_transport(places: Places) -> Iterator[Mistake]:
@@ -380,7 +380,7 @@ def check_mqtt(places: Places) -> Iterator[Mistake]:
         yield Mistake(("mqtt", "broker"), str(error), ABSENT if "@" in broker else broker)
 
 
-def _table(read: Callable[[Path], object], file: Path, path: KeyPath) -> Iterator[Mistake]:
+def _check_data_file(read: Callable[[Path], object], file: Path, path: KeyPath) -> Iterator[Mistake]:
     try:
         read(file)
     except TableError as error:

@@ -12,7 +12,7 @@ from typing import Final, TypeAlias
 from quorbit.network.table_columns import MILLISECONDS, SECONDS, Column, Header, Layout, name_key
 from quorbit.network.table_files import SOURCE, TARGET, Row, TableError, TableFile, is_error
 from quorbit.scenario.place_names import first_spellings
-from quorbit.scenario.quantities import ETERNITY_S
+from quorbit.scenario.quantities import MAX_TIME_S
 
 _SPREADS: Final = {"std": None, "p90": math.log(10), "p95": math.log(20), "p99": math.log(100)}
 """Supported columns for the spread of delays. Each percentile maps to its value in an exponential distribution with
@@ -49,11 +49,11 @@ _WINDOW: Final = re.compile(r"(start|begin|end|stop|until)(time)?(m?s)?")
 _PING_LAYOUT: Final = Layout(("source", "target", "timestamp", "min", "avg", "max", "mdev"), words=("timestamp",))
 """The columns of WonderNetwork's data set of hourly pings between servers."""
 NS_PER_MS = 1_000_000
-MAX_DELAY_MS: Final = ETERNITY_S * 1000
+MAX_DELAY_MS: Final = MAX_TIME_S * 1000
 
-_CLOSE, _LONG_ENOUGH = 0.8, 5
+_TYPO_SIMILARITY, _TYPO_MIN_LENGTH = 0.8, 5
 """Minimum similarity and minimum length at which a location's name is suspected to be a typo of another name."""
-_SLIPS: Final = 5
+_MAX_TYPOS: Final = 5
 """Limit on typo warnings: if more names than this occur only once, the table is assumed to be sparse on purpose."""
 
 Pairs: TypeAlias = dict[tuple[str, str], tuple[int, int]]
@@ -72,11 +72,11 @@ class TabledDelays:
     """True if the table was a matrix of round-trip times, so a pair given in one direction applies to both."""
 
 
-def delays_in_rows(table: TableFile) -> TabledDelays | None:
+def parse_delay_rows(table: TableFile) -> TabledDelays | None:
     """Parse a table with one row per pair of locations. Return None if the table has another layout. Raises
     TableError."""
     header = table.find(_PING_COLUMNS, [_PING_LAYOUT]) or table.find(_DELAY_COLUMNS)
-    return None if header is None else _long(table, header)
+    return None if header is None else _parse_rows(table, header)
 
 
 @dataclass
@@ -95,12 +95,12 @@ class _Measured:
         self.jitter_ns += jitter_ns
 
 
-def _long(table: TableFile, header: Header) -> TabledDelays:
+def _parse_rows(table: TableFile, header: Header) -> TabledDelays:
     columns, repeated = _delay_columns(table, header), "timestamp" in header.places
     header = header.only({"source", "target", "at_s", "timestamp", *columns.names})
     source_at, target_at = header.places["source"], header.places["target"]
     found: dict[tuple[str, str], _Measured] = {}
-    for line, cells in _first_instant(table, header):
+    for line, cells in _rows_of_first_time(table, header):
         if len(cells) < len(header.names):
             raise TableError(table.file, line, f"has {len(cells)} cells under {len(header.names)} column names")
         pair = cells[source_at], cells[target_at]
@@ -108,7 +108,7 @@ def _long(table: TableFile, header: Header) -> TabledDelays:
             raise TableError(table.file, line, f'needs a source and a target, and has "{pair[0]}" and "{pair[1]}"')
         measured = found.setdefault(pair, _Measured(line))
         if measured.count and not repeated:
-            raise _given_twice(table, line, pair)
+            raise _duplicate_pair_error(table, line, pair)
         if cells[columns.centre]:
             measured.add(1, *columns.delay(table, line, cells))
     if not found:
@@ -116,16 +116,16 @@ def _long(table: TableFile, header: Header) -> TabledDelays:
     for name in table.unread:
         if _WINDOW.fullmatch(name_key(name)):
             table.unread[name] = "every link exists for the whole run"
-    return _united(table, found, repeated)
+    return _merge_spellings(table, found, repeated)
 
 
-def _given_twice(table: TableFile, line: int, pair: tuple[str, str]) -> TableError:
+def _duplicate_pair_error(table: TableFile, line: int, pair: tuple[str, str]) -> TableError:
     names = ", ".join(f'"{name}"' for name in table.unread)
     why = f"; a pair has one delay for the whole run, and these columns are not read: {names}" if names else ""
     return TableError(table.file, line, f"gives {pair[0]} to {pair[1]} a second time{why}")
 
 
-def _united(table: TableFile, found: dict[tuple[str, str], _Measured], repeated: bool) -> TabledDelays:
+def _merge_spellings(table: TableFile, found: dict[tuple[str, str], _Measured], repeated: bool) -> TabledDelays:
     """Merge different spellings of a location's name and average repeated measurements.
 
     Spellings stay separate if the table gives a nonzero delay between two of them.
@@ -139,7 +139,7 @@ def _united(table: TableFile, found: dict[tuple[str, str], _Measured], repeated:
         pair = spelled[source], spelled[target]
         before = united.setdefault(pair, _Measured(each.line))
         if before.count and each.count and not repeated:
-            raise _given_twice(table, each.line, pair)
+            raise _duplicate_pair_error(table, each.line, pair)
         before.add(each.count, each.least_ns, each.jitter_ns)
     pairs = {
         pair: ((each.least_ns + each.count // 2) // each.count, (each.jitter_ns + each.count // 2) // each.count)
@@ -147,18 +147,18 @@ def _united(table: TableFile, found: dict[tuple[str, str], _Measured], repeated:
         if each.count
     }
     places = list(dict.fromkeys(spelled.values()))
-    table.warnings += _slips(table, places, united)
+    table.warnings += _typo_warnings(table, places, united)
     return TabledDelays(places, pairs)
 
 
-def _slips(table: TableFile, places: list[str], united: Mapping[tuple[str, str], _Measured]) -> Iterator[str]:
+def _typo_warnings(table: TableFile, places: list[str], united: Mapping[tuple[str, str], _Measured]) -> Iterator[str]:
     """Yield a warning for each likely typo: a name that occurs on only one line and resembles another name."""
     times = Counter(chain.from_iterable(united))
-    alone = [place for place in places if times[place] == 1 and len(place) >= _LONG_ENOUGH]
-    for place in alone if len(alone) <= _SLIPS else ():
+    alone = [place for place in places if times[place] == 1 and len(place) >= _TYPO_MIN_LENGTH]
+    for place in alone if len(alone) <= _MAX_TYPOS else ():
         (partner,) = (one if other == place else other for one, other in united if place in (one, other))
         others = [other for other in places if times[other] > 1 and other != partner]
-        for close in get_close_matches(place, others, n=1, cutoff=_CLOSE):
+        for close in get_close_matches(place, others, n=1, cutoff=_TYPO_SIMILARITY):
             line = next(each.line for pair, each in united.items() if place in pair)
             yield f'{table.file}:{line}: "{place}" is on this line alone; is it "{close}"?'
 
@@ -187,10 +187,10 @@ class _DelayColumns:
 
         If the minimum would be negative, the jitter is reduced so that the minimum is 0 and the mean or median is kept.
         """
-        centre_ns = nanoseconds(table, line, cells[self.centre], self.scale)
+        centre_ns = parse_delay_ns(table, line, cells[self.centre], self.scale)
         if self.spread is None or not cells[self.spread]:
             return centre_ns, 0
-        jitter_ns: float = nanoseconds(table, line, cells[self.spread], self.scale)
+        jitter_ns: float = parse_delay_ns(table, line, cells[self.spread], self.scale)
         if self.percentile is not None:
             if jitter_ns < centre_ns:
                 text = f'percentile "{cells[self.spread]}" must not be less than the delay "{cells[self.centre]}"'
@@ -227,7 +227,7 @@ def _check_units(table: TableFile, header: Header, names: Sequence[str]) -> None
         raise TableError(table.file, header.line, f'needs a unit in the name "{bare[0]}", as "{other[0]}" has one')
 
 
-def _first_instant(table: TableFile, header: Header) -> Iterator[Row]:
+def _rows_of_first_time(table: TableFile, header: Header) -> Iterator[Row]:
     """Yield the rows with the first value of the `at_s` column, and warn about the rest. Without that column, yield all
     rows."""
     if "at_s" not in header.places:
@@ -251,7 +251,7 @@ def _first_instant(table: TableFile, header: Header) -> Iterator[Row]:
         )
 
 
-def nanoseconds(table: TableFile, line: int, cell: str, scale: float) -> int:
+def parse_delay_ns(table: TableFile, line: int, cell: str, scale: float) -> int:
     """Parse the delay in a cell, and convert it from ms to ns by multiplying by `scale`. Raises TableError."""
     try:
         milliseconds = table.quantity(cell, MILLISECONDS)

@@ -8,7 +8,7 @@ from typing import Final
 from quorbit.network.table_columns import MILLISECONDS, name_key
 from quorbit.network.table_files import Row, TableError, TableFile
 from quorbit.network.table_formats import FORMATS
-from quorbit.scenario.delay_rows import NS_PER_MS, TabledDelays, nanoseconds
+from quorbit.scenario.delay_rows import NS_PER_MS, TabledDelays, parse_delay_ns
 from quorbit.scenario.place_names import SUMMARY_LABELS, first_spellings, place_key
 
 _ONE_WAY: Final = re.compile(r"\b((one|1) ?way|owd)\b")
@@ -23,17 +23,17 @@ _BLANK_DIAGONAL: Final = frozenset({"-", "--", "\u2013", "\u2014", "x", "n/a", "
 """Placeholders that are accepted on the diagonal, for the delay from a location to itself."""
 
 
-def delays_in_square(table: TableFile, round_trips: bool) -> TabledDelays:
+def parse_delay_matrix(table: TableFile, round_trips: bool) -> TabledDelays:
     """Parse a delay matrix. Raises TableError.
 
     Round-trip times are halved, and in such a matrix a label may lack its row or its column. A corner label such as
     "RTT (ms)" overrides the `round_trips` argument.
     """
-    titles, rows = _without_surroundings(table, list(table.rows()))
+    titles, rows = _strip_titles_and_remarks(table, list(table.rows()))
     if len(rows) < 2:
         raise TableError(table.file, 1, "has no rows under its header" + (f"; {FORMATS}" if rows else ""))
     first = rows[0][1]
-    head, columns, rows, labelled = _with_labels(table, rows)
+    head, columns, rows, labelled = _split_labels(table, rows)
     corner = first[0] if len(first) > len(columns) else ""
     round_trips, unit = _kind_and_unit(table, (head, corner), [*table.captions(), *titles], round_trips)
     spelled = first_spellings((*columns, *(cells[0] for _, cells in rows)))
@@ -49,7 +49,7 @@ def delays_in_square(table: TableFile, round_trips: bool) -> TabledDelays:
             table.file, head, f"needs the same labels over the columns and before the rows, {long}; {FORMATS}"
         )
     missing = [label for label in columns if label not in labels]
-    pairs = dict(_pairs(table, columns, rows, round_trips, unit))
+    pairs = dict(_parse_cells(table, columns, rows, round_trips, unit))
     if missing and not round_trips:
         raise TableError(table.file, rows[-1][0], f'needs a row for the column "{missing[0]}"')
     return TabledDelays(list(dict.fromkeys((*columns, *labels))), pairs, labelled, round_trips)
@@ -58,7 +58,7 @@ def delays_in_square(table: TableFile, round_trips: bool) -> TabledDelays:
 def _kind_and_unit(table: TableFile, corner: tuple[int, str], titles: list[Row], round_trips: bool) -> tuple[bool, str]:
     """Decide whether the numbers are round trips, and their unit. Warn if a title or the format suggests otherwise."""
     line, label = corner
-    stated_kind, stated_unit = _stated(label)
+    stated_kind, stated_unit = _parse_kind_and_unit(label)
     round_trips, unit = round_trips if stated_kind is None else stated_kind, stated_unit or "ms"
     read_as = f"the numbers are read as {'round trips' if round_trips else 'one-way delays'} in {unit}"
     remedy = 'say what they are in the corner, such as "RTT (ms)" or "one way (us)"'
@@ -68,7 +68,7 @@ def _kind_and_unit(table: TableFile, corner: tuple[int, str], titles: list[Row],
         remedy = f"set network.round_trips = true, or {remedy}"
     for line, cells in titles:
         title = " ".join(filter(None, cells))
-        kind, other = _stated(title)[0], _unit_in(title)
+        kind, other = _parse_kind_and_unit(title)[0], _unit_in(title)
         if (stated_kind is None and kind not in (None, round_trips)) or (
             not stated_unit and MILLISECONDS.get(other, 1) != 1
         ):
@@ -79,7 +79,7 @@ def _kind_and_unit(table: TableFile, corner: tuple[int, str], titles: list[Row],
     return round_trips, unit
 
 
-def _stated(label: str) -> tuple[bool | None, str]:
+def _parse_kind_and_unit(label: str) -> tuple[bool | None, str]:
     """Parse a label such as "RTT (ms)" into (is a round-trip time, unit). The parts are None and "" if not stated."""
     text = re.sub(r"[-_\s]+", " ", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", label)).casefold()
     kind = False if _ONE_WAY.search(text) else not _HALVED.search(text) if _ROUND_TRIP.search(text) else None
@@ -94,7 +94,7 @@ def _unit_in(label: str) -> str:
     return min(units, key=lambda unit: MILLISECONDS[unit] != 1, default="")
 
 
-def _pairs(
+def _parse_cells(
     table: TableFile, columns: list[str], rows: list[Row], round_trips: bool, unit: str
 ) -> Iterator[tuple[tuple[str, str], tuple[int, int]]]:
     times, scale = Counter(cells[0] for _, cells in rows), NS_PER_MS / (2 if round_trips else 1)
@@ -106,10 +106,10 @@ def _pairs(
         for target, cell in zip(columns, cells, strict=True):
             if cell and not (source == target and cell.casefold() in _BLANK_DIAGONAL):
                 written = f"{cell} {unit}" if MILLISECONDS[unit] != 1 and table.is_number(cell) else cell
-                yield (source, target), (nanoseconds(table, line, written, scale), 0)
+                yield (source, target), (parse_delay_ns(table, line, written, scale), 0)
 
 
-def _without_surroundings(table: TableFile, rows: list[Row]) -> tuple[list[Row], list[Row]]:
+def _strip_titles_and_remarks(table: TableFile, rows: list[Row]) -> tuple[list[Row], list[Row]]:
     """Split a matrix's rows into title rows and data rows. Move labels to the front, and drop remarks and totals."""
     width, top = max((len(cells) for _, cells in rows), default=0), 0
     while len(rows) - top > 2 and _is_title(table, rows[top][1], rows[top + 1][1], width):
@@ -122,10 +122,10 @@ def _without_surroundings(table: TableFile, rows: list[Row]) -> tuple[list[Row],
         table.warnings.append(f'{table.file}:{line}: the row "{label}" summarises the others, and is not read')
     columns = [[cells[place] if place < len(cells) else "" for _, cells in rows] for place in range(width)]
     places = list(range(width))
-    if _holds_words(table, columns[-1][1:]) and not any(_holds_words(table, column[1:]) for column in columns[:-1]):
+    if _is_all_text(table, columns[-1][1:]) and not any(_is_all_text(table, column[1:]) for column in columns[:-1]):
         places.reverse()  # written from right to left
     labels = columns[places[0]]
-    kept = [places[0], *(place for place in places[1:] if not _is_foreign(table, columns[place], labels))]
+    kept = [places[0], *(place for place in places[1:] if not _is_extra_column(table, columns[place], labels))]
     for place in sorted(set(places) - set(kept)):
         if any(columns[place]):
             name = columns[place][0]
@@ -137,22 +137,22 @@ def _is_title(table: TableFile, cells: Sequence[str], below: Sequence[str], widt
     """Return True if a row is a title above the column labels: it has a single cell, or has gaps while the next row is
     all text."""
     one = sum(map(bool, cells)) < 2 < width
-    return one or (not all(cells[1:]) and all(below[1:]) and _holds_words(table, below[1:]))
+    return one or (not all(cells[1:]) and all(below[1:]) and _is_all_text(table, below[1:]))
 
 
-def _holds_words(table: TableFile, cells: Sequence[str]) -> bool:
+def _is_all_text(table: TableFile, cells: Sequence[str]) -> bool:
     """Return True if the cells contain some text and no number."""
     return any(cells) and not any(table.is_quantity(cell, MILLISECONDS) for cell in cells)
 
 
-def _is_foreign(table: TableFile, column: Sequence[str], labels: Sequence[str]) -> bool:
+def _is_extra_column(table: TableFile, column: Sequence[str], labels: Sequence[str]) -> bool:
     """Return True if a column is not part of the matrix: it is empty, or has remarks or totals."""
     if column[0] in labels[1:]:
         return not any(column)
-    return not any(column) or place_key(column[0]) in SUMMARY_LABELS or _holds_words(table, column[1:])
+    return not any(column) or place_key(column[0]) in SUMMARY_LABELS or _is_all_text(table, column[1:])
 
 
-def _with_labels(table: TableFile, rows: list[Row]) -> tuple[int, list[str], list[Row], bool]:
+def _split_labels(table: TableFile, rows: list[Row]) -> tuple[int, list[str], list[Row], bool]:
     """Return the header's line number, the column labels, the rows with their labels first, and whether the file has
     labels.
 

@@ -18,7 +18,7 @@ from quorbit.scenario.check_protocol import parameters_of
 from quorbit.scenario.lines import KeyPath
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.scenario.models import Consensus, Scenario
-from quorbit.scenario.quantities import MISTAKE, Verbatim, did_you_mean, unfit
+from quorbit.scenario.quantities import MISTAKE, Verbatim, did_you_mean, invalid_value_reason
 from quorbit.scenario.space import PATTERNS, Elements, WalkerDelta, WalkerStar, pattern_of
 
 AnyTable = TypeVar("AnyTable", bound=Table)
@@ -82,7 +82,7 @@ class Reader:
             return self._array(item, value, path)
         if (table := _single_table(hint)) is not None:
             return self._table_or_mistake(table, value, path)
-        why = unfit(value, verbatim=Verbatim in getattr(hint, "__metadata__", ()))
+        why = invalid_value_reason(value, verbatim=Verbatim in getattr(hint, "__metadata__", ()))
         if why is not None and not self.stored:
             return self._fail(path, why, ABSENT if isinstance(value, list | dict) else value)
         try:
@@ -134,7 +134,7 @@ class Reader:
         known = tuple(model.model_fields)
         for key in () if self.stored else keys:
             if key not in known:
-                hint = _parameter(key, model, keys) or did_you_mean(key, known) or _where_known(key, model)
+                hint = _parameter_hint(key, model, keys) or did_you_mean(key, known) or _misplaced_key_hint(key, model)
                 self._fail((*path, key), f"unknown key{hint}", ABSENT)
 
     def _fail(self, path: KeyPath, text: str, value: object) -> object:
@@ -177,7 +177,7 @@ def _is_table(hint: object) -> bool:
     return isinstance(hint, type) and issubclass(hint, Table)
 
 
-def _parameter(key: str, model: type[Table], keys: Mapping[str, object]) -> str:
+def _parameter_hint(key: str, model: type[Table], keys: Mapping[str, object]) -> str:
     """Return a hint if an unknown key in `[consensus]` belongs in `consensus.parameters`, else ""."""
     protocol = keys.get("protocol", Consensus.model_fields["protocol"].default)
     if model is not Consensus or not isinstance(protocol, str) or key not in parameters_of(protocol):
@@ -185,7 +185,7 @@ def _parameter(key: str, model: type[Table], keys: Mapping[str, object]) -> str:
     return f"; it is a parameter of {protocol}: say consensus.parameters.{key}"
 
 
-def _where_known(key: str, model: type[Table]) -> str:
+def _misplaced_key_hint(key: str, model: type[Table]) -> str:
     """Return a hint that names the table or shell pattern to which a misplaced key belongs, or ""."""
     patterns = [f'"{name}"' for name, kind in SHELL_KINDS.items() if key in kind.model_fields]
     if patterns and model in SHELL_KINDS.values():

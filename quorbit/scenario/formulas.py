@@ -7,7 +7,7 @@ import operator
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
-_SIGNS: Final[Mapping[type[ast.operator], Callable[[float, float], float]]] = {
+_OPERATORS: Final[Mapping[type[ast.operator], Callable[[float, float], float]]] = {
     ast.Add: operator.add,
     ast.Sub: operator.sub,
     ast.Mult: operator.mul,
@@ -35,7 +35,7 @@ class Formula:
         """
         if isinstance(self._tree, ast.Name):
             return known[self._tree.id]
-        return _value(self._tree, known)
+        return _evaluate(self._tree, known)
 
 
 def _names(tree: ast.expr) -> Iterator[str]:
@@ -46,14 +46,14 @@ def _names(tree: ast.expr) -> Iterator[str]:
             return
         case ast.UnaryOp(op=ast.USub()):
             yield from _names(tree.operand)
-        case ast.BinOp() if type(tree.op) in _SIGNS:
+        case ast.BinOp() if type(tree.op) in _OPERATORS:
             yield from _names(tree.left)
             yield from _names(tree.right)
         case _:
             raise ValueError
 
 
-def _value(tree: ast.expr, known: Mapping[str, str | float]) -> float:
+def _evaluate(tree: ast.expr, known: Mapping[str, str | float]) -> float:
     match tree:
         case ast.Name():
             value = known[tree.id]
@@ -61,9 +61,9 @@ def _value(tree: ast.expr, known: Mapping[str, str | float]) -> float:
                 raise ValueError(f'"{value}" is no number')
             return value
         case ast.BinOp():
-            return _SIGNS[type(tree.op)](_value(tree.left, known), _value(tree.right, known))
+            return _OPERATORS[type(tree.op)](_evaluate(tree.left, known), _evaluate(tree.right, known))
         case ast.UnaryOp():
-            return -_value(tree.operand, known)
+            return -_evaluate(tree.operand, known)
         case ast.Constant(value=int() | float() as number):
             return number
     raise AssertionError("checked when it was read")

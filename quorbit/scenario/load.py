@@ -12,9 +12,9 @@ from quorbit.network.table_files import TableError
 from quorbit.network.text_files import read_text
 from quorbit.scenario.access_presets import fill_in_access
 from quorbit.scenario.alternatives import convert_duration, drop_replaced_keys, fill_in_block_size
-from quorbit.scenario.check_protocol import make_whole, protocol_in, remember_folder
+from quorbit.scenario.check_protocol import convert_integer_parameters, fill_in_protocol_folder, try_load_protocol
 from quorbit.scenario.cities import cities_among, expand_cities
-from quorbit.scenario.compute import fill_in
+from quorbit.scenario.compute import fill_in_compute
 from quorbit.scenario.constellations import expand_all_shells, expand_constellation
 from quorbit.scenario.crosscheck import cross_check
 from quorbit.scenario.draft import Reader
@@ -24,14 +24,14 @@ from quorbit.scenario.models import DEFAULT_START, Scenario
 from quorbit.scenario.overrides import Setting, apply_overrides, settings_of
 from quorbit.scenario.place_names import PlaceNames
 from quorbit.scenario.places import GROUND, TERRESTRIAL
-from quorbit.scenario.programs import name_folder
+from quorbit.scenario.programs import expand_scenario_folder
 from quorbit.scenario.quantities import did_you_mean, existing_file
 from quorbit.scenario.space import GroundStationTable
 from quorbit.scenario.tables import read_stations
 
 _ELEMENT_SET = re.compile(r"^1 [0-9A-Z ]{5}[A-Z ] .{60}$", re.MULTILINE)
 """Matches the first line of a two-line element set (TLE)."""
-_WITH_ENDPOINTS = {"committee": ("select",), "client": ("at",), "fault": ("target", "victims"), "program": ("at",)}
+_ENDPOINT_KEYS = {"committee": ("select",), "client": ("at",), "fault": ("target", "victims"), "program": ("at",)}
 """For each array of tables, the keys whose values can name endpoints."""
 _ARRAYS = frozenset({"committee", "shell", "ground_station", "client", "fault", "program"})
 
@@ -52,14 +52,14 @@ def load_scenario(
     The path `"smoke"` means the file `smoke`, else `smoke.toml`, else the built-in example. Relative paths in the file
     start from its folder. With `to_run=False` the scenario needs no committee.
     """
-    path = _find(Path(path))
+    path = _find_scenario_file(Path(path))
     text = _read_text(path)
     try:
         tables, lines = parse_toml(text), index_lines(text)
     except NestingError as error:
         raise ScenarioError([f"{path}: {error}"]) from None
     except ValueError as error:
-        raise ScenarioError([_not_toml(path, text, error)]) from None
+        raise ScenarioError([_syntax_error_message(path, text, error)]) from None
     if not to_run:
         tables.setdefault("committee", [])
     settings = [*overrides, *settings_of(set or {}, seed)]
@@ -109,19 +109,19 @@ def _build(
     expand_all_shells(_tables(tables, "committee"), shells)
     if all(shell.get("pattern") != "elements" for shell in shells):
         tables.setdefault("start", DEFAULT_START)
-    remember_folder(tables, folder)
+    fill_in_protocol_folder(tables, folder)
     for program in _tables(tables, "program"):
-        name_folder(program, folder)
-    protocol = protocol_in(tables, folder)
-    make_whole(tables, protocol)
-    fill_in(tables, None if protocol is None else protocol.facts)
+        expand_scenario_folder(program, folder)
+    protocol = try_load_protocol(tables, folder)
+    convert_integer_parameters(tables, protocol)
+    fill_in_compute(tables, None if protocol is None else protocol.facts)
     fill_in_access(tables)
     _fill_in_rates(tables)
     mistakes = [*convert_duration(tables, protocol), *expand_cities(tables, folder)]
     station_lines, warnings, table_mistakes = _read_station_table(tables, folder)
     sources = Sources(sources.name, lines, placed, station_lines, warnings)
     _add_named_cities(tables)
-    _spell_stations(tables)
+    _normalise_station_names(tables)
     reader = Reader(folder, to_run)
     draft = reader.scenario(tables)
     if "ground_stations" in tables:
@@ -232,7 +232,7 @@ def _is_list(value: object) -> TypeGuard[Sequence[object]]:
     return isinstance(value, list | tuple)
 
 
-def _spell_stations(tables: dict[str, object]) -> None:
+def _normalise_station_names(tables: dict[str, object]) -> None:
     """Rewrite references such as gs/new-york to the spelling that the station's own table uses."""
     names = PlaceNames(str(table.get("name")) for table in _tables(tables, "ground_station"))
 
@@ -241,7 +241,7 @@ def _spell_stations(tables: dict[str, object]) -> None:
             return [each(item) for item in value]
         return names.spell(value) if isinstance(value, str) else value
 
-    for array, keys in _WITH_ENDPOINTS.items():
+    for array, keys in _ENDPOINT_KEYS.items():
         for table in _tables(tables, array):
             table.update({key: each(table[key]) for key in keys if key in table})
 
@@ -252,7 +252,7 @@ def _tables(tables: dict[str, object], array: str) -> list[dict[str, object]]:
     return [table for table in written if isinstance(table, dict)] if isinstance(written, list) else []
 
 
-def _find(path: Path) -> Path:
+def _find_scenario_file(path: Path) -> Path:
     """Resolve a path or an example's name to a scenario file. Return the path unchanged if nothing matches."""
     if path.is_file() or path.suffix == ".toml" or not path.name:
         return path
@@ -263,7 +263,7 @@ def _find(path: Path) -> Path:
     return Example(name).file if name in example_names() else path
 
 
-def _no_such_file(path: Path) -> str:
+def _missing_file_message(path: Path) -> str:
     if shipped_study(path) is not None:
         return f"{path}: is a study of many runs: quorbit sweep {path}"
     names = tuple(example_names())
@@ -278,7 +278,7 @@ def _read_text(path: Path) -> str:
     try:
         read = read_text(path, keep_blanks=True)  # do not alter quoted strings
     except FileNotFoundError:
-        raise ScenarioError([_no_such_file(path)]) from None
+        raise ScenarioError([_missing_file_message(path)]) from None
     except IsADirectoryError:
         raise ScenarioError([f"{path}: must be a TOML file, this is a folder"]) from None
     except OSError as error:
@@ -290,7 +290,7 @@ def _read_text(path: Path) -> str:
     return read.text
 
 
-def _not_toml(path: Path, text: str, error: ValueError) -> str:
+def _syntax_error_message(path: Path, text: str, error: ValueError) -> str:
     """Format the error message for a TOML syntax error. Python 3.11 gives the position only in the exception's text."""
     if _ELEMENT_SET.search(text):
         how = f'[[shell]] with pattern = "elements" and file = "{path.name}"'

@@ -10,7 +10,7 @@ from typing import Final
 from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.lines import KeyPath, line_of
 
-_ENDLESS: Final = re.compile(r"(\S{300})\S{100,}")
+_OVERLONG_WORD: Final = re.compile(r"(\S{300})\S{100,}")
 ABSENT: Final = object()
 """Sentinel for "no value", such as in a mistake about a missing key."""
 
@@ -43,7 +43,7 @@ class Mistake:
         return " = ".join(filter(None, (key, shown)))
 
 
-def readable(mistakes: Iterable[Mistake]) -> Iterator[Mistake]:
+def until_unreadable(mistakes: Iterable[Mistake]) -> Iterator[Mistake]:
     """Yield a check's mistakes, and stop silently if the check accesses a key that failed validation."""
     try:
         yield from mistakes
@@ -103,7 +103,7 @@ class Sources:
 
 def printable_text(text: str) -> str:
     """Make text safe to print on one terminal line: escape control characters and truncate very long words."""
-    text = _ENDLESS.sub(r"\1…", text)
+    text = _OVERLONG_WORD.sub(r"\1…", text)
     if text.isprintable():
         return text
     return "".join(sign if sign.isprintable() else ascii(sign)[1:-1] for sign in text)
@@ -119,18 +119,18 @@ def key_text(path: KeyPath) -> str:
 
 def value_text(value: object) -> str:
     """Format a value in TOML syntax for messages. Tables are abbreviated, and the text is cut to 60 characters."""
-    text = _toml(value)
+    text = _format_toml(value)
     return text if len(text) <= 60 else f"{text[:57]}..."
 
 
-def _toml(value: object) -> str:
+def _format_toml(value: object) -> str:
     match value:
         case bool():
             return str(value).lower()
         case str():
             return f'"{value}"'
         case list() | tuple():
-            return f"[{', '.join(map(_toml, value))}]"
+            return f"[{', '.join(map(_format_toml, value))}]"
         case dict():
             return "{ … }" if value else "{}"
         case float() if value.is_integer() and abs(value) < 1e15:

@@ -25,7 +25,7 @@ from quorbit.scenario.labels import Label, find_label
 from quorbit.scenario.mistakes import Mistake, ScenarioError, Sources
 from quorbit.scenario.programs import Program
 from quorbit.scenario.quantities import (
-    WHOLE,
+    AS_INTEGER,
     Allowed,
     Choice,
     Count,
@@ -36,12 +36,12 @@ from quorbit.scenario.quantities import (
     Folder,
     Instant,
     Milliseconds,
-    Patience,
+    NonNegativeInteger,
     Positive,
     Seed,
     Text,
+    TimeoutMs,
     TimeScale,
-    WholeOrZero,
 )
 from quorbit.scenario.space import GroundStationTable, Network, Shell
 from quorbit.scenario.workload import Client, Workload
@@ -78,7 +78,7 @@ _LOCATIONS: Final = {"ground": "via satellites", "terrestrial": "over fibre"}
 _CONDITIONS: Final = {"shadow": "in eclipse", "belt": "in the radiation belt"}
 
 
-def _listed(names: str | tuple[str, ...]) -> tuple[str, ...]:
+def _as_tuple(names: str | tuple[str, ...]) -> tuple[str, ...]:
     return (names,) if isinstance(names, str) else names
 
 
@@ -90,11 +90,11 @@ class Consensus(Table):
     protocol_folder: Annotated[Folder | None, Label("Protocol folder")] = None
     """Folder that holds the module of "package.module:Class", for a module that Python does not find itself. When left
     out, it is the scenario's own folder."""
-    delta_ms: Annotated[Patience, Label("Assumed delay bound Δ")] = 500.0
+    delta_ms: Annotated[TimeoutMs, Label("Assumed delay bound Δ")] = 500.0
     """Δ, the longest message delay in ms that the protocol assumes."""
-    timeout_ms: Annotated[Patience | None, Label("View timeout")] = None
+    timeout_ms: Annotated[TimeoutMs | None, Label("View timeout")] = None
     """Timeout of the first view in ms. When left out, it is the protocol's own multiple of Δ."""
-    first_leader: Annotated[WholeOrZero, Label("First leader")] = 0
+    first_leader: Annotated[NonNegativeInteger, Label("First leader")] = 0
     """Offset of the leader rotation: with 3, replica 3 leads where replica 0 would."""
     leaders: Annotated[
         Literal["in_turn", "recent_voters"], Choice(), Label("Leader rotation", values={"in_turn": "round robin"})
@@ -127,7 +127,7 @@ class CommitteeTable(Table):
     Or a list of endpoints."""
     count: Annotated[Count | None, Label("Committee size", counts="replicas")] = None
     """Number of replicas. When left out, every endpoint at the location gets one. It is required for "laboratory"."""
-    offset: Annotated[WholeOrZero | None, Label("Placement offset")] = None
+    offset: Annotated[NonNegativeInteger | None, Label("Placement offset")] = None
     """select = "spread": Number of endpoints by which the selection is shifted, wrapping around at the end. select =
     "random": Seed of the selection, instead of the scenario's seed."""
     weight: Annotated[Positive, Label("Stake")] = 1.0
@@ -140,7 +140,7 @@ class CommitteeTable(Table):
     replicas that send and receive only full blocks. When left out, the shares in `network.compact` apply."""
 
 
-_Number = Annotated[int, Strict(), WHOLE]
+_Number = Annotated[int, Strict(), AS_INTEGER]
 Replicas = Annotated[
     tuple[_Number, ...],
     Allowed("a list of replica numbers, one for each round", kind=""),
@@ -256,12 +256,12 @@ class Fault(_WithDeclared):
     @property
     def targets(self) -> tuple[str, ...]:
         """The fault's targets as a tuple, even if the file gives a single name."""
-        return _listed(self.target)
+        return _as_tuple(self.target)
 
     @property
     def victim_names(self) -> tuple[str, ...] | None:
         """The victims as a tuple, or None if the file names none."""
-        return None if self.victims is None else _listed(self.victims)
+        return None if self.victims is None else _as_tuple(self.victims)
 
     @property
     def begin_s(self) -> float:
@@ -283,7 +283,7 @@ class Expect(Table):
     """Time in seconds after which every honest replica that is up at the end must have committed a block."""
     safety: Annotated[Flag, Label("Expected safety")] = True
     """If true, all safety checks must pass; if false, at least one must fail."""
-    reversals_at_most: Annotated[WholeOrZero | None, Label("Reversals allowed")] = None
+    reversals_at_most: Annotated[NonNegativeInteger | None, Label("Reversals allowed")] = None
     """protocol = "longest_chain": Number of blocks that may be reversed after a replica has committed them. When left
     out, there is no limit, because such a chain only promises that reversals get rarer with depth."""
 
@@ -302,7 +302,7 @@ class Mqtt(Table):
     It also applies to the packets of `quorbit emulate`."""
 
 
-_WHERE_THEY_ARE: Final[Mapping[Path, str]] = MappingProxyType({})
+_NO_RENAMES: Final[Mapping[Path, str]] = MappingProxyType({})
 
 
 class Scenario(Table):
@@ -383,7 +383,7 @@ class Scenario(Table):
         Keys without a value are left out. Files are absolute paths, and infinity is the text "inf".
         """
         tables = self.model_dump(mode="json", exclude_none=True)
-        return {key: _each(value, _finite) for key, value in tables.items()}
+        return {key: _map_leaves(value, _encode_infinity) for key, value in tables.items()}
 
     def files(self) -> list[Path]:
         """Return the existing data files that the scenario refers to, such as element sets, without duplicates."""
@@ -394,10 +394,10 @@ class Scenario(Table):
                 found[leaf] = None
             return leaf
 
-        _each(self.model_dump(exclude_none=True), note)
+        _map_leaves(self.model_dump(exclude_none=True), note)
         return list(found)
 
-    def toml(self, names: Mapping[Path, str] = _WHERE_THEY_ARE) -> str:
+    def toml(self, names: Mapping[Path, str] = _NO_RENAMES) -> str:
         """Serialise the scenario as TOML that loads back to an equal scenario from any folder.
 
         `names` maps the paths of data files to new names, for files that are copied along with the scenario.
@@ -407,7 +407,7 @@ class Scenario(Table):
             return names.get(leaf, str(leaf)) if isinstance(leaf, Path) else leaf
 
         tables = self.model_dump(exclude_none=True)
-        return tomli_w.dumps({key: _each(value, writable) for key, value in tables.items()})
+        return tomli_w.dumps({key: _map_leaves(value, writable) for key, value in tables.items()})
 
 
 def label_of(key: str) -> Label:
@@ -415,15 +415,15 @@ def label_of(key: str) -> Label:
     return find_label(Scenario, key)
 
 
-def _finite(leaf: object) -> object:
+def _encode_infinity(leaf: object) -> object:
     return "inf" if isinstance(leaf, float) and math.isinf(leaf) else leaf
 
 
-def _each(value: object, change: Callable[[object], object]) -> object:
+def _map_leaves(value: object, change: Callable[[object], object]) -> object:
     match value:
         case Mapping():
-            return {key: _each(item, change) for key, item in value.items()}
+            return {key: _map_leaves(item, change) for key, item in value.items()}
         case list() | tuple():
-            return [_each(item, change) for item in value]
+            return [_map_leaves(item, change) for item in value]
         case _:
             return change(value)

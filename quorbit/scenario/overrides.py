@@ -44,17 +44,19 @@ class Setting(NamedTuple):
 def settings_of(values: Mapping[str, object], seed: int | None) -> list[Setting]:
     """Convert a dictionary of Python values and an optional seed into overrides. The seed comes last, so it takes
     precedence."""
-    found = [Setting(key, _plain(value), f"set {key} = {_plain(value)!r}") for key, value in values.items()]
-    return found if seed is None else [*found, Setting("seed", _plain(seed), f"seed={seed!r}")]
+    found = [
+        Setting(key, _to_toml_types(value), f"set {key} = {_to_toml_types(value)!r}") for key, value in values.items()
+    ]
+    return found if seed is None else [*found, Setting("seed", _to_toml_types(seed), f"seed={seed!r}")]
 
 
-def _plain(value: Any) -> object:
+def _to_toml_types(value: Any) -> object:
     """Convert a value to the types that TOML parsing yields: paths to strings, tuples to lists, numpy scalars to
     Python's."""
     if isinstance(value, Mapping):
-        return {key: _plain(entry) for key, entry in value.items()}
+        return {key: _to_toml_types(entry) for key, entry in value.items()}
     if isinstance(value, (list, tuple)):
-        return [_plain(entry) for entry in value]
+        return [_to_toml_types(entry) for entry in value]
     if isinstance(value, Path):
         return str(value)
     return value.item() if hasattr(value, "item") else value
@@ -89,7 +91,7 @@ def _apply(tables: dict[str, object], setting: Setting, arrays: frozenset[str]) 
     holder: Any = tables
     path: KeyPath = ()
     for name in names[:-1]:
-        part = _part(holder, name, path)
+        part = _resolve_key_part(holder, name, path)
         if isinstance(holder, dict):
             holder.setdefault(part, [] if not path and part in arrays else {})
         elif part == len(holder):
@@ -98,7 +100,7 @@ def _apply(tables: dict[str, object], setting: Setting, arrays: frozenset[str]) 
         path = (*path, part)
     if isinstance(holder, list) and len(holder) == 1 and isinstance(holder[0], dict) and _is_key(holder, names[-1]):
         holder, path = holder[0], (*path, 0)
-    last = _part(holder, names[-1], path)
+    last = _resolve_key_part(holder, names[-1], path)
     if isinstance(holder, list) and last == len(holder):
         holder.append(None)
     value = setting.value
@@ -108,7 +110,7 @@ def _apply(tables: dict[str, object], setting: Setting, arrays: frozenset[str]) 
     return (*path, last)
 
 
-def _part(holder: object, name: str, path: KeyPath) -> str | int:
+def _resolve_key_part(holder: object, name: str, path: KeyPath) -> str | int:
     """Resolve one part of a dotted key to a table key or an array index. An array entry may be given by its `name`."""
     if isinstance(holder, dict):
         return name

@@ -16,7 +16,7 @@ from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.cities import find_city, suggest_city
 from quorbit.scenario.models import CommitteeTable, Scenario
 from quorbit.scenario.place_names import PlaceNames
-from quorbit.scenario.quantities import did_you_mean, nothing_called
+from quorbit.scenario.quantities import did_you_mean, unknown_name_message
 from quorbit.scenario.space import Elements, Shell, Walker
 from quorbit.scenario.tables import DelayMatrix, read_regions
 
@@ -57,7 +57,7 @@ def shells_of(block: CommitteeTable) -> tuple[str, ...]:
     return block.on
 
 
-def called(shells: Sequence[str]) -> str:
+def format_shell_names(shells: Sequence[str]) -> str:
     """Format shell names for a message: `shell "s1"` or `shells "s1", "s2"`."""
     return f"shell{'s' * (len(shells) > 1)} " + ", ".join(f'"{name}"' for name in shells)
 
@@ -111,7 +111,7 @@ class Places:
     @cached_property
     def _catalogue(self) -> dict[str, tuple[str, ...]]:
         """The satellites' catalogue numbers as used in endpoint names, for each shell built from element sets."""
-        return {shell.name: _numbers(shell) for shell in self.draft.shell if isinstance(shell, Elements)}
+        return {shell.name: _catalogue_numbers(shell) for shell in self.draft.shell if isinstance(shell, Elements)}
 
     def satellites(self, shell: Shell) -> int:
         """Return the number of satellites in a shell. For element sets, this includes satellites that are dropped
@@ -136,7 +136,7 @@ class Places:
         """Return the endpoint name of a shell's first satellite, for use as an example in messages."""
         return f"sat/{shell.name}/{self._catalogue[shell.name][0] if isinstance(shell, Elements) else '00/00'}"
 
-    def meant(self, name: str) -> str | None:
+    def suggest_endpoint(self, name: str) -> str | None:
         """Return a hint such as `, did you mean "gs/Tokyo"?` if `name` is a station or a known city, else None."""
         station = PlaceNames(self.station_names).find(name)
         station = name if station is None and find_city(name) else station
@@ -212,11 +212,11 @@ class Places:
             case "shell":
                 return self._shell_mistake(rest)
             case "plane":
-                return self._plane_mistake(*_halves(rest))
+                return self._plane_mistake(*_split_at_slash(rest))
             case "link":
                 return self._link_mistake(rest)
             case "operator":
-                return nothing_called(rest, "operator", self.operators) if rest not in self.operators else None
+                return unknown_name_message(rest, "operator", self.operators) if rest not in self.operators else None
             case _:
                 return self.endpoint_mistake(target)
 
@@ -225,7 +225,7 @@ class Places:
         kind, _, rest = endpoint.partition("/")
         match kind:
             case "sat":
-                return self._satellite_mistake(*_halves(rest))
+                return self._satellite_mistake(*_split_at_slash(rest))
             case "gs" | "net" if rest in self.station_names:
                 return None
             case "gs" | "net":
@@ -234,7 +234,7 @@ class Places:
                 return _number_mistake("lab", rest, self.laboratory_members)
             case _:
                 others = "lab/0, plane/SHELL/4, shell/NAME, operator/NAME, link/A~B, ground or all"
-                meant = self.meant(endpoint) or f"; a target is replica/3, {self.kinds}, {others}"
+                meant = self.suggest_endpoint(endpoint) or f"; a target is replica/3, {self.kinds}, {others}"
                 return f'"{endpoint}" matches nothing{meant}'
 
     def _station_mistake(self, name: str) -> str:
@@ -244,12 +244,12 @@ class Places:
                 return f'no ground station is called "{name}"; to use that city, add a [[ground_station]] of that name'
             if hint := suggest_city(name):
                 return f'no ground station or city is called "{name}"{hint}'
-        return nothing_called(name, "ground station", self.station_names)
+        return unknown_name_message(name, "ground station", self.station_names)
 
     def _shell_mistake(self, name: str) -> str | None:
         if self.shell(name) is not None:
             return None
-        return nothing_called(name, "shell", [shell.name for shell in self.draft.shell])
+        return unknown_name_message(name, "shell", [shell.name for shell in self.draft.shell])
 
     def _plane_mistake(self, name: str, plane: str) -> str | None:
         shell = self.shell(name)
@@ -265,7 +265,7 @@ class Places:
 
     def _end_mistake(self, end: str) -> str | None:
         kind, _, rest = end.partition("/")
-        return self._plane_mistake(*_halves(rest)) if kind == "plane" else self.endpoint_mistake(end)
+        return self._plane_mistake(*_split_at_slash(rest)) if kind == "plane" else self.endpoint_mistake(end)
 
     def _satellite_mistake(self, name: str, rest: str) -> str | None:
         shell = self.shell(name)
@@ -274,7 +274,7 @@ class Places:
         if isinstance(shell, Elements):
             missing = rest not in self._catalogue[name]
             return f'no satellite of shell "{name}" has the catalogue number "{rest}"' if missing else None
-        plane, index = _halves(rest)
+        plane, index = _split_at_slash(rest)
         if not plane.isdecimal() or not index.isdecimal():
             return f'"sat/{name}/{rest}" must be sat/SHELL/PLANE/INDEX, such as sat/{name}/00/07'
         if int(plane) >= shell.all_planes or int(index) >= shell.satellites_per_plane:
@@ -284,7 +284,7 @@ class Places:
         return None if rest == written else f'"sat/{name}/{rest}" must be written sat/{name}/{written}'
 
 
-def _numbers(shell: Elements) -> tuple[str, ...]:
+def _catalogue_numbers(shell: Elements) -> tuple[str, ...]:
     try:
         return tuple(dict.fromkeys(read_elements(shell.file).names))
     except (ValueError, OSError):
@@ -298,6 +298,6 @@ def _number_mistake(kind: str, number: str, count: int) -> str | None:
     return f'"{kind}/{number}" matches nothing; {there_are}'
 
 
-def _halves(text: str) -> tuple[str, str]:
+def _split_at_slash(text: str) -> tuple[str, str]:
     first, _, rest = text.partition("/")
     return first, rest

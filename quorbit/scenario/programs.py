@@ -10,9 +10,9 @@ from pydantic import AfterValidator, Field
 from quorbit.scenario.base import Table
 from quorbit.scenario.formulas import Formula
 from quorbit.scenario.labels import Label
-from quorbit.scenario.quantities import Allowed, Flag, Text, Verbatim, mistake, unfit
+from quorbit.scenario.quantities import Allowed, Flag, Text, Verbatim, invalid_value_reason, mistake
 
-OF_ONE: Final = re.compile(r"(?<!\$)\{(number|address|place|folder)(?::(\d+))?\}")
+NODE_PLACEHOLDER: Final = re.compile(r"(?<!\$)\{(number|address|place|folder)(?::(\d+))?\}")
 """Matches a placeholder such as {address} (the program's own node) or {address:3} (node 3)."""
 
 _SCENARIO_FOLDER: Final = re.compile(r"(?<!\$)\{scenario\}")
@@ -28,7 +28,7 @@ Variables = Annotated[Mapping[str, Text], Allowed("", kind='a table of texts, su
 Remedies = Annotated[Mapping[str, Text], Allowed("", kind='a table of texts, such as { curl = "apt install curl" }')]
 
 
-def _pattern(text: str) -> str:
+def _validate_pattern(text: str) -> str:
     try:
         re.compile(text)
     except re.error as error:
@@ -36,7 +36,7 @@ def _pattern(text: str) -> str:
     return text
 
 
-def _formula(text: str) -> str:
+def _validate_formula(text: str) -> str:
     try:
         Formula(text)
     except ValueError as error:
@@ -44,8 +44,8 @@ def _formula(text: str) -> str:
     return text
 
 
-Pattern = Annotated[Text, AfterValidator(_pattern)]
-FormulaText = Annotated[Text, AfterValidator(_formula)]
+Pattern = Annotated[Text, AfterValidator(_validate_pattern)]
+FormulaText = Annotated[Text, AfterValidator(_validate_formula)]
 
 
 class LogEvent(Table):
@@ -107,7 +107,7 @@ class Program(Table):
         return (self.at,) if isinstance(self.at, str) else self.at
 
 
-def name_folder(program: dict[str, object], folder: Path) -> None:
+def expand_scenario_folder(program: dict[str, object], folder: Path) -> None:
     """Replace {scenario} in a `[[program]]` table by the scenario's folder, so that a copied scenario runs the same
     files."""
 
@@ -126,13 +126,13 @@ def program_of(command: Sequence[str]) -> Program:
     Raises ValueError if a scenario file could not hold the command, because every emulation is saved with a scenario.
     """
     program = Program(command=tuple(command))
-    if (why := unfit(list(command), verbatim=True)) is not None:
+    if (why := invalid_value_reason(list(command), verbatim=True)) is not None:
         raise ValueError(why)
-    if not names_file(program.title):
+    if not is_file_name(program.title):
         raise ValueError(f"{command[0] or 'an empty text'}: is no program")
     return program
 
 
-def names_file(name: str) -> bool:
+def is_file_name(name: str) -> bool:
     """Return True if `name` is a valid file name without a folder."""
     return "/" not in name and name not in ("", ".", "..")

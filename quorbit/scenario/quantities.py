@@ -44,7 +44,7 @@ def did_you_mean(word: str, menu: tuple[str, ...]) -> str:
     return f', did you mean "{close[0]}"?' if close else ""
 
 
-def nothing_called(name: str, kind: str, known: Sequence[str]) -> str:
+def unknown_name_message(name: str, kind: str, known: Sequence[str]) -> str:
     """Format the error for an unknown name, with a suggestion or the known names: `no shell is called "s2", did you
     mean "s1"?`."""
     hint = did_you_mean(name, tuple(known))
@@ -54,21 +54,21 @@ def nothing_called(name: str, kind: str, known: Sequence[str]) -> str:
     return f'no {kind} is called "{name}"{hint}'
 
 
-UNSEEN = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
+CONTROL_CHARACTERS = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
 """Matches terminal control characters and Unicode characters that override the text direction."""
-_UNREADABLE = re.compile("[\ud800-\udfff]")
+_SURROGATES = re.compile("[\ud800-\udfff]")
 """Matches the surrogates that Python substitutes for command-line bytes that are not valid UTF-8."""
 _LONGEST_TEXT = 4_000
 _LONGEST_ARGUMENT = 131_071
 """Linux's limit on the length of one command-line argument."""
-_DEEPEST = 20
+_MAX_NESTING = 20
 
 
 class Verbatim:
     """Marks a key whose strings are passed to other programs. They may be long and contain control characters."""
 
 
-def unfit(value: object, depth: int = 0, *, verbatim: bool = False) -> str | None:
+def invalid_value_reason(value: object, depth: int = 0, *, verbatim: bool = False) -> str | None:
     """Return an error message if a value is invalid for any key, else None.
 
     That covers overlong or unprintable text, integers beyond 64 bits, and deep nesting. For `verbatim`, see `Verbatim`.
@@ -77,17 +77,19 @@ def unfit(value: object, depth: int = 0, *, verbatim: bool = False) -> str | Non
     match value:
         case str() if len(value) > longest:
             return f"has {len(value):,} characters; no text may have more than {longest:,}"
-        case str() if _UNREADABLE.search(value):
+        case str() if _SURROGATES.search(value):
             return "must be UTF-8"
-        case str() if found := re.search("\0", value) if verbatim else UNSEEN.search(value):
+        case str() if found := re.search("\0", value) if verbatim else CONTROL_CHARACTERS.search(value):
             return f"must not have control characters; it has {ascii(found.group())[1:-1]}"
         case int() if not -(2**63) <= value < 2**63:
             return "must fit into 64 bits, as all whole numbers in TOML do"
-        case dict() | list() if depth == _DEEPEST:
-            return f"must not be nested more than {_DEEPEST} deep"
+        case dict() | list() if depth == _MAX_NESTING:
+            return f"must not be nested more than {_MAX_NESTING} deep"
         case dict() | list():
             parts = (*value, *value.values()) if isinstance(value, dict) else value
-            return next((why for part in parts if (why := unfit(part, depth + 1, verbatim=verbatim))), None)
+            return next(
+                (why for part in parts if (why := invalid_value_reason(part, depth + 1, verbatim=verbatim))), None
+            )
         case _:
             return None
 
@@ -226,20 +228,20 @@ def whole(value: object) -> object:
     return int(value) if isinstance(value, float) and value.is_integer() else value
 
 
-WHOLE = BeforeValidator(whole)
+AS_INTEGER = BeforeValidator(whole)
 """Annotation that lets an integer key accept floats such as 4.0."""
 _WHOLE = "a whole number"
-Seed = Annotated[int, Strict(), Field(ge=0, lt=2**63), Allowed("0 or more", kind=_WHOLE), WHOLE]
+Seed = Annotated[int, Strict(), Field(ge=0, lt=2**63), Allowed("0 or more", kind=_WHOLE), AS_INTEGER]
 # Sums of these, such as all bytes of a run, still fit into 64 bits.
 _TRILLION: Final = (10**12, "1,000,000,000,000")
-Count = Annotated[int, Strict(), Field(ge=1), Allowed("at least 1", _WHOLE, _TRILLION), WHOLE]
-Whole = Annotated[int, Strict(), Allowed("", kind=_WHOLE), WHOLE]
-WholeOrZero = Annotated[int, Strict(), Field(ge=0), Allowed("0 or more", _WHOLE, _TRILLION), WHOLE]
+Count = Annotated[int, Strict(), Field(ge=1), Allowed("at least 1", _WHOLE, _TRILLION), AS_INTEGER]
+Integer = Annotated[int, Strict(), Allowed("", kind=_WHOLE), AS_INTEGER]
+NonNegativeInteger = Annotated[int, Strict(), Field(ge=0), Allowed("0 or more", _WHOLE, _TRILLION), AS_INTEGER]
 
-ETERNITY_S: Final = 1e9
+MAX_TIME_S: Final = 1e9
 """Upper limit in seconds on any time in a scenario. Times are 64-bit nanoseconds, which overflow after 292 years."""
-ETERNITY: Final = "1,000,000,000 seconds, some 32 years"
-_SECONDS, _MS, _US = ((ETERNITY_S * parts, ETERNITY) for parts in (1, 1e3, 1e6))
+MAX_TIME_TEXT: Final = "1,000,000,000 seconds, some 32 years"
+_SECONDS, _MS, _US = ((MAX_TIME_S * parts, MAX_TIME_TEXT) for parts in (1, 1e3, 1e6))
 _FINITE_POSITIVE = Field(gt=0, allow_inf_nan=False)
 _FINITE_OR_ZERO = Field(ge=0, allow_inf_nan=False)
 Duration = Annotated[float, Strict(), _FINITE_POSITIVE, Allowed("more than 0 seconds", most=_SECONDS)]
@@ -248,7 +250,7 @@ Instant = Annotated[float, Strict(), _FINITE_OR_ZERO, Allowed("0 seconds or more
 Acquisition = Annotated[float, Strict(), Field(ge=0, le=3600), Allowed("between 0 and 3,600 seconds")]
 Milliseconds = Annotated[float, Strict(), _FINITE_POSITIVE, Allowed("more than 0 ms", most=_MS)]
 # Timeouts need a minimum: with a timeout of 0 ns, virtual time would never advance.
-Patience = Annotated[float, Strict(), Field(ge=0.001, allow_inf_nan=False), Allowed("0.001 ms or more", most=_MS)]
+TimeoutMs = Annotated[float, Strict(), Field(ge=0.001, allow_inf_nan=False), Allowed("0.001 ms or more", most=_MS)]
 MillisecondsOrZero = Annotated[float, Strict(), _FINITE_OR_ZERO, Allowed("0 ms or more", most=_MS)]
 MicrosecondsOrZero = Annotated[float, Strict(), _FINITE_OR_ZERO, Allowed("0 µs or more", most=_US)]
 AccessTime = Annotated[
@@ -280,7 +282,7 @@ Megabits = Annotated[float, Strict(), Field(gt=0), Allowed("more than 0 Mbit/s (
 _ALTITUDE_SCHEMA = {"type": "number", "minimum": 120, "maximum": 50_000}
 
 
-def _each_altitude(value: object) -> object:
+def _expand_altitudes(value: object) -> object:
     """Convert a list of altitudes, or a range such as "500..2000:50", to a tuple. Return a single altitude
     unchanged."""
     if isinstance(value, str):
@@ -300,7 +302,7 @@ _Altitude = Annotated[float, Strict(), Field(ge=120, le=50_000)]
 Altitudes = Annotated[
     _Altitude | Annotated[tuple[_Altitude, ...], Field(min_length=1)],
     Allowed("between 120 and 50,000 km above the equator", kind="a number or a list of them"),
-    BeforeValidator(_each_altitude),
+    BeforeValidator(_expand_altitudes),
     WithJsonSchema(
         {"anyOf": [_ALTITUDE_SCHEMA, {"type": "array", "items": _ALTITUDE_SCHEMA, "minItems": 1}, {"type": "string"}]}
     ),
@@ -344,7 +346,7 @@ Folder = Annotated[Path, BeforeValidator(_existing_folder), WithJsonSchema({"typ
 
 VALUES: Final[Mapping[Values, Any]] = {
     "count": Count,
-    "count or 0": WholeOrZero,
+    "count or 0": NonNegativeInteger,
     "ms": Milliseconds,
     "ms or 0": MillisecondsOrZero,
     "positive share": PositiveShare,
@@ -363,7 +365,7 @@ def seconds(value: float) -> int:
     return round(value * 1e9)
 
 
-def _utc(value: object) -> datetime:
+def _to_utc(value: object) -> datetime:
     """Convert a TOML date or date-time to a timezone-aware UTC datetime. A value without an offset is taken as UTC."""
     if isinstance(value, date) and not isinstance(value, datetime):
         value = datetime.combine(value, time())
@@ -376,4 +378,4 @@ def _utc(value: object) -> datetime:
 
 
 # JSON has no type for a TOML date-time; calling it a string would ask for quotes.
-DateTime = Annotated[datetime, BeforeValidator(_utc), WithJsonSchema({"format": "date-time"})]
+DateTime = Annotated[datetime, BeforeValidator(_to_utc), WithJsonSchema({"format": "date-time"})]

@@ -61,17 +61,17 @@ _KINDS = {
 
 def scenario_schema() -> JsonSchema:
     """Return the JSON Schema of a scenario file, with each key's meaning, type, range and default."""
-    schema: JsonSchema = _tidy(Scenario.model_json_schema())
+    schema: JsonSchema = _simplify_schema(Scenario.model_json_schema())
     return {"$schema": "https://json-schema.org/draft/2020-12/schema", **schema}
 
 
-def _tidy(schema: object) -> Any:
+def _simplify_schema(schema: object) -> Any:
     """Return a schema without null types, which TOML lacks, and without titles that only repeat a key."""
     if isinstance(schema, list):
-        return [_tidy(item) for item in schema if item != {"type": "null"}]
+        return [_simplify_schema(item) for item in schema if item != {"type": "null"}]
     if not isinstance(schema, dict):
         return schema
-    tidy: JsonSchema = {key: _tidy(value) for key, value in schema.items() if not _is_noise(key, value)}
+    tidy: JsonSchema = {key: _simplify_schema(value) for key, value in schema.items() if not _is_noise(key, value)}
     alternatives = tidy.get("anyOf", ())
     if len(alternatives) == 1:
         del tidy["anyOf"]
@@ -86,10 +86,10 @@ def _is_noise(key: str, value: object) -> bool:
 def scenario_markdown() -> str:
     """Render the reference page `docs/reference/scenario.md`."""
     schema = scenario_schema()
-    parts = [_INTRODUCTION, "\n".join(["## Top level\n", *_keys(schema)])]
+    parts = [_INTRODUCTION, "\n".join(["## Top level\n", *_format_key_table(schema)])]
     for title, *names in _SECTIONS:
         tables = [schema["$defs"][name] for name in names]
-        parts.append("\n".join([f"## {title}\n", *_descriptions(tables), "", *_keys(*tables)]))
+        parts.append("\n".join([f"## {title}\n", *_descriptions(tables), "", *_format_key_table(*tables)]))
     return "\n".join(parts)
 
 
@@ -100,7 +100,7 @@ def _descriptions(tables: Sequence[JsonSchema]) -> Iterator[str]:
         yield f"- `{pattern}`: {table['description']}" if len(tables) > 1 else table["description"]
 
 
-def _keys(*tables: JsonSchema) -> Iterator[str]:
+def _format_key_table(*tables: JsonSchema) -> Iterator[str]:
     """Yield the lines of a Markdown table of keys. Several schemas may be given if they differ only in defaults."""
     yield "| key | allowed | default | meaning |"
     yield "|---|---|---|---|"
@@ -109,28 +109,28 @@ def _keys(*tables: JsonSchema) -> Iterator[str]:
     for key, entry in first["properties"].items():
         if key == "pattern" and "const" in entry:
             continue
-        defaults = {_default(table["properties"][key]) for table in tables}
+        defaults = {_format_default(table["properties"][key]) for table in tables}
         default = "**required**" if key in required else defaults.pop() if len(defaults) == 1 else "by pattern"
         meaning = entry["description"].replace("\n", " ").replace("|", "\\|")
-        yield f"| `{key}` | {_allowed(entry)} | {default} | {meaning} |"
+        yield f"| `{key}` | {_format_allowed(entry)} | {default} | {meaning} |"
     yield ""
 
 
-def _default(entry: JsonSchema) -> str:
+def _format_default(entry: JsonSchema) -> str:
     if "default" not in entry:
         return "" if "$ref" not in entry else "see below"
     value = entry["default"]
     return "inf" if value == float("inf") else f"`{json.dumps(value, ensure_ascii=False)}`" if value != "" else ""
 
 
-def _allowed(entry: JsonSchema) -> str:
+def _format_allowed(entry: JsonSchema) -> str:
     if "enum" in entry:
         return ", ".join(f"`{value}`" for value in entry["enum"])
     if "const" in entry:
         return f"`{entry['const']}`"
     for several in ("anyOf", "oneOf"):
         if several in entry:
-            return " or ".join(dict.fromkeys(_allowed(one) for one in entry[several]))
+            return " or ".join(dict.fromkeys(_format_allowed(one) for one in entry[several]))
     if "$ref" in entry:
         return "a table"
     if entry.get("format") == "path":
@@ -141,10 +141,10 @@ def _allowed(entry: JsonSchema) -> str:
         return "date-time"
     kind: str = entry.get("type", "")
     kind = _KINDS.get(kind, kind)
-    return " ".join([kind, " and ".join(_limits(entry))]).strip()
+    return " ".join([kind, " and ".join(_format_limits(entry))]).strip()
 
 
-def _limits(entry: JsonSchema) -> Iterator[str]:
+def _format_limits(entry: JsonSchema) -> Iterator[str]:
     for key, sign in (("minimum", "≥"), ("exclusiveMinimum", ">"), ("maximum", "≤"), ("exclusiveMaximum", "<")):
         if key in entry:
             # Whole numbers in full, up to 64 bits; of others, only the digits that were written.

@@ -39,6 +39,7 @@ from quorbit.scenario.quantities import (
     HopTime,
     Inclination,
     Instant,
+    Integer,
     Interval,
     Latitude,
     LocalTime,
@@ -48,6 +49,7 @@ from quorbit.scenario.quantities import (
     MicrosecondsOrZero,
     MillisecondsOrZero,
     Name,
+    NonNegativeInteger,
     PathOr,
     PlaceName,
     PolarCutoff,
@@ -59,8 +61,6 @@ from quorbit.scenario.quantities import (
     Strides,
     Terrestrial,
     Text,
-    Whole,
-    WholeOrZero,
 )
 from quorbit.scenario.tables import DelayMatrix, read_delays, read_rtts
 from quorbit.scenario.transport_keys import TransportTable
@@ -72,13 +72,17 @@ LABORATORY_MODELS = tuple(name for name, model in MODELS.items() if model.labora
 _Rules = TypeVar("_Rules")
 
 _PAIRS = f"a file of pairs{ENDING}"
-_OF_WALKERS = tuple(name for name, rule in ISL_RULES.items() if not rule.recognises)
-_OF_ELEMENTS = tuple(name for name, rule in ISL_RULES.items() if rule.standing is None)
-IslPolicy = Annotated[Annotated[str, Choice(_OF_WALKERS)] | Path, PathOr(_OF_WALKERS, _PAIRS, TABLE_ENDINGS)]
-ElementIslPolicy = Annotated[Annotated[str, Choice(_OF_ELEMENTS)] | Path, PathOr(_OF_ELEMENTS, _PAIRS, TABLE_ENDINGS)]
+_WALKER_ISL_POLICIES = tuple(name for name, rule in ISL_RULES.items() if not rule.recognises)
+_ELEMENT_ISL_POLICIES = tuple(name for name, rule in ISL_RULES.items() if rule.standing is None)
+IslPolicy = Annotated[
+    Annotated[str, Choice(_WALKER_ISL_POLICIES)] | Path, PathOr(_WALKER_ISL_POLICIES, _PAIRS, TABLE_ENDINGS)
+]
+ElementIslPolicy = Annotated[
+    Annotated[str, Choice(_ELEMENT_ISL_POLICIES)] | Path, PathOr(_ELEMENT_ISL_POLICIES, _PAIRS, TABLE_ENDINGS)
+]
 
 
-def _isl(names: Iterable[str]) -> str:
+def _describe_isl_policies(names: Iterable[str]) -> str:
     return f"Inter-satellite links. {described({name: ISL_RULES[name].does for name in names})} Or a CSV of pairs."
 
 
@@ -98,7 +102,7 @@ class ShellKeys(Table):
     on."""
     pattern: Annotated[str, _PATTERN]
     """Arrangement of the satellites: walker_delta, walker_star, or elements."""
-    isl: Annotated[IslPolicy, _ISL] = Field(description=_isl(_OF_WALKERS))
+    isl: Annotated[IslPolicy, _ISL] = Field(description=_describe_isl_policies(_WALKER_ISL_POLICIES))
     isl_per_satellite: Annotated[Count, Label("ISLs per satellite", counts="ISLs")] = 4
     """Number of links that a satellite chooses under isl = "nearest"."""
     operator: Annotated[PlaceName | None, Label("Operator")] = None
@@ -123,7 +127,7 @@ class Walker(ShellKeys):
     """Number of orbital planes at each altitude, P in Walker notation i:T/P/F."""
     satellites_per_plane: Annotated[Count, Label("Satellites per plane", counts="satellites per plane")]
     """Number of satellites in each plane, T / P in Walker notation."""
-    phasing: Annotated[WholeOrZero, Label("Phasing")] = 0
+    phasing: Annotated[NonNegativeInteger, Label("Phasing")] = 0
     """F in Walker notation, from 0 to P - 1: satellites of neighbouring planes are F * 360 / T degrees apart."""
     altitude_km: Annotated[Altitudes, Label("Altitude")]
     """Altitude in km: the mean semi-major axis less the Earth's equatorial radius of 6,378.137 km. A list, such as
@@ -144,8 +148,10 @@ class Walker(ShellKeys):
     plane_spacing_deg: Annotated[Spacing | None, Label("Plane spacing")] = None
     """Angle in degrees from the node of each plane to that of the next. When left out, the planes spread over 360
     degrees, or 180 in a walker_star."""
-    isl: Annotated[IslPolicy, _ISL] = Field(default="plus_grid", description=_isl(_OF_WALKERS))
-    cross_plane_shift: Annotated[Whole, Label("Cross-plane shift")] = 0
+    isl: Annotated[IslPolicy, _ISL] = Field(
+        default="plus_grid", description=_describe_isl_policies(_WALKER_ISL_POLICIES)
+    )
+    cross_plane_shift: Annotated[Integer, Label("Cross-plane shift")] = 0
     """Shift of cross-plane links: satellite j of a plane links to satellite j + shift of the next. From the last plane
     back to the first of a closed delta the link goes F (phasing) slots further, to j + shift + F."""
     in_plane_stride: Annotated[Count, Label("In-plane stride")] = 1
@@ -205,7 +211,9 @@ class Elements(ShellKeys):
     file: Annotated[DataFile, Label("Element sets")]
     """File with the satellites' element sets: TLE, or OMM as CSV, JSON, XML or KVN, whatever the file is called. If it
     has several sets of one satellite, Quorbit takes the set whose epoch is nearest to the start."""
-    isl: Annotated[ElementIslPolicy, _ISL] = Field(default="planes", description=_isl(_OF_ELEMENTS))
+    isl: Annotated[ElementIslPolicy, _ISL] = Field(
+        default="planes", description=_describe_isl_policies(_ELEMENT_ISL_POLICIES)
+    )
 
 
 def pattern_of(shell: object) -> str | None:
@@ -273,7 +281,7 @@ class GslRate(Table):
     """Bit rate from a satellite to the ground, in Mbit/s; inf means no limit."""
 
 
-_OVER_LINKS = " and ".join(name for name, way in DISSEMINATIONS.items() if way.over_links)
+_OVER_LINKS = " and ".join(name for name, method in DISSEMINATIONS.items() if method.over_links)
 
 
 class NetworkChoices(Table):
@@ -286,7 +294,7 @@ class NetworkChoices(Table):
     dissemination: Annotated[str, Choice(tuple(DISSEMINATIONS)), Label("Dissemination")] = Field(
         default="unicast",
         description="Method by which broadcasts spread."
-        f" {described({name: way.does for name, way in DISSEMINATIONS.items()})}"
+        f" {described({name: method.does for name, method in DISSEMINATIONS.items()})}"
         f' Of these, {_OVER_LINKS} need model = "links".',
     )
 
@@ -303,7 +311,7 @@ class NetworkChoices(Table):
     def rules(self, kind: type[_Rules]) -> _Rules:
         """Build a dissemination method's settings object from its table: `rules(GossipRules)` reads
         `[network.gossip]`."""
-        (name,) = (name for name, way in DISSEMINATIONS.items() if way.rules is kind)
+        (name,) = (name for name, method in DISSEMINATIONS.items() if method.rules is kind)
         table = getattr(self, name)
         return rules_from(kind, lambda key: getattr(table, key))
 
@@ -448,7 +456,7 @@ class Network(_WithDeclared):
     """model = "internet": Time for which a large message occupies its sender's uplink. until_sent: until
     it is sent. until_arrival: until it has arrived, as in SimBlock, though the uplink is idle while the message is in
     flight."""
-    small_below_bytes: Annotated[WholeOrZero, Label("Small message threshold")] = 1024
+    small_below_bytes: Annotated[NonNegativeInteger, Label("Small message threshold")] = 1024
     """model = "internet": Size in bytes below which messages neither wait for the uplink nor take time to send."""
     small_message_ms: Annotated[MillisecondsOrZero, Label("Small message delay")] = 0.0
     """model = "internet": Extra delay in ms of messages smaller than `small_below_bytes`."""

@@ -35,11 +35,11 @@ from quorbit.network.table_columns import (
 from quorbit.network.table_files import Row, TableError, TableFile, is_error
 from quorbit.network.text_files import cached_by_file
 from quorbit.network.written_numbers import UnclearNumberError
-from quorbit.scenario.coordinates import SIDES, degrees, signs_in
-from quorbit.scenario.delay_rows import MAX_DELAY_MS, delays_in_rows
-from quorbit.scenario.delay_squares import delays_in_square
+from quorbit.scenario.coordinates import COORDINATE_FORMATS, hemisphere_signs, parse_degrees
+from quorbit.scenario.delay_rows import MAX_DELAY_MS, parse_delay_rows
+from quorbit.scenario.delay_squares import parse_delay_matrix
 from quorbit.scenario.place_names import SUMMARY_LABELS, place_key
-from quorbit.scenario.quantities import ETERNITY_S
+from quorbit.scenario.quantities import MAX_TIME_S
 
 
 def _rate_column(direction: str, *, needed: bool = False) -> Column:
@@ -168,10 +168,10 @@ def _read_trace(path: Path, default_bytes: int) -> tuple[IntArray, IntArray, tup
             at_s = table.quantity(written, SECONDS)
         except ValueError:
             at_s = math.nan
-        if not 0 <= at_s < ETERNITY_S:
+        if not 0 <= at_s < MAX_TIME_S:
             raise table.refusal(line, "at_s", written, "a number of seconds, 0 or more")
         size = cells[size_at] if size_at < len(cells) else ""
-        count = _whole(table, size) if size else default_bytes
+        count = _parse_size_bytes(table, size) if size else default_bytes
         if not 0 < count < 1 << 40:
             raise table.refusal(line, "bytes", size, "a whole number, 1 or more")
         at_ns.append(round(at_s * 1e9))
@@ -181,7 +181,7 @@ def _read_trace(path: Path, default_bytes: int) -> tuple[IntArray, IntArray, tup
     return np.frombuffer(at_ns, np.int64), np.frombuffer(size_bytes, np.int64), table.all_warnings()
 
 
-def _whole(table: TableFile, cell: str) -> int:
+def _parse_size_bytes(table: TableFile, cell: str) -> int:
     """Parse a cell as an integer number of bytes. Return -1 if it is not one."""
     if cell.isdecimal() and len(cell) <= 15:
         return int(cell)
@@ -203,7 +203,10 @@ def read_stations(path: Path) -> StationRows:
         (line, {name: cells[place] for name, place in header.places.items() if place < len(cells) and cells[place]})
         for line, cells in table.below(header)
     ]
-    signs = {column: signs_in(column, (filled.get(column, "") for _, filled in rows)) for column in SIDES}
+    signs = {
+        column: hemisphere_signs(column, (filled.get(column, "") for _, filled in rows))
+        for column in COORDINATE_FORMATS
+    }
     stations: list[tuple[int, dict[str, object]]] = []
     for line, filled in rows:
         found = {
@@ -216,13 +219,13 @@ def read_stations(path: Path) -> StationRows:
         raise TableError(path, header.line, "has no rows under its header")
     if _is_total(stations):
         table.warnings.append(f"{path}:{stations.pop()[0]}: adds up the rows above it, so that it is no station")
-    table.warnings += _told_apart(path, stations)
+    table.warnings += _number_duplicate_names(path, stations)
     if tuple(header.names) in (layout.names for layout in _STATION_LAYOUTS):
         table.unread.clear()  # Hypatia's x, y and z repeat the position
     return StationRows(stations, table.all_warnings())
 
 
-def _told_apart(path: Path, stations: Iterable[tuple[int, dict[str, object]]]) -> Iterator[str]:
+def _number_duplicate_names(path: Path, stations: Iterable[tuple[int, dict[str, object]]]) -> Iterator[str]:
     """Add a number to the names of different stations with the same name, and yield a warning with the new names."""
     known: dict[str, set[tuple[object, object]]] = {}
     renamed = []
@@ -256,11 +259,11 @@ def _station_value(table: TableFile, line: int, column: Column, cell: str, signs
         return " ".join(re.sub(r"\s*[/~]+\s*", "-", cell).strip("-").split())
     if column.name == "id":
         return re.sub(r"^(\d+)[.,]0$", r"\1", cell)  # as pandas writes an integer
-    if column.name in SIDES:
+    if column.name in COORDINATE_FORMATS:
         try:
-            found = degrees(cell, signs)
+            found = parse_degrees(cell, signs)
         except KeyError:
-            raise table.refusal(line, column.name, cell, SIDES[column.name]) from None
+            raise table.refusal(line, column.name, cell, COORDINATE_FORMATS[column.name]) from None
         if found is not None:
             return found
     try:
@@ -314,7 +317,7 @@ def read_region_table(path: Path) -> tuple[Regions, tuple[str, ...]]:
 
 
 def _rate_mbps(table: TableFile, line: int, column: str, cell: str) -> float:
-    rate_mbps = _within(0, math.inf, MEGABITS, table, line, column, cell)
+    rate_mbps = _parse_in_range(0, math.inf, MEGABITS, table, line, column, cell)
     if rate_mbps < MEGABITS["bps"]:
         raise table.refusal(line, column, cell, "at least 1e-06, which is 1 bit/s")
     return rate_mbps
@@ -329,14 +332,19 @@ def _latencies_to(region: str, table: TableFile, header: Header, rows: Sequence[
         table.unread.pop(header.names[place], None)
     latencies = []
     for line, cells in rows:
-        values = {_within(MS_OFF_THE_MEAN, MAX_DELAY_MS, MILLISECONDS, table, line, region, cells[at]) for at in places}
+        values = {
+            _parse_in_range(MS_OFF_THE_MEAN, MAX_DELAY_MS, MILLISECONDS, table, line, region, cells[at])
+            for at in places
+        }
         if len(values) > 1:
             raise TableError(table.file, line, f"has different values in two columns for {region}; remove one of them")
         latencies.append(values.pop())
     return tuple(latencies)
 
 
-def _within(least: float, most: float, units: Units, table: TableFile, line: int, column: str, cell: str) -> float:
+def _parse_in_range(
+    least: float, most: float, units: Units, table: TableFile, line: int, column: str, cell: str
+) -> float:
     try:
         number = table.quantity(cell, units)
     except ValueError:
@@ -373,7 +381,7 @@ def read_rtts(path: Path) -> DelayMatrix:
 
 def _read_matrix(path: Path, round_trips: bool) -> DelayMatrix:
     table = TableFile(path)
-    found = delays_in_rows(table) or delays_in_square(table, round_trips)
+    found = parse_delay_rows(table) or parse_delay_matrix(table, round_trips)
     row = {label: index for index, label in enumerate(found.places)}
     if len(row) > MAX_LABELS:
         raise TableError(path, 1, f"has {len(row):,} different names; at most {MAX_LABELS:,} are possible")

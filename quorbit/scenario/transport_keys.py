@@ -10,12 +10,14 @@ from pydantic import Field, Strict
 from quorbit.network.transport.rules import Control, TransportRules
 from quorbit.scenario.base import Table
 from quorbit.scenario.labels import Label
-from quorbit.scenario.quantities import WHOLE, Allowed, Choice, Flag
+from quorbit.scenario.quantities import AS_INTEGER, Allowed, Choice, Flag
 
 _Window = Annotated[
-    int, Strict(), Field(ge=1, le=10**6), Allowed("between 1 and 1,000,000 segments", "a whole number"), WHOLE
+    int, Strict(), Field(ge=1, le=10**6), Allowed("between 1 and 1,000,000 segments", "a whole number"), AS_INTEGER
 ]
-_Trips = Annotated[int, Strict(), Field(ge=0, le=10), Allowed("between 0 and 10 round trips", "a whole number"), WHOLE]
+_Trips = Annotated[
+    int, Strict(), Field(ge=0, le=10), Allowed("between 0 and 10 round trips", "a whole number"), AS_INTEGER
+]
 _Buffer = Annotated[float, Strict(), Field(ge=0.004), Allowed("0.004 MB or more (inf: no limit)")]
 
 _KINDS: Final = {"none": "ideal network", "tcp": "TCP", "quic": "QUIC"}

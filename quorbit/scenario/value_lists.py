@@ -9,7 +9,7 @@ from typing import Final
 
 from quorbit.network.json_and_toml import MAX_DIGITS
 
-MOST_VALUES: Final = 10_000
+MAX_VALUES: Final = 10_000
 """Greatest number of values in one text."""
 _RANGE: Final = re.compile(r"(?P<first>[^.]+(?:\.\d+)?)\.\.(?P<last>[^:]+)(?::(?P<step>.+))?")
 
@@ -17,9 +17,9 @@ _RANGE: Final = re.compile(r"(?P<first>[^.]+(?:\.\d+)?)\.\.(?P<last>[^:]+)(?::(?
 def values_of(text: str) -> list[str]:
     """Split a comma-separated list and expand its ranges into strings. Raises ValueError for invalid or repeated
     values."""
-    values = [value for part in _split(text) for value in _expanded(part)]
-    if len(values) > MOST_VALUES:
-        raise ValueError(f"has {len(values):,} values; at most {MOST_VALUES:,} are possible")
+    values = [value for part in _split(text) for value in _expand_range(part)]
+    if len(values) > MAX_VALUES:
+        raise ValueError(f"has {len(values):,} values; at most {MAX_VALUES:,} are possible")
     if repeated := next((value for place, value in enumerate(values) if value in values[:place]), None):
         raise ValueError(f"has {repeated} twice")
     return values
@@ -43,7 +43,7 @@ def _split(text: str) -> Iterator[str]:
     yield part.strip()
 
 
-def _expanded(part: str) -> list[str]:
+def _expand_range(part: str) -> list[str]:
     """Expand a range such as `10..100:10` into its values. Return any other text as a list of one."""
     found = _RANGE.fullmatch(part)
     if found is None:
@@ -59,6 +59,6 @@ def _expanded(part: str) -> list[str]:
     if step <= 0 or last < first:
         raise ValueError(f"{part} must go up, as 10..100:10 does")
     count = int((last - first) / step) + 1
-    if count > MOST_VALUES:
-        raise ValueError(f"{part} has {count:,} values; at most {MOST_VALUES:,} are possible")
+    if count > MAX_VALUES:
+        raise ValueError(f"{part} has {count:,} values; at most {MAX_VALUES:,} are possible")
     return [str(first + step * number) for number in range(count)]

@@ -9,11 +9,11 @@ from quorbit.scenario.quantities import (
     Count,
     DataFile,
     Milliseconds,
-    Patience,
+    NonNegativeInteger,
     PerSecond,
     Positive,
     Text,
-    WholeOrZero,
+    TimeoutMs,
 )
 
 
@@ -27,7 +27,7 @@ class Batches(Table):
     max_bytes: Annotated[Count, Label("Batch size limit")] = 500_000
     """Maximum size in bytes of a batch's transactions. A full batch is sent at once. A larger transaction is sent
     alone."""
-    max_delay_ms: Annotated[Patience, Label("Batch delay limit")] = 100.0
+    max_delay_ms: Annotated[TimeoutMs, Label("Batch delay limit")] = 100.0
     """Time in ms after its previous batch at which a replica sends one that is not full."""
     acknowledged_by: Annotated[Literal["quorum", "none"], Choice(), Label("Batch acknowledgements")] = "quorum"
     """Acknowledgements that a replica needs before it uses its own batch. quorum: those of a quorum, itself included.
@@ -42,7 +42,7 @@ class Workload(Table):
     arrives. With `[[client]]` tables each client has a rate of its own instead."""
     transaction_bytes: Annotated[Count, Label("Transaction size")] = 250
     """Size in bytes of each transaction."""
-    block_max_bytes: Annotated[WholeOrZero, Label("Block size limit")] = 1_000_000
+    block_max_bytes: Annotated[NonNegativeInteger, Label("Block size limit")] = 1_000_000
     """Maximum size in bytes of a block's transactions. The time between blocks is a parameter of the protocol:
     `consensus.parameters.block_interval_ms`, or block_interval_s for longest_chain."""
     block_bytes: Annotated[Count | None, Label("Block size")] = None

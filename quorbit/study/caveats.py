@@ -20,7 +20,7 @@ from quorbit.study.design import Design, drop_shared_words, list_levels
 from quorbit.study.findings import Caveat, RunWarning
 from quorbit.study.metric import Metric, Numbers
 from quorbit.study.row import Row
-from quorbit.time_units import length_text
+from quorbit.time_units import format_duration
 
 Runs = Mapping[str, Sequence[Row]]
 """The runs of each variant."""
@@ -284,7 +284,7 @@ def _skeleton(text: str) -> str:
 
 
 def _format_time(time_s: float) -> str:
-    return length_text(float(f"{time_s:.2g}"))
+    return format_duration(float(f"{time_s:.2g}"))
 
 
 def _format_shares(shares: Iterable[float]) -> str:

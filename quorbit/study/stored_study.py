@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from quorbit.atomic_files import whole_folder
+from quorbit.atomic_files import atomic_folder
 from quorbit.stored_format import NewerFormatError, StoredFormat
 from quorbit.study.design import VARIANT
 from quorbit.study.findings import Caveat, Findings
@@ -140,7 +140,7 @@ def write_study(folder: Path, study: Findings, runs: Table, scenarios: Mapping[s
     digest = digest_of(runs.select(["key", "digest", "error"]).to_pydict())
     about = {"schema": STUDY.name, "quorbit": version("quorbit"), "runs": digest}
     written = {**about, **study.to_dict(), **_layout_keys(study), **about}
-    with whole_folder(folder) as unfinished:
+    with atomic_folder(folder) as unfinished:
         (unfinished / STUDY_FILE).write_text(json.dumps(written, ensure_ascii=False), encoding="utf-8")
         parquet.write_table(runs.replace_schema_metadata(about), unfinished / TABLE_FILE, compression="zstd")
         for name, scenario in scenarios.items():

@@ -60,7 +60,7 @@ def intake_of(setup: Setup, lanes: Lanes, hosts: Sequence[Host], clock: Clock, t
         trace,
         share_interval_ns=rules.share_interval_ns,
         retry_timeout_ns=rules.patience_ns,
-        singled_out=rules.singled_out,
+        singled_out=rules.censored_clients,
     )
 
 

@@ -10,8 +10,8 @@ from quorbit.bounds.contact_timeouts import INTERVALS
 from quorbit.measure.ledger import Ledger
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.scenario.mistakes import ABSENT, Mistake
-from quorbit.time_units import length_text, three_digits
-from quorbit.world.resource_estimate import LIMITS
+from quorbit.time_units import format_duration, three_digits
+from quorbit.world.resource_estimate import LIMITS_VARIABLE
 from quorbit.world.run_settings import Setup
 
 MOST_BLOCKS: Final = 100_000
@@ -23,7 +23,7 @@ TELLING: Final = 1_000
 def check_pace(setup: Setup, ledger: Ledger, environment: Mapping[str, str] = os.environ) -> None:
     """Raise `ScenarioError` if a run with one replica is on course to exceed `MOST_BLOCKS`. The check is skipped if
     limits are switched off or the scenario sets a block interval."""
-    if setup.committee.n > 1 or len(ledger.blocks) < TELLING or environment.get(LIMITS) == "off":
+    if setup.committee.n > 1 or len(ledger.blocks) < TELLING or environment.get(LIMITS_VARIABLE) == "off":
         return
     if any(setup.scenario.consensus.parameters.get(key) for key in INTERVALS):
         return
@@ -34,7 +34,8 @@ def check_pace(setup: Setup, ledger: Ledger, environment: Mapping[str, str] = os
     interval = next((f", or set consensus.parameters.{key}" for key in INTERVALS if _has(setup, key)), "")
     text = (
         f"one replica waits for nobody, and would make {three_digits(blocks)} blocks in "
-        f"{length_text(duration_ns / SECOND_NS)}; let 4 or more vote{interval}; {LIMITS}=off lifts this limit"
+        f"{format_duration(duration_ns / SECOND_NS)}; let 4 or more vote{interval}; "
+        f"{LIMITS_VARIABLE}=off lifts this limit"
     )
     count = scenario.committee[0].count
     path = ("committee", 0) if count is None else ("committee", 0, "count")

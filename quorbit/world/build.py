@@ -30,19 +30,19 @@ from quorbit.scenario.fault_menu import FAULTS
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.place_names import PlaceNames
 from quorbit.scenario.places import Places
-from quorbit.scenario.quantities import nothing_called
+from quorbit.scenario.quantities import unknown_name_message
 from quorbit.world.episodes import Episodes, episodes_of, outage_in, outages_of
 from quorbit.world.file_warnings import file_warnings
 from quorbit.world.members import choose_members, weights_of
-from quorbit.world.missing_routes import forbidden_lasers, missing_routes
+from quorbit.world.missing_routes import isl_limit_warning, missing_routes
 from quorbit.world.peers import peer_mistakes
-from quorbit.world.plans import network_model_of, plan_of, rules_of, shell_of, stations_of
+from quorbit.world.plans import build_delay_map, network_model_of, rules_of, shell_of, stations_of
 from quorbit.world.resource_estimate import check_needs
 from quorbit.world.targets import Directory, Target, victims_of
 
-MOST_TIMES: Final = 20
+MAX_SAMPLED_TIMES: Final = 20
 """Approximate limit on the number of times that are sampled to measure an outage's effect."""
-_NOT_OF_THE_NETWORK: Final = frozenset(
+_NON_NETWORK_KEYS: Final = frozenset(
     {"title", "question", "expectation", "duration_s", "times_from"}
     | {"consensus", "workload", "compute", "expect", "mqtt", "program"}
 )
@@ -101,7 +101,7 @@ class World:
     def plan_between(self, names: Iterable[str]) -> DelayMap:
         """Build the delay map between the named endpoints. Raises ValueError for an unknown or ambiguous name."""
         endpoints = [self.endpoint(name) for name in names]
-        plan = plan_of(self.scenario, endpoints, self.topology, outages_of(self.scenario, self.episodes))
+        plan = build_delay_map(self.scenario, endpoints, self.topology, outages_of(self.scenario, self.episodes))
         plan.reuse_links(self.whole_plan)
         return plan
 
@@ -138,9 +138,9 @@ class World:
         ]
         if len(alike) > 1:
             raise ValueError(f'"{name}" may be {" or ".join(alike[:3])}: write it out')
-        return alike[0] if alike else self._elsewhere(name)
+        return alike[0] if alike else self._terrestrial_endpoint(name)
 
-    def _elsewhere(self, name: str) -> str:
+    def _terrestrial_endpoint(self, name: str) -> str:
         """Accept a net/NAME endpoint in a world that also has satellites. Raise ValueError, with the reason, for any
         other name."""
         scenario, kind = self.scenario, name.partition("/")[0]
@@ -148,7 +148,7 @@ class World:
             known = [station.name for station in scenario.ground_station] or self._examples()
             if self.constellation is not None and scenario.ground_station:
                 known = [self.constellation.endpoints[0], *known]
-            raise ValueError(nothing_called(name, "place", known))
+            raise ValueError(unknown_name_message(name, "place", known))
         if (why := Places(scenario).endpoint_mistake(name)) is not None:
             raise ValueError(why)
         if kind == "sat":
@@ -183,12 +183,12 @@ class World:
             changed = (before.delay_ns != now.delay_ns[:, :replicas]) | (before.hops != now.hops[:, :replicas])
             if changed.any():
                 return int(changed.sum())
-        return 0 if self._has_some_of(self.scenario.fault[number], times_ns) else None
+        return 0 if self._outage_target_exists(self.scenario.fault[number], times_ns) else None
 
     def _plan_without(self, number: int) -> DelayMap:
         """Build the delay map between the same endpoints as if the fault with index `number` did not occur."""
         outages, replicas = outages_of(self.scenario, self.episodes, without=number), len(self.plan.endpoints)
-        plan = plan_of(self.scenario, self.whole_plan.endpoints, self.topology, outages, replicas)
+        plan = build_delay_map(self.scenario, self.whole_plan.endpoints, self.topology, outages, replicas)
         plan.reuse_links(self.whole_plan, self.episodes[number][0].window.begin_ns)
         return plan
 
@@ -200,9 +200,9 @@ class World:
         end_ns = max((duration_ns if (end := each.window.end_ns) is None else end for each in episodes), default=0)
         later_ns = [at_ns for at_ns in self.whole_plan.changes_ns(end_ns - 1) if at_ns > begins_ns[0]]
         later_ns = [at_ns for at_ns in later_ns if any(at_ns in each.window for each in episodes)]
-        return [begins_ns[0], *later_ns[:: 1 + len(later_ns) // MOST_TIMES]]
+        return [begins_ns[0], *later_ns[:: 1 + len(later_ns) // MAX_SAMPLED_TIMES]]
 
-    def _has_some_of(self, fault: Fault, times_ns: Sequence[int]) -> bool:
+    def _outage_target_exists(self, fault: Fault, times_ns: Sequence[int]) -> bool:
         """Return False if an outage targets only inter-satellite links, and none of them exists at any of
         these times."""
         target, constellation = self.target(fault.targets), self.constellation
@@ -235,14 +235,14 @@ def build_world(
     """
     check_needs(scenario, to_run=to_run)
     begin("placing satellites")
-    constellation, topology = (None, None) if before is None else _shared(scenario, before)
+    constellation, topology = (None, None) if before is None else _reusable_parts(scenario, before)
     if constellation is None:
         constellation = constellation_of(scenario)
     mistakes = list(_isl_mistakes(scenario, constellation))
     members, blocks, wrong = choose_members(scenario, constellation)
-    directory = _directory(scenario, members, constellation)
+    directory = _build_directory(scenario, members, constellation)
     scenario = with_drawn_targets(scenario, directory)
-    mistakes += [*wrong, *_grounded_clients(scenario, constellation), *_fault_mistakes(scenario, directory)]
+    mistakes += [*wrong, *_dropped_satellite_mistakes(scenario, constellation), *_fault_mistakes(scenario, directory)]
     mistakes += peer_mistakes(scenario, len(members))
     if mistakes:
         raise scenario.error(mistakes)
@@ -254,11 +254,11 @@ def build_world(
         topology = Topology(constellation, stations_of(scenario), rules_of(scenario))
     # A flood goes over all links, also those that lead to clients.
     receivers = None if scenario.network.dissemination == Flood.name else len(members)
-    whole_plan = plan_of(scenario, [*members, *places], topology, outages, receivers)
+    whole_plan = build_delay_map(scenario, [*members, *places], topology, outages, receivers)
     plan = Among(whole_plan, len(members)) if places else whole_plan
     begin("finding routes")
     warnings = [*file_warnings(scenario), *(constellation.warnings if constellation else ())]
-    warnings += (*topology.warnings, *_unused_masks(scenario)) if topology else ()
+    warnings += (*topology.warnings, *_unused_mask_warning(scenario)) if topology else ()
     if not warn or (members and network_model_of(scenario, whole_plan).contacts is not None):
         pass  # messages that wait for contacts need no route at any time
     elif members:
@@ -267,12 +267,12 @@ def build_world(
         if detour_ns is None:
             missing = list(missing_routes(plan, topology))
             if missing and topology is not None:
-                missing += forbidden_lasers(scenario, topology, members, outages)
-            warnings += [*missing, *_cut_off_clients(scenario, whole_plan, len(members))]
-        if detour_ns is None or scenario.consensus.delta_ms * 1e6 < _delays(scenario.network) * detour_ns:
-            warnings += short_delta(scenario, plan)
+                missing += isl_limit_warning(scenario, topology, members, outages)
+            warnings += [*missing, *_unreachable_client_warnings(scenario, whole_plan, len(members))]
+        if detour_ns is None or scenario.consensus.delta_ms * 1e6 < _delays_per_broadcast(scenario.network) * detour_ns:
+            warnings += short_delta_warning(scenario, plan)
     elif topology is not None:
-        warnings += forbidden_lasers(scenario, topology, (), ())
+        warnings += isl_limit_warning(scenario, topology, (), ())
     if constellation is not None:
         # Record the start time, which may come from the element sets, so that the run can be repeated.
         scenario = scenario.model_copy(update={"start": constellation.start})
@@ -295,19 +295,19 @@ def world_for(scenario: Scenario, world: World) -> World:
     differ = [key for key in Scenario.model_fields if getattr(wanted, key) != getattr(built, key)]
     # The episodes of recurring faults, such as eclipses, depend on the run's duration.
     follows = {"duration_s"} if any(fault.recurs for fault in built.fault) else set()
-    if others := [key for key in differ if key not in _NOT_OF_THE_NETWORK - follows]:
+    if others := [key for key in differ if key not in _NON_NETWORK_KEYS - follows]:
         raise ValueError(
             f"this sky was built for another scenario, which differs in {', '.join(others)}; "
             "leave it out, or build one with build_world(scenario)"
         )
     warnings = world.warnings
     if wanted.consensus.delta_ms != built.consensus.delta_ms:
-        before = set(short_delta(built, world.plan))
-        warnings = (*(each for each in warnings if each not in before), *short_delta(wanted, world.plan))
+        before = set(short_delta_warning(built, world.plan))
+        warnings = (*(each for each in warnings if each not in before), *short_delta_warning(wanted, world.plan))
     return replace(world, scenario=wanted, warnings=warnings)
 
 
-def _shared(scenario: Scenario, before: World) -> tuple[Constellation | None, Topology | None]:
+def _reusable_parts(scenario: Scenario, before: World) -> tuple[Constellation | None, Topology | None]:
     """Return the constellation and topology of the world `before` that `scenario` can reuse; None for each that
     differs."""
     built = before.scenario
@@ -366,7 +366,7 @@ def _isl_mistakes(scenario: Scenario, constellation: Constellation | None) -> It
             yield from (Mistake(("shell", number, "isl"), line) for line in str(error).splitlines())
 
 
-def _directory(scenario: Scenario, members: Sequence[str], constellation: Constellation | None) -> Directory:
+def _build_directory(scenario: Scenario, members: Sequence[str], constellation: Constellation | None) -> Directory:
     network = scenario.network
     relays = [table.name for table in scenario.ground_station if network.stations_relay]
     operators: dict[str, list[str]] = {}
@@ -378,7 +378,7 @@ def _directory(scenario: Scenario, members: Sequence[str], constellation: Conste
     return Directory(members, constellation, relays, clients=clients, hybrid=network.hybrid, operators=operators)
 
 
-def _grounded_clients(scenario: Scenario, constellation: Constellation | None) -> Iterator[Mistake]:
+def _dropped_satellite_mistakes(scenario: Scenario, constellation: Constellation | None) -> Iterator[Mistake]:
     """Yield a mistake for each client on a satellite that was dropped because its element set cannot be propagated."""
     for number, client in enumerate(scenario.client):
         if client.at.startswith("sat/") and constellation is not None and client.at not in constellation.endpoints:
@@ -386,7 +386,7 @@ def _grounded_clients(scenario: Scenario, constellation: Constellation | None) -
             yield Mistake(("client", number, "at"), text, client.at)
 
 
-def _cut_off_clients(scenario: Scenario, whole_plan: DelayMap, n: int) -> Iterator[str]:
+def _unreachable_client_warnings(scenario: Scenario, whole_plan: DelayMap, n: int) -> Iterator[str]:
     """Yield a warning for each client that has no route to its target replica at the start."""
     reachable = whole_plan.at(0).reachable
     for number, client in enumerate(scenario.client):
@@ -421,7 +421,7 @@ def _fault_mistakes(scenario: Scenario, directory: Directory) -> Iterator[Mistak
             yield Mistake(("fault", number, "target"), text, target)
 
 
-def _unused_masks(scenario: Scenario) -> Iterator[str]:
+def _unused_mask_warning(scenario: Scenario) -> Iterator[str]:
     """Warn if `gsl_max_range_km` overrides an elevation mask that a station sets."""
     usual_deg = GroundStationTable.model_fields["elevation_mask_deg"].default
     masked = next((each for each in scenario.ground_station if each.elevation_mask_deg != usual_deg), None)
@@ -433,10 +433,10 @@ def _unused_masks(scenario: Scenario) -> Iterator[str]:
         )
 
 
-def short_delta(scenario: Scenario, plan: DelayMap) -> Iterator[str]:
+def short_delta_warning(scenario: Scenario, plan: DelayMap) -> Iterator[str]:
     """Warn if Δ is shorter than a broadcast over the slowest route at the start, even without queueing and transmission
     time."""
-    delays, delta_ms = _delays(scenario.network), scenario.consensus.delta_ms
+    delays, delta_ms = _delays_per_broadcast(scenario.network), scenario.consensus.delta_ms
     start = plan.at(0)
     slowest_ms = start.delay_ns.max(initial=0, where=start.reachable) / 1e6
     gossip = scenario.network.rules(GossipRules)
@@ -450,7 +450,7 @@ def short_delta(scenario: Scenario, plan: DelayMap) -> Iterator[str]:
         )
 
 
-def _delays(network: Network) -> int:
+def _delays_per_broadcast(network: Network) -> int:
     """Return the number of consecutive one-way delays that a broadcast may take."""
     compact = network.compact
     lacking = compact.enabled and (compact.misses > 0 or any(kind.misses for kind in compact.receiver))

@@ -22,7 +22,7 @@ from quorbit.network.space.upsets import Hazard, constant_hazard, radiation_haza
 from quorbit.node.random_streams import python_random
 from quorbit.scenario.fault_menu import FAULTS
 from quorbit.scenario.quantities import seconds
-from quorbit.world.resource_estimate import crash_need, require, sampling_need
+from quorbit.world.resource_estimate import crash_need, require_resources, sampling_need
 from quorbit.world.targets import Directory, Target
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 REBOOT_S: Final = 60.0
 """Default time in seconds for which a node is down after a random crash."""
-_FOR_EVER_S: Final = 86_400.0
+_MAX_LOOKBACK_S: Final = 86_400.0
 """Limit on `after_s`: a condition that has held for a day is assumed to have always held, as in the radiation belt."""
 
 
@@ -63,25 +63,25 @@ def episodes_of(
         # Look past the end of the run, so that an episode that is active then does not end with it.
         until_ns = seconds(scenario.duration_s) + SECOND_NS if end_ns is None else end_ns
         if fault.during is not None and constellation is not None:
-            struck = _struck(fault, target, directory, constellation)
-            satellites = np.array([constellation.endpoints.index(endpoint) for endpoint in struck], dtype=np.int64)
+            affected = _target_by_satellite(fault, target, directory, constellation)
+            satellites = np.array([constellation.endpoints.index(endpoint) for endpoint in affected], dtype=np.int64)
             samples = (until_ns - begin_ns) / SECOND_NS / SAMPLE_S
-            require(scenario, [sampling_need(scenario, number, len(struck), samples)])
+            require_resources(scenario, [sampling_need(scenario, number, len(affected), samples)])
             if fault.crashes_per_day is None:
                 times = _condition_times(fault, constellation, satellites, begin_ns, until_ns)
             else:
                 hazards = radiation_hazards(constellation, satellites, begin_ns, until_ns, fault.crashes_per_day)
-                times = _draw_crashes(scenario, number, dict(zip(struck, hazards, strict=True)), to_run)
+                times = _draw_crashes(scenario, number, dict(zip(affected, hazards, strict=True)), to_run)
         elif fault.crashes_per_day is not None:
-            struck = {f"replica/{each}": Target(replicas=frozenset({each})) for each in sorted(target.replicas)}
+            affected = {f"replica/{each}": Target(replicas=frozenset({each})) for each in sorted(target.replicas)}
             hazard = constant_hazard(begin_ns, until_ns, fault.crashes_per_day)
-            times = _draw_crashes(scenario, number, dict.fromkeys(struck, hazard), to_run)
+            times = _draw_crashes(scenario, number, dict.fromkeys(affected, hazard), to_run)
         else:
             found.append((Episode(Window(begin_ns, end_ns), target),))
             continue
         episodes = [
             Episode(Window(from_ns, to_ns), part)
-            for part, windows in zip(struck.values(), times, strict=True)
+            for part, windows in zip(affected.values(), times, strict=True)
             for from_ns, to_ns in windows
         ]
         found.append(tuple(sorted(episodes, key=lambda episode: episode.window.begin_ns)))
@@ -94,14 +94,16 @@ def _draw_crashes(scenario: Scenario, number: int, hazards: Mapping[str, Hazard]
     reboot_ns = max(1, seconds(REBOOT_S if reboot_s is None else reboot_s))
     crashes = sum(hazard.mean_crashes(reboot_ns) for hazard in hazards.values())
     exposed_s = sum(float(hazard.times_s[-1] - hazard.times_s[0]) for hazard in hazards.values())
-    require(scenario, [crash_need(scenario, number, crashes, exposed_s, to_run)])
+    require_resources(scenario, [crash_need(scenario, number, crashes, exposed_s, to_run)])
     return [
         hazard.draw(reboot_ns, python_random(scenario.seed, f"fault/{number}/{name}"))
         for name, hazard in hazards.items()
     ]
 
 
-def _struck(fault: Fault, target: Target, directory: Directory, constellation: Constellation) -> dict[str, Target]:
+def _target_by_satellite(
+    fault: Fault, target: Target, directory: Directory, constellation: Constellation
+) -> dict[str, Target]:
     """Split a fault's target by satellite endpoint. Satellites without a replica or client are included only for
     outages."""
     wanted = target.endpoints
@@ -122,7 +124,7 @@ def _condition_times(
     """Return, for each satellite, the intervals between `begin_ns` and `end_ns` in which the fault's condition has held
     for `after_s`."""
     assert fault.condition is not None, "a fault without a condition has one episode"
-    after_s = min(fault.after_s or 0.0, _FOR_EVER_S)
+    after_s = min(fault.after_s or 0.0, _MAX_LOOKBACK_S)
     after_ns, looked_back_s = seconds(after_s), max(after_s, LOOKED_BACK_S)
     return [
         [
@@ -150,14 +152,16 @@ def outages_of(scenario: Scenario, episodes: Sequence[Episodes], without: int | 
     ]
 
 
-def struck_until(episodes: Episodes, end_ns: int) -> tuple[tuple[int, int], ...]:
+def active_intervals(episodes: Episodes, end_ns: int) -> tuple[tuple[int, int], ...]:
     """Return the merged intervals in which any of the episodes is active, clipped to `end_ns`."""
     windows = ((each.window.begin_ns, each.window.end_ns) for each in episodes)
-    found = united((begin, end_ns if end is None else min(end, end_ns)) for begin, end in windows if begin < end_ns)
+    found = merge_intervals(
+        (begin, end_ns if end is None else min(end, end_ns)) for begin, end in windows if begin < end_ns
+    )
     return tuple((int(begin), int(end)) for begin, end in found)
 
 
-def united(windows: Iterable[tuple[float, float]]) -> list[tuple[float, float]]:
+def merge_intervals(windows: Iterable[tuple[float, float]]) -> list[tuple[float, float]]:
     """Join windows that overlap or touch, and return them earliest first."""
     found: list[tuple[float, float]] = []
     for begin, end in sorted(windows):

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from quorbit.network.delivery.faults import Window
 from quorbit.scenario.fault_menu import FAULTS, OutageFault
 from quorbit.scenario.quantities import seconds
-from quorbit.world.episodes import struck_until, united
+from quorbit.world.episodes import active_intervals, merge_intervals
 
 if TYPE_CHECKING:
     from quorbit.scenario import Fault
@@ -60,7 +60,7 @@ def crashes_of(world: World) -> Crashes:
 def windows_down(crashes: Iterable[tuple[int, Window]]) -> list[tuple[int, int | None]]:
     """Merge one node's overlapping or adjacent crashes into sorted downtime intervals in ns. An end of None means for
     ever."""
-    found = united((window.begin_ns, _end_ns(window)) for _, window in crashes)
+    found = merge_intervals((window.begin_ns, _end_ns(window)) for _, window in crashes)
     return [(int(begin_ns), None if end_ns == math.inf else int(end_ns)) for begin_ns, end_ns in found]
 
 
@@ -72,7 +72,7 @@ def fault_effects(world: World, affected: Mapping[int, int], crashes_ns: Sequenc
     """
     alone, down = Counter[int](), set[int]()
     for crashes, at_ns in zip(crashes_of(world), crashes_ns, strict=False):
-        alone += down_alone(crashes, at_ns)
+        alone += count_unshared_crashes(crashes, at_ns)
         first_ns = min(at_ns, default=math.inf)
         down.update(number for number, window in crashes if first_ns <= window.begin_ns)
 
@@ -92,7 +92,7 @@ def fault_effects(world: World, affected: Mapping[int, int], crashes_ns: Sequenc
             unit=_unit(world, fault),
             behaviour=fault.behaviour,
             during=fault.during,
-            struck_ns=struck_until(episodes, seconds(world.scenario.duration_s)) if fault.recurs else None,
+            struck_ns=active_intervals(episodes, seconds(world.scenario.duration_s)) if fault.recurs else None,
             # A fault that follows the orbit or is drawn at random may strike no replica at all.
             mistake="" if count is not None or fault.recurs else FAULTS[fault.kind].vain_because,
         )
@@ -106,7 +106,7 @@ def _unit(world: World, fault: Fault) -> str:
     return OutageFault.counted_waiting if waiting else kind.counted
 
 
-def down_alone(crashes: Iterable[tuple[int, Window]], crashes_ns: Sequence[int]) -> Counter[int]:
+def count_unshared_crashes(crashes: Iterable[tuple[int, Window]], crashes_ns: Sequence[int]) -> Counter[int]:
     """Count, by fault index, the crashes of one replica that caused downtime which no other crash also covers.
 
     `crashes_ns` has the times at which the replica actually crashed.

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 _FIBRE_KM_PER_MS: Final = SPEED_OF_LIGHT_KM_S / 1000 / 1.468
 """Speed of light in a fibre's core, by the refractive index of Corning's SMF-28 at 1,550 nm."""
-_PLACED_TO_KM: Final = 100.0
+_POSITION_TOLERANCE_KM: Final = 100.0
 """Tolerance on the distance between two stations, because a cloud region has the coordinates of its city."""
 
 
@@ -49,14 +49,14 @@ def _round_trip_warnings(scenario: Scenario, file: Path) -> Iterator[str]:
     """Warn about stations missing from a table of round-trip times, and about times shorter than light needs
     in fibre."""
     labels = Places(scenario).labels_in(read_rtts(file))
-    strangers = [station.name for station in scenario.ground_station if station.name not in labels]
-    if strangers and scenario.network.hybrid:
-        more = f" and {len(strangers) - 3:,} more" if len(strangers) > 3 else ""
-        yield f"{file}: has no round-trip times for {', '.join(strangers[:3])}{more}; no fibre leads there"
+    unlisted = [station.name for station in scenario.ground_station if station.name not in labels]
+    if unlisted and scenario.network.hybrid:
+        more = f" and {len(unlisted) - 3:,} more" if len(unlisted) > 3 else ""
+        yield f"{file}: has no round-trip times for {', '.join(unlisted[:3])}{more}; no fibre leads there"
     stations = [station for station in stations_of(scenario) if station.name in labels]
     one_way_ns, km = terrestrial_delays_ns(scenario, stations), great_circle_km(stations)
     rtt_ms = np.where(one_way_ns == UNREACHABLE, np.inf, 2 * one_way_ns / MILLISECOND_NS)
-    least_ms = 2 * np.maximum(km - _PLACED_TO_KM, 0) / _FIBRE_KM_PER_MS
+    least_ms = 2 * np.maximum(km - _POSITION_TOLERANCE_KM, 0) / _FIBRE_KM_PER_MS
     given = np.isfinite(rtt_ms) & ~np.eye(len(stations), dtype=np.bool_)
     wrong = np.argwhere(given & (rtt_ms < least_ms))
     if len(wrong):

@@ -10,7 +10,7 @@ from quorbit.network.space.constellation import Constellation
 from quorbit.node.random_streams import sample_indices
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import CommitteeTable, Scenario
-from quorbit.scenario.places import GROUND, LABORATORY, PLANE, TERRESTRIAL, called, shells_of
+from quorbit.scenario.places import GROUND, LABORATORY, PLANE, TERRESTRIAL, format_shell_names, shells_of
 
 
 def choose_members(
@@ -26,10 +26,10 @@ def choose_members(
     laboratory = 0
     for number, block in enumerate(scenario.committee):
         if block.on == LABORATORY:
-            chosen = _laboratory(block, laboratory)
+            chosen = _laboratory_endpoints(block, laboratory)
             laboratory += len(chosen)
         else:
-            chosen, wrong = _choose(scenario, constellation, number)
+            chosen, wrong = _select_endpoints(scenario, constellation, number)
             mistakes += wrong
         members += chosen
         blocks += [block] * len(chosen)
@@ -47,19 +47,21 @@ def weights_of(scenario: Scenario, members: Sequence[str], blocks: Sequence[Comm
     return tuple(own.get(member, block.weight) for member, block in zip(members, blocks, strict=True))
 
 
-def places_of(scenario: Scenario, regions: Regions, endpoints: Sequence[str]) -> tuple[int, ...]:
+def region_indices(scenario: Scenario, regions: Regions, endpoints: Sequence[str]) -> tuple[int, ...]:
     """Return the region index of each lab/N endpoint under model = "internet"."""
     place = [regions.names.index(block.region or "") for block in scenario.committee for _ in range(block.count or 0)]
     return tuple(place[int(endpoint.removeprefix("lab/"))] for endpoint in endpoints)
 
 
-def _laboratory(block: CommitteeTable, first: int) -> list[str]:
+def _laboratory_endpoints(block: CommitteeTable, first: int) -> list[str]:
     if not isinstance(block.select, str):
         return list(block.select)
     return [f"lab/{first + index}" for index in range(block.count or 0)]
 
 
-def _choose(scenario: Scenario, constellation: Constellation | None, number: int) -> tuple[list[str], list[Mistake]]:
+def _select_endpoints(
+    scenario: Scenario, constellation: Constellation | None, number: int
+) -> tuple[list[str], list[Mistake]]:
     """Select the endpoints for the committee table with index `number`, and return them with any mistakes.
 
     There may be fewer satellites than the file lists, because unusable element sets are dropped.
@@ -94,12 +96,13 @@ def _choose(scenario: Scenario, constellation: Constellation | None, number: int
     count = len(settled) if block.count is None or block.select == "all" else block.count
     if count > len(settled):
         those = "can be flown" if len(settled) == len(there) else "fly in a plane"
-        text = f"must be at most {len(settled)}, the satellites of {called(shells_of(block))} that {those} at the start"
+        shells = format_shell_names(shells_of(block))
+        text = f"must be at most {len(settled)}, the satellites of {shells} that {those} at the start"
         return [], [Mistake((*path, "count"), text, block.count)]
-    return [names[settled[index]] for index in _indices(scenario.seed, number, block, count, len(settled))], []
+    return [names[settled[index]] for index in _select_indices(scenario.seed, number, block, count, len(settled))], []
 
 
-def _indices(seed: int, number: int, block: CommitteeTable, count: int, total: int) -> list[int]:
+def _select_indices(seed: int, number: int, block: CommitteeTable, count: int, total: int) -> list[int]:
     """Choose `count` indices below `total` by the table's `select` rule, and return them in ascending order."""
     if block.select == "spread":
         return sorted((place * total // count + (block.offset or 0)) % total for place in range(count))

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.network.spreading.compact import CompactRules
 from quorbit.network.spreading.dissemination import Dissemination, Peers
-from quorbit.scenario.broadcast_keys import WHOLE
+from quorbit.scenario.broadcast_keys import FULL_BLOCKS_ONLY
 from quorbit.world.features import Feature, Features
 from quorbit.world.peers import peers_of
 
@@ -68,10 +68,10 @@ class MessagingRules:
 def messaging_rules_of(world: World, features: Features) -> MessagingRules:
     """Build the messaging settings for a world's scenario."""
     network = world.scenario.network
-    way = DISSEMINATIONS[network.dissemination]
+    method = DISSEMINATIONS[network.dissemination]
     return MessagingRules(
-        dissemination=way,
-        spreading=None if way.rules is None else network.rules(way.rules),
+        dissemination=method,
+        spreading=None if method.rules is None else network.rules(method.rules),
         peers=lambda: peers_of(world.scenario, len(world.plan.endpoints)),
         validation_ns=round(network.validation_us * 1e3),
         compact=_compact_blocks(network, [block.receiver for block in world.committee_tables])
@@ -87,7 +87,7 @@ def _compact_blocks(network: Network, receivers: list[str | None]) -> CompactBlo
     rules: dict[str | None, CompactRules | None] = {
         kind.name: CompactRules(kind.misses, kind.missing, table.request_bytes) for kind in table.receiver
     }
-    rules |= {None: CompactRules(table.misses, table.missing, table.request_bytes), WHOLE: None}
+    rules |= {None: CompactRules(table.misses, table.missing, table.request_bytes), FULL_BLOCKS_ONLY: None}
     return CompactBlocks(table.reference_bytes, tuple(rules[receiver] for receiver in receivers))
 
 

@@ -13,7 +13,7 @@ from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
 from quorbit.network.space.isl import closest_approach_km
 from quorbit.network.space.links import Links, Topology
 from quorbit.scenario import Scenario
-from quorbit.world.plans import plan_of
+from quorbit.world.plans import build_delay_map
 
 PAIRS_NAMED: Final = 3
 """Number of missing routes or stations that a warning names; the rest are counted."""
@@ -28,9 +28,9 @@ def missing_routes(plan: DelayMap, topology: Topology | None) -> Iterator[str]:
     count = len(plan.endpoints)
     named = ", ".join(f"{plan.endpoints[one]} to {plan.endpoints[other]}" for one, other in missing[:PAIRS_NAMED])
     more = f" and {len(missing) - PAIRS_NAMED:,} more" if len(missing) > PAIRS_NAMED else ""
-    together = _all_connected(reachable)
+    together = _largest_connected_group(reachable)
     sparse = topology is not None and 2 * together <= count
-    blind = "" if topology is None else blind_stations(plan.endpoints, topology)
+    blind = "" if topology is None else describe_uncovered_stations(plan.endpoints, topology)
     wait = "; with network.store_and_forward = true messages wait for a contact" if sparse else ""
     connected = (
         f"{together:,} of {count:,} members are connected to each other"
@@ -44,7 +44,7 @@ def missing_routes(plan: DelayMap, topology: Topology | None) -> Iterator[str]:
     )
 
 
-def blind_stations(endpoints: Sequence[str], topology: Topology) -> str:
+def describe_uncovered_stations(endpoints: Sequence[str], topology: Topology) -> str:
     """Describe which stations among `endpoints` see no satellite at the start, and which key limits their view. Return
     "" if all see one."""
     members, satellite_km = set(endpoints), topology.constellation.positions_itrs_km(0.0)
@@ -61,7 +61,7 @@ def blind_stations(endpoints: Sequence[str], topology: Topology) -> str:
     return f"no satellite is {where} of {', '.join(blind[:PAIRS_NAMED])}{more}"
 
 
-def _all_connected(reachable: BoolArray) -> int:
+def _largest_connected_group(reachable: BoolArray) -> int:
     """Estimate the size of the largest fully connected group, by repeatedly removing the replica with the most missing
     routes."""
     apart = ~(reachable & reachable.T)
@@ -76,7 +76,7 @@ def _all_connected(reachable: BoolArray) -> int:
     return left
 
 
-def forbidden_lasers(
+def isl_limit_warning(
     scenario: Scenario, topology: Topology, members: Sequence[str], outages: Sequence[Outage]
 ) -> Iterator[str]:
     """Warn if the ISL range limit or grazing altitude prevents routes between replicas.
@@ -86,24 +86,26 @@ def forbidden_lasers(
     rules = topology.rules
     longer = replace(rules.isl_limits, max_range_km=inf)
     anyhow = replace(longer, grazing_altitude_km=-EARTH_EQUATORIAL_RADIUS_KM)
-    now = _connected(scenario, topology, members, outages)
+    now = _count_connections(scenario, topology, members, outages)
     if now and not members:
         return
     for limits in (longer, anyhow):
         freer = Topology(topology.constellation, topology.stations, replace(rules, isl_limits=limits))
-        if _connected(scenario, freer, members, outages) > now:
-            yield (_too_long if limits is longer else _too_low)(freer.links_at(0.0), topology)
+        if _count_connections(scenario, freer, members, outages) > now:
+            yield (_range_limit_message if limits is longer else _grazing_limit_message)(freer.links_at(0.0), topology)
             return
 
 
-def _connected(scenario: Scenario, topology: Topology, members: Sequence[str], outages: Sequence[Outage]) -> int:
+def _count_connections(
+    scenario: Scenario, topology: Topology, members: Sequence[str], outages: Sequence[Outage]
+) -> int:
     """Count the routes between `members` at the start. If there are no members, count the inter-satellite links."""
     if not members:
         return len(topology.isl_at(0.0))
-    return int(plan_of(scenario, members, topology, outages).at(0).reachable.sum())
+    return int(build_delay_map(scenario, members, topology, outages).at(0).reachable.sum())
 
 
-def _too_long(links: Links, topology: Topology) -> str:
+def _range_limit_message(links: Links, topology: Topology) -> str:
     most_km = topology.rules.isl_limits.max_range_km
     step_km = 10 ** int(log10(links.isl_km.max()) - 1)  # round up to two digits, as link lengths vary over time
     enough_km = ceil(links.isl_km.max() / step_km) * step_km
@@ -113,7 +115,7 @@ def _too_long(links: Links, topology: Topology) -> str:
     )
 
 
-def _too_low(links: Links, topology: Topology) -> str:
+def _grazing_limit_message(links: Links, topology: Topology) -> str:
     position_km = topology.constellation.positions_itrs_km(0.0)
     lowest_km = closest_approach_km(*(position_km[links.isl[:, end]] for end in (0, 1))) - EARTH_EQUATORIAL_RADIUS_KM
     grazing_km = topology.rules.isl_limits.grazing_altitude_km

@@ -35,9 +35,9 @@ def peer_mistakes(scenario: Scenario, n: int) -> Iterator[Mistake]:
     key, value = ("peers", gossip.peers) if gossip.peers_file is None else ("peers_file", gossip.peers_file.name)
     path = ("network", "gossip", key)
     if gossip.peers_file is not None:
-        strangers = sorted({peer for pair in read_peers(gossip.peers_file) for peer in pair if peer >= n})
-        if strangers:
-            yield Mistake(path, f"names replica {strangers[0]}, but replicas are 0 to {n - 1}", value)
+        unknown = sorted({peer for pair in read_peers(gossip.peers_file) for peer in pair if peer >= n})
+        if unknown:
+            yield Mistake(path, f"names replica {unknown[0]}, but replicas are 0 to {n - 1}", value)
             return
     peers, reached, pending = peers_of(scenario, n), {0}, [0]
     while pending and n:
@@ -45,5 +45,7 @@ def peer_mistakes(scenario: Scenario, n: int) -> Iterator[Mistake]:
         reached |= new
         pending += new
     if len(reached) < n:
-        lonely = min(set(range(n)) - reached)
-        yield Mistake(path, f"leaves replica {lonely} without a way from replica 0, over any number of peers", value)
+        unreachable = min(set(range(n)) - reached)
+        yield Mistake(
+            path, f"leaves replica {unreachable} without a way from replica 0, over any number of peers", value
+        )

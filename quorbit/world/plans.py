@@ -26,9 +26,9 @@ from quorbit.node.random_streams import numpy_random
 from quorbit.scenario import Elements, Scenario, WalkerDelta, WalkerStar
 from quorbit.scenario import Shell as ShellTable
 from quorbit.scenario.places import Places
-from quorbit.scenario.quantities import ETERNITY_S, milliseconds, seconds
+from quorbit.scenario.quantities import MAX_TIME_S, milliseconds, seconds
 from quorbit.scenario.tables import read_regions, read_rtts
-from quorbit.world.members import places_of
+from quorbit.world.members import region_indices
 
 
 def shell_of(table: ShellTable) -> Shell:
@@ -45,12 +45,12 @@ def shell_of(table: ShellTable) -> Shell:
         inclination_deg=table.inclination_deg,
         first_raan_deg=table.first_raan_deg,
         plane_spacing_deg=table.plane_spacing_deg,
-        node_local_time_h=None if table.node_local_time is None else _hours(table.node_local_time),
+        node_local_time_h=None if table.node_local_time is None else _parse_hours(table.node_local_time),
         epoch=table.epoch,
     )
 
 
-def _hours(time: str) -> float:
+def _parse_hours(time: str) -> float:
     """Convert a time of day such as "18:30" to hours (18.5)."""
     hours, minutes = map(int, time.split(":"))
     return hours + minutes / 60
@@ -132,7 +132,7 @@ def network_model_of(scenario: Scenario, delays: DelayMap) -> NetworkModel:
     of model."""
     network, duration_ns = scenario.network, seconds(scenario.duration_s)
     if network.store_and_forward and isinstance(delays, OrbitDelays):
-        lifetime_ns = inf if network.message_lifetime_s >= ETERNITY_S else seconds(network.message_lifetime_s)
+        lifetime_ns = inf if network.message_lifetime_s >= MAX_TIME_S else seconds(network.message_lifetime_s)
         room_bytes = network.storage_mb * 1e6
         return WaitForContacts(delays, duration_ns, delays.contacts, delays.outages, room_bytes, lifetime_ns)
     if network.model == "links":
@@ -149,7 +149,7 @@ def network_model_of(scenario: Scenario, delays: DelayMap) -> NetworkModel:
         regions = read_regions(network.regions_file)
         rules = InternetRules(
             regions=regions,
-            places=places_of(scenario, regions, delays.endpoints),
+            places=region_indices(scenario, regions, delays.endpoints),
             until_arrival=network.uplink == "until_arrival",
             small_below_bytes=network.small_below_bytes,
             small_message_ns=milliseconds(network.small_message_ms),
@@ -161,7 +161,7 @@ def network_model_of(scenario: Scenario, delays: DelayMap) -> NetworkModel:
     return DelaysOnly(delays, duration_ns, transmission=not network.laboratory)
 
 
-def plan_of(
+def build_delay_map(
     scenario: Scenario,
     members: Sequence[str],
     topology: Topology | None,
@@ -175,14 +175,14 @@ def plan_of(
     """
     receivers = len(members) if receivers is None else receivers
     if scenario.network.laboratory:
-        return _laboratory_plan(scenario, members, outages, receivers)
+        return _laboratory_delay_map(scenario, members, outages, receivers)
     fibre_alone = bool(members) and all(member.startswith("net/") for member in members) and not scenario.network.hybrid
     if topology is None or fibre_alone:
-        return _fibre_plan(scenario, members, outages, receivers)
-    return _orbit_plan(scenario, members, topology, outages, receivers)
+        return _fibre_delay_map(scenario, members, outages, receivers)
+    return _orbit_delay_map(scenario, members, topology, outages, receivers)
 
 
-def _laboratory_plan(
+def _laboratory_delay_map(
     scenario: Scenario, members: Sequence[str], outages: Sequence[Outage], receivers: int
 ) -> MatrixDelays:
     network = scenario.network
@@ -191,19 +191,19 @@ def _laboratory_plan(
     if network.file is not None:
         matrix = network.matrix_reader(network.file)
         jitter_ns = matrix.jitter_ns[among].astype(np.float64) if matrix.jitter_ns.any() else None
-        delay_ns = _processed_ns(scenario, matrix.delay_ns[among])
+        delay_ns = _add_processing_ns(scenario, matrix.delay_ns[among])
         return MatrixDelays(members, delay_ns, jitter_ns=jitter_ns, outages=outages, receivers=receivers)
 
     def delays_ns() -> IntArray:
         found_ns = _laboratory_delays_ns(scenario, max(places, default=-1) + 1)
         if places != list(range(len(found_ns))):
             found_ns = found_ns[among]
-        return found_ns if MODELS[network.model].draw is not None else _processed_ns(scenario, found_ns)
+        return found_ns if MODELS[network.model].draw is not None else _add_processing_ns(scenario, found_ns)
 
     return MatrixDelays(members, delays_ns, outages=outages, receivers=receivers)
 
 
-def _processed_ns(scenario: Scenario, delay_ns: IntArray) -> IntArray:
+def _add_processing_ns(scenario: Scenario, delay_ns: IntArray) -> IntArray:
     """Add one hop's processing time to each reachable pair of a delay matrix, in place, and return the matrix."""
     if processing_ns := _processing_ns(scenario):
         np.add(delay_ns, processing_ns, out=delay_ns, where=delay_ns != UNREACHABLE)
@@ -221,7 +221,7 @@ def _laboratory_delays_ns(scenario: Scenario, count: int) -> IntArray:
     network = scenario.network
     if network.regions_file is not None:
         regions = read_regions(network.regions_file)
-        place = places_of(scenario, regions, [f"lab/{number}" for number in range(count)])
+        place = region_indices(scenario, regions, [f"lab/{number}" for number in range(count)])
         # Round the small region matrix first: each array for 10,000 replicas takes 800 MB.
         between_ns = np.rint(regions.mean_latency_ms() * MILLISECOND_NS).astype(np.int64)
         regional_ns: IntArray = between_ns[np.ix_(place, place)]
@@ -231,8 +231,8 @@ def _laboratory_delays_ns(scenario: Scenario, count: int) -> IntArray:
     assert typical_ms is not None, "a laboratory has a table or a delay for all pairs"
     if draw_pairs is not None:
         # Use one random stream per endpoint, so that adding an endpoint does not change the other delays.
-        dice = (numpy_random(scenario.seed, f"delays from {place}") for place in range(count))
-        drawn_ms = np.array([draw_pairs(each, count, *network.values_ms) for each in dice]).reshape(count, count)
+        rngs = (numpy_random(scenario.seed, f"delays from {place}") for place in range(count))
+        drawn_ms = np.array([draw_pairs(each, count, *network.values_ms) for each in rngs]).reshape(count, count)
         np.fill_diagonal(drawn_ms, 0)
         return np.rint(drawn_ms * MILLISECOND_NS).astype(np.int64)
     delay_ns = np.full((count, count), round(typical_ms(*network.values_ms) * MILLISECOND_NS), dtype=np.int64)
@@ -257,7 +257,9 @@ def terrestrial_delays_ns(scenario: Scenario, stations: Sequence[GroundStation])
     return delay_ns
 
 
-def _fibre_plan(scenario: Scenario, members: Sequence[str], outages: Sequence[Outage], receivers: int) -> MatrixDelays:
+def _fibre_delay_map(
+    scenario: Scenario, members: Sequence[str], outages: Sequence[Outage], receivers: int
+) -> MatrixDelays:
     # Compute delays only for stations with a replica or client: there may be a million others.
     station_at = {f"net/{station.name}": station for station in stations_of(scenario)}
     place_of = {member: place for place, member in enumerate(dict.fromkeys(members))}
@@ -265,7 +267,7 @@ def _fibre_plan(scenario: Scenario, members: Sequence[str], outages: Sequence[Ou
     delay_ns = terrestrial_delays_ns(scenario, [station_at[member] for member in place_of])
     return MatrixDelays(
         members,
-        _processed_ns(scenario, delay_ns[np.ix_(places, places[:receivers])]),
+        _add_processing_ns(scenario, delay_ns[np.ix_(places, places[:receivers])]),
         ns_per_byte=NS_PER_BYTE_AT_1_GBPS / scenario.network.terrestrial_rate_gbps,
         outages=outages,
         accounted=True,
@@ -273,7 +275,7 @@ def _fibre_plan(scenario: Scenario, members: Sequence[str], outages: Sequence[Ou
     )
 
 
-def _orbit_plan(
+def _orbit_delay_map(
     scenario: Scenario, members: Sequence[str], topology: Topology, outages: Sequence[Outage], receivers: int
 ) -> OrbitDelays:
     network = scenario.network
@@ -303,4 +305,4 @@ def _orbit_plan(
 
 
 def _interval_ns(interval_s: float) -> int | None:
-    return max(1, round(interval_s * SECOND_NS)) if interval_s < ETERNITY_S else None
+    return max(1, round(interval_s * SECOND_NS)) if interval_s < MAX_TIME_S else None

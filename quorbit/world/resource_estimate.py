@@ -33,12 +33,12 @@ from quorbit.scenario.mistakes import ABSENT, Mistake, ScenarioError
 from quorbit.scenario.places import Places
 from quorbit.scenario.space import Walker
 
-LIMITS: Final = "QUORBIT_LIMITS"
+LIMITS_VARIABLE: Final = "QUORBIT_LIMITS"
 """Name of the environment variable that lifts the limits, if it is "off"."""
-LIFT: Final = f"{LIMITS}=off lifts this limit"
+LIFT_LIMIT_HINT: Final = f"{LIMITS_VARIABLE}=off lifts this limit"
 LONGEST_DAYS: Final = 7
 LONGEST_EXTREME_S: Final = 5
-UNTOLD_BYTES: Final = 8e9
+ASSUMED_FREE_BYTES: Final = 8e9
 """Free memory to assume if the operating system does not report it."""
 
 _SATELLITE_BYTES, _SATELLITE_S = 1_400, 6e-6
@@ -111,22 +111,22 @@ def check_needs(
     With `to_run=False`, only building the network is considered.
     """
     needs = needs_of(scenario, on_nodes) if to_run else _network_needs(scenario, Places(scenario), on_nodes)
-    require(scenario, needs, environment)
+    require_resources(scenario, needs, environment)
 
 
-def require(scenario: Scenario, needs: Iterable[Need], environment: Mapping[str, str] = os.environ) -> None:
+def require_resources(scenario: Scenario, needs: Iterable[Need], environment: Mapping[str, str] = os.environ) -> None:
     """Raise `ScenarioError` if this machine cannot meet the given needs, unless QUORBIT_LIMITS=off."""
-    if environment.get(LIMITS) == "off":
+    if environment.get(LIMITS_VARIABLE) == "off":
         return
     needs = list(needs)
-    if mistakes := list(excesses(needs, free_bytes())):
+    if mistakes := list(exceeded_limits(needs, free_bytes())):
         error = scenario.error(mistakes)
-        if list(excesses(needs, math.inf)):  # it would take too long anywhere
+        if list(exceeded_limits(needs, math.inf)):  # it would take too long anywhere
             raise error
         raise NoMemoryError(error.problems, error.keys)
 
 
-def excesses(needs: Iterable[Need], free: float) -> Iterator[Mistake]:
+def exceeded_limits(needs: Iterable[Need], free: float) -> Iterator[Mistake]:
     """Yield a mistake for each need that exceeds the free memory or the time limit.
 
     If only the total memory is too large, report the largest need.
@@ -136,21 +136,22 @@ def excesses(needs: Iterable[Need], free: float) -> Iterator[Mistake]:
     total_bytes, with_rest = sum(need.memory_bytes for need in needs), ""
     if not large and total_bytes > free:
         large = [max(needs, key=lambda need: need.memory_bytes)]
-        with_rest = f" the whole scenario {_gigabytes(total_bytes)},"
+        with_rest = f" the whole scenario {_format_gigabytes(total_bytes)},"
     for need in large:
-        text = f"would need {_gigabytes(need.memory_bytes)} of memory,{with_rest} and {_gigabytes(free)} are free"
-        yield Mistake(need.path, f"{need.what} {text}; {LIFT}", need.value)
+        needed = _format_gigabytes(need.memory_bytes)
+        text = f"would need {needed} of memory,{with_rest} and {_format_gigabytes(free)} are free"
+        yield Mistake(need.path, f"{need.what} {text}; {LIFT_LIMIT_HINT}", need.value)
     for need in needs:
         if need in large:
             continue
         if need.cpu_s > LONGEST_DAYS * DAY_S:
-            text = f"{_many(need.cpu_s / DAY_S)} days of computing, and {LONGEST_DAYS} are allowed"
+            text = f"{_format_count(need.cpu_s / DAY_S)} days of computing, and {LONGEST_DAYS} are allowed"
         elif need.extreme and need.cpu_s > LONGEST_EXTREME_S:
             allowed = f"{LONGEST_EXTREME_S} s are allowed for so extreme a value"
-            text = f"{_many(math.ceil(need.cpu_s))} s of computing, and {allowed}"
+            text = f"{_format_count(math.ceil(need.cpu_s))} s of computing, and {allowed}"
         else:
             continue
-        yield Mistake(need.path, f"{need.what} would take some {text}; {LIFT}", need.value)
+        yield Mistake(need.path, f"{need.what} would take some {text}; {LIFT_LIMIT_HINT}", need.value)
 
 
 def needs_of(scenario: Scenario, on_nodes: bool = False) -> Iterator[Need]:
@@ -209,13 +210,13 @@ def change_needs(scenario: Scenario, until_s: float, *, delays: bool = True) -> 
     for key, what, each_s in changes:
         interval_s = getattr(scenario.network, key)
         times, extreme = until_s / max(interval_s, 1e-9), interval_s < _EXTREME_PERIOD_S
-        what = f"{_many(times)} {what}"
+        what = f"{_format_count(times)} {what}"
         yield Need(("network", key), interval_s, what, times * _TIME_BYTES, times * each_s, extreme)
 
 
 def sampling_need(scenario: Scenario, number: int, satellites: int, samples: float) -> Need:
     """Estimate the cost of sampling satellite positions to find when a fault's condition holds."""
-    what = f"{_many(samples)} positions of {satellites:,} satellites in duration_s = {scenario.duration_s:g}"
+    what = f"{_format_count(samples)} positions of {satellites:,} satellites in duration_s = {scenario.duration_s:g}"
     memory_bytes = samples * (_SAMPLE_BYTES + satellites * _SAMPLED_SATELLITE_BYTES)
     return Need(("fault", number, "during"), scenario.fault[number].during, what, memory_bytes, samples * _SAMPLE_S)
 
@@ -224,7 +225,7 @@ def crash_need(scenario: Scenario, number: int, crashes: float, exposed_s: float
     """Estimate the cost of a fault's random crashes. `exposed_s` is the fault's duration summed over its replicas."""
     path, per_day = ("fault", number, "crashes_per_day"), scenario.fault[number].crashes_per_day
     extreme = to_run and exposed_s < crashes * _EXTREME_CRASH_PERIOD_S
-    return Need(path, per_day, f"{_many(crashes)} crashes", crashes * _CRASH_BYTES, crashes * _CRASH_S, extreme)
+    return Need(path, per_day, f"{_format_count(crashes)} crashes", crashes * _CRASH_BYTES, crashes * _CRASH_S, extreme)
 
 
 def _committee_needs(scenario: Scenario, places: Places, on_nodes: bool) -> Iterator[Need]:
@@ -237,9 +238,9 @@ def _committee_needs(scenario: Scenario, places: Places, on_nodes: bool) -> Iter
     each_bytes = _PAIR_BYTES if laboratory else _PAIR_IN_ORBIT_BYTES
     what = f"the ways between {replicas:,} replicas"
     yield Need(("committee", number, "count"), sizes[number], what, float(replicas**2 * each_bytes))
-    way_bytes = _CLIENT_PAIR_BYTES if laboratory else _CLIENT_PAIR_IN_ORBIT_BYTES
+    route_bytes = _CLIENT_PAIR_BYTES if laboratory else _CLIENT_PAIR_IN_ORBIT_BYTES
     what = f"{clients:,} clients of {replicas:,} replicas"
-    yield Need(("client",), ABSENT, what, float(clients * (_CLIENT_BYTES + replicas * way_bytes)))
+    yield Need(("client",), ABSENT, what, float(clients * (_CLIENT_BYTES + replicas * route_bytes)))
     if on_nodes:
         what = f"{replicas:,} processes"
         yield Need(("committee", number, "count"), sizes[number], what, float(replicas * _NODE_BYTES))
@@ -253,7 +254,7 @@ def _load_needs(scenario: Scenario) -> Iterator[Need]:
     rates |= {("client", number): client.transactions_per_s for number, client in enumerate(scenario.client)}
     for path, rate in rates.items():
         count = (rate or 0.0) * scenario.duration_s
-        what, extreme = f"{_many(count)} transactions", (rate or 0.0) > _EXTREME_RATE_PER_S
+        what, extreme = f"{_format_count(count)} transactions", (rate or 0.0) > _EXTREME_RATE_PER_S
         cpu_s = count * (_TRANSACTION_S if path == ("workload",) else _SUBMISSION_S)
         yield Need((*path, "transactions_per_s"), rate, what, count * _TRANSACTION_BYTES, cpu_s, extreme)
 
@@ -270,7 +271,7 @@ def _batch_needs(scenario: Scenario, replicas: int) -> Iterator[Need]:
     }
     key = max(per_s, key=per_s.__getitem__)
     count = min(rate, per_s[key]) * scenario.duration_s
-    path, what = ("workload", "batches", key), f"{_many(count)} batches, each for {replicas:,} replicas,"
+    path, what = ("workload", "batches", key), f"{_format_count(count)} batches, each for {replicas:,} replicas,"
     yield Need(path, getattr(batches, key), what, count * _TRANSACTION_BYTES, count * 2 * replicas * _SUBMISSION_S)
 
 
@@ -279,20 +280,20 @@ def _message_needs(scenario: Scenario, parameters: object, replicas: int) -> Ite
     network = scenario.network
     blocks = scenario.duration_s / max(_block_interval_s(parameters), 2 * _delay_s(scenario), _SHORTEST_PACE_S)
     held_bytes = blocks * (_BLOCK_BYTES + _HOLDER_BYTES * replicas)
-    said_s = blocks * replicas * _DELIVERY_S
-    yield Need(("duration_s",), scenario.duration_s, f"{blocks:,.0f} blocks", held_bytes, said_s)
+    delivery_s = blocks * replicas * _DELIVERY_S
+    yield Need(("duration_s",), scenario.duration_s, f"{blocks:,.0f} blocks", held_bytes, delivery_s)
     if network.dissemination == Gossip.name:
         gossip = network.rules(GossipRules)
         rounds = min(gossip.rounds, 1 + scenario.duration_s * 1e9 / gossip.round_ns) if gossip.round_ns else 1
         what = f"{rounds:,.0f} rounds for each message"
-        pushed_s = said_s * rounds * min(gossip.push, replicas)
+        pushed_s = delivery_s * rounds * min(gossip.push, replicas)
         yield Need(("network", "gossip", "rounds"), gossip.rounds, what, cpu_s=pushed_s)
     if network.dissemination == Shreds.name:
         shreds = network.rules(ShredRules)
         key = "data" if shreds.data >= shreds.parity else "parity"
         count = shreds.data + shreds.parity
         what, memory_bytes = f"{count:,} shreds of a message", count * replicas * _SHRED_BYTES
-        yield Need(("network", "shreds", key), getattr(shreds, key), what, memory_bytes, said_s * count)
+        yield Need(("network", "shreds", key), getattr(shreds, key), what, memory_bytes, delivery_s * count)
 
 
 def _timer_needs(scenario: Scenario, facts: ProtocolFacts, parameters: object, replicas: int) -> Iterator[Need]:
@@ -303,7 +304,9 @@ def _timer_needs(scenario: Scenario, facts: ProtocolFacts, parameters: object, r
     def repeated(path: KeyPath, value: object, what: str, period_s: float, messages: int) -> Iterator[Need]:
         if period_s < _EXTREME_PERIOD_S:
             times = scenario.duration_s / max(period_s, signing_s)
-            yield Need(path, value, f"{_many(times)} {what}", cpu_s=times * messages * _REPEATED_S, extreme=True)
+            yield Need(
+                path, value, f"{_format_count(times)} {what}", cpu_s=times * messages * _REPEATED_S, extreme=True
+            )
 
     if facts.timeout_deltas is not None:
         key = "delta_ms" if consensus.timeout_ms is None else "timeout_ms"
@@ -331,7 +334,10 @@ def _window_needs(scenario: Scenario, parameters: object) -> Iterator[Need]:
     round_trips = scenario.duration_s / max(3 * _delay_s(scenario), _SHORTEST_PACE_S)
     signed = scenario.duration_s / max(scenario.compute.sign_us / 1e6, 1e-9)
     blocks = max(window, min(window * round_trips, signed))
-    what, cpu_s = f"{_many(blocks)} blocks, {window:,} of them in flight at once,", blocks * window * _IN_WINDOW_S
+    what, cpu_s = (
+        f"{_format_count(blocks)} blocks, {window:,} of them in flight at once,",
+        blocks * window * _IN_WINDOW_S,
+    )
     yield Need((*PARAMETERS, "window"), window, what, window * _BLOCK_BYTES, cpu_s, window > _EXTREME_WINDOW)
 
 
@@ -356,12 +362,14 @@ def _delay_s(scenario: Scenario) -> float:
 
 def free_bytes(root: Path = Path("/")) -> float:
     """Return the memory available to this process: the minimum of the system's, the container's and `ulimit -v`."""
-    found = [_told(root / "proc/meminfo", "MemAvailable:") * 1024]
+    found = [_read_system_number(root / "proc/meminfo", "MemAvailable:") * 1024]
     container = root / "sys/fs/cgroup"
-    if most := _told(container / "memory.max"):
+    if most := _read_system_number(container / "memory.max"):
         # The page cache counts as used, but can be reclaimed.
-        of_files = sum(_told(container / "memory.stat", f"\n{name}") for name in ("inactive_file", "active_file"))
-        found.append(most - _told(container / "memory.current") + of_files)
+        of_files = sum(
+            _read_system_number(container / "memory.stat", f"\n{name}") for name in ("inactive_file", "active_file")
+        )
+        found.append(most - _read_system_number(container / "memory.current") + of_files)
     try:
         import resource
     except ImportError:  # Windows
@@ -369,10 +377,10 @@ def free_bytes(root: Path = Path("/")) -> float:
     else:
         limit = resource.getrlimit(resource.RLIMIT_AS)[0]
         found.append(limit if limit != resource.RLIM_INFINITY else 0)
-    return min((each for each in found if each > 0), default=UNTOLD_BYTES)
+    return min((each for each in found if each > 0), default=ASSUMED_FREE_BYTES)
 
 
-def _told(file: Path, name: str = "") -> float:
+def _read_system_number(file: Path, name: str = "") -> float:
     """Read the number that follows `name` in a system file such as /proc/meminfo. Return 0 if there is none."""
     try:
         words = f" {file.read_text()}".partition(name or " ")[2].split()
@@ -381,9 +389,9 @@ def _told(file: Path, name: str = "") -> float:
         return 0.0
 
 
-def _gigabytes(size_bytes: float) -> str:
-    return f"{size_bytes / 1e9:,.1f} GB" if size_bytes < 1e10 else f"{_many(size_bytes / 1e9)} GB"
+def _format_gigabytes(size_bytes: float) -> str:
+    return f"{size_bytes / 1e9:,.1f} GB" if size_bytes < 1e10 else f"{_format_count(size_bytes / 1e9)} GB"
 
 
-def _many(count: float) -> str:
+def _format_count(count: float) -> str:
     return f"{count:,.0f}" if count < 1e18 else f"{count:.1e}"

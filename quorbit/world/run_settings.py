@@ -26,7 +26,7 @@ from quorbit.scenario.quantities import milliseconds, seconds
 from quorbit.world.fault_effects import crashes_of, windows_down
 from quorbit.world.features import Features, features_of
 from quorbit.world.messaging_rules import MessagingRules, messaging_rules_of
-from quorbit.world.stakes import committee_with, in_stakes
+from quorbit.world.stakes import committee_with, format_stake
 from quorbit.world.submissions import SubmissionRules, submission_rules_of
 from quorbit.world.targets import victims_of
 
@@ -170,7 +170,7 @@ def committee_of(world: World, protocol: type[Replica]) -> Committee:
     committee = committee_with(world.weights, facts, scenario.consensus.quorum, planes)
     most = max(committee.stakes or [0])
     if most >= committee.quorum:
-        most_of_all = " of ".join(in_stakes(votes, committee) for votes in (most, committee.total))
+        most_of_all = " of ".join(format_stake(votes, committee) for votes in (most, committee.total))
         share = f"{most_of_all} votes, which are a quorum"
         raise ScenarioError([f"committee.weight: one replica has {share}; give it fewer, or the others more"])
     return committee

@@ -13,7 +13,7 @@ from typing import Final
 from quorbit.consensus.replica import ProtocolFacts
 from quorbit.consensus.types import Committee, Planes, representative_weights
 
-MOST_VOTES: Final = 2**62
+MAX_VOTES: Final = 2**62
 """Maximum total votes of a committee, so that any sum of votes fits into 64 bits."""
 
 
@@ -26,7 +26,7 @@ def committee_with(
     """
     if planes:
         weights = representative_weights(weights, planes)
-    votes, scale = _votes(weights) if facts.by_stake and len(set(weights)) > 1 else (weights, Fraction(1))
+    votes, scale = _integer_votes(weights) if facts.by_stake and len(set(weights)) > 1 else (weights, Fraction(1))
     committee = Committee.of(
         len(weights),
         resilience=facts.resilience,
@@ -39,18 +39,18 @@ def committee_with(
     return replace(committee, weights=weights)
 
 
-def _votes(weights: tuple[float, ...]) -> tuple[tuple[int, ...], Fraction]:
+def _integer_votes(weights: tuple[float, ...]) -> tuple[tuple[int, ...], Fraction]:
     """Return integer votes in proportion to the weights, and the number of votes per unit of weight.
 
-    The scale is the smallest that makes all weights integers. If the total would exceed `MOST_VOTES`, the scale is
+    The scale is the smallest that makes all weights integers. If the total would exceed `MAX_VOTES`, the scale is
     reduced and votes are rounded.
     """
     exact = [Fraction(Decimal(repr(weight))) for weight in weights]
-    scale = min(Fraction(lcm(*(each.denominator for each in exact))), MOST_VOTES / sum(exact, Fraction()))
+    scale = min(Fraction(lcm(*(each.denominator for each in exact))), MAX_VOTES / sum(exact, Fraction()))
     return tuple(max(1, round(weight * scale)) if weight else 0 for weight in exact), scale
 
 
-def in_stakes(votes: int, committee: Committee) -> str:
+def format_stake(votes: int, committee: Committee) -> str:
     """Format a number of votes in the unit in which the scenario gives stakes."""
     scale = 1.0 if committee.stakes is None else sum(committee.weights) / committee.total
     return f"{votes * scale:,.15g}"

@@ -30,7 +30,7 @@ def contacts_until(world: World, until_ns: int) -> ContactPlan:
     return world.network.contacts(until_ns)
 
 
-def waits_over_ns(world: World) -> int:
+def wait_horizon_ns(world: World) -> int:
     """Return the time span over which waits are evaluated: the run's duration, but at least one day."""
     return max(seconds(world.scenario.duration_s), DAY_NS)
 
@@ -45,7 +45,7 @@ def always_linked(world: World, until_ns: int) -> bool:
 def longest_wait_s(world: World) -> int | None:
     """Return the longest delivery time between replicas, rounded up to seconds, or None if some pair has no route
     within a month."""
-    over_ns, days = waits_over_ns(world), 1
+    over_ns, days = wait_horizon_ns(world), 1
     while days <= LONGEST_DAYS:
         plan = contacts_until(world, over_ns + days * DAY_NS)
         found_ns = longest_wait_ns(plan, len(world.plan.endpoints), over_ns)
@@ -55,14 +55,14 @@ def longest_wait_s(world: World) -> int | None:
     return None
 
 
-def who_is_apart(world: World) -> str:
+def describe_disconnected_replicas(world: World) -> str:
     """Return a message that names the replicas with no route between them within a month, or "" if there are none."""
-    plan = contacts_until(world, waits_over_ns(world) + LONGEST_DAYS * DAY_NS)
+    plan = contacts_until(world, wait_horizon_ns(world) + LONGEST_DAYS * DAY_NS)
     names, graph = world.plan.endpoints, ContactGraph(plan.contacts, len(plan.names))
     nodes = np.array(plan.members[: len(names)])
     apart = np.ones((len(names), len(names)), dtype=np.bool_)
     for replica, node in enumerate(nodes.tolist()):
-        apart[replica] = ~np.isin(nodes, list(graph.arrivals(node, waits_over_ns(world), booked=False)))
+        apart[replica] = ~np.isin(nodes, list(graph.arrivals(node, wait_horizon_ns(world), booked=False)))
     pairs = np.argwhere(apart)
     if not len(pairs):
         return ""
@@ -78,16 +78,16 @@ def who_is_apart(world: World) -> str:
     return f"no message gets {whom} within a month, however long it waits"
 
 
-def usual_pass_s(world: World) -> float:
+def median_pass_s(world: World) -> float:
     """Return the median duration in seconds of intermittent contacts, or 0 if all links are permanent."""
-    plan = contacts_until(world, waits_over_ns(world))
+    plan = contacts_until(world, wait_horizon_ns(world))
     passes_ns = [
         each.end_ns - each.begin_ns for each in plan.contacts if 0 < each.begin_ns < each.end_ns < plan.until_ns
     ]
     return median(passes_ns) / SECOND_NS if passes_ns else 0.0
 
 
-def without_waiting(world: World, option: str) -> Iterator[str]:
+def snapshot_option_warning(world: World, option: str) -> Iterator[str]:
     """Warn, for a store-and-forward world, that the command-line `option` uses only the links of one instant."""
     if world.network.contacts is not None:
         yield f"{option} uses the links of one moment, and no later contacts; --between gives the longest wait"

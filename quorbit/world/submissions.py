@@ -40,14 +40,14 @@ class SubmissionRules:
     """Interval at which a replica forwards new transactions to the others; None if it does not forward them."""
     patience_ns: int
     """Retry timeout of a request for a missing batch, the same as for a missing block."""
-    singled_out: tuple[int, ...]
+    censored_clients: tuple[int, ...]
     """The clients whose transactions a censor excludes. Clients are numbered after the replicas."""
     batches: BatchRules | None
     """The rules of `[workload.batches]`; None if blocks carry their transactions."""
 
 
 def submission_rules_of(
-    scenario: Scenario, facts: ProtocolFacts, singled_out: tuple[int, ...]
+    scenario: Scenario, facts: ProtocolFacts, censored_clients: tuple[int, ...]
 ) -> SubmissionRules | None:
     """Build the settings for transaction submission under a protocol, or return None without clients and batches."""
     batches = scenario.workload.batches
@@ -70,7 +70,7 @@ def submission_rules_of(
             milliseconds(workload.share_interval_ms) if workload.share == "all" and not side_by_side else None
         ),
         patience_ns=2 * milliseconds(scenario.consensus.delta_ms),
-        singled_out=singled_out,
+        censored_clients=censored_clients,
         batches=None
         if batches is None
         else BatchRules(batches.max_bytes, milliseconds(batches.max_delay_ms), batches.acknowledged_by == "quorum"),

@@ -106,15 +106,15 @@ class Directory:
         if kind == "link":
             one, other = (self._named(*_parts(end), end) for end in rest.split("~", 1))
             first, second = (
-                self._sitting(self._replicas, end) | self._sitting(self._clients, end) for end in (one, other)
+                self._located_at(self._replicas, end) | self._located_at(self._clients, end) for end in (one, other)
             )
             return Target(links=frozenset(product(one, other)), pairs=frozenset(product(first, second)))
         endpoints = self._named(kind, rest, target)
-        replicas, clients = (self._sitting(everybody, endpoints) for everybody in (self._replicas, self._clients))
+        replicas, clients = (self._located_at(everybody, endpoints) for everybody in (self._replicas, self._clients))
         return Target(replicas=replicas, endpoints=endpoints, clients=clients)
 
     @staticmethod
-    def _sitting(everybody: Mapping[str, set[int]], places: Iterable[str]) -> frozenset[int]:
+    def _located_at(everybody: Mapping[str, set[int]], places: Iterable[str]) -> frozenset[int]:
         """Return the replicas or clients at any of `places`, given a mapping from endpoint to their numbers."""
         return frozenset[int]().union(*(everybody.get(place, ()) for place in places))
 
@@ -127,14 +127,14 @@ class Directory:
         if kind == "operator":
             return frozenset[str]().union(*(self._named(*_parts(name), name) for name in self._operators.get(rest, ())))
         if kind == "shell":
-            return self._flying(rest)
+            return self._satellite_endpoints(rest)
         if kind == "plane":
             shell, _, plane = rest.partition("/")
-            return self._flying(shell, int(plane))
+            return self._satellite_endpoints(shell, int(plane))
         place = self._place(target)
         return frozenset({place} if place in self._others or place in self._satellites else ())
 
-    def _flying(self, shell: str, plane: int | None = None) -> frozenset[str]:
+    def _satellite_endpoints(self, shell: str, plane: int | None = None) -> frozenset[str]:
         if self._constellation is None:
             return frozenset()
         satellites = self._constellation.satellites_of(shell)

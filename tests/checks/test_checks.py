@@ -23,7 +23,7 @@ from quorbit.checks.invariants import (
     reversals_verdict,
     something_happened_verdict,
 )
-from quorbit.checks.proposers import Successors
+from quorbit.checks.proposers import RecentVoterProposers
 from quorbit.consensus.notarizing import Nullify
 from quorbit.consensus.protocols.alpenglow import Skip
 from quorbit.consensus.protocols.hotstuff import HotStuff
@@ -278,7 +278,7 @@ def test_invalid_blocks_are_seen_when_they_are_committed(
 
 def test_recent_voters_may_lead_if_a_certificate_under_the_block_before_says_so(notary: Notary) -> None:
     """A Byzantine leader that shows two certificates under one block entitles two replicas."""
-    entitled = Successors(lambda block, voters, ancestors: voters[0], lambda view: [ReplicaId(view % N)])
+    entitled = RecentVoterProposers(lambda block, voters, ancestors: voters[0], lambda view: [ReplicaId(view % N)])
     third, late = block(TWO, 3), block(TWO, 4)
     assert entitled(ONE, Proposal(ONE, genesis_certificate("vote"))) == [1]
     assert entitled(TWO, Proposal(TWO, certificate(notary, 1, ONE, 0, 1, 2))) == {2}

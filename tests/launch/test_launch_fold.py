@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from quorbit.launch import LaunchError
 from quorbit.launch.collect import ReportAssembler
-from quorbit.launch.nodes_result import Gathered, fold_nodes, too_late, united
+from quorbit.launch.nodes_result import Gathered, fold_nodes, merge_intervals, too_late
 from quorbit.node.cpu import Work
 from quorbit.node.process.lifecycle import NodeReport
 from quorbit.node.process.node_counters import NodeCounters, encode_counters
@@ -353,7 +353,7 @@ def test_why_a_run_says_nothing_is_one_sentence(
     ],
 )
 def test_windows_are_united_where_they_touch(windows: list[tuple[int, int]], expected: list[tuple[int, int]]) -> None:
-    assert united(windows) == expected
+    assert merge_intervals(windows) == expected
 
 
 @pytest.mark.validate
@@ -363,7 +363,7 @@ def test_windows_are_united_where_they_touch(windows: list[tuple[int, int]], exp
     )
 )
 def test_windows_united_hold_the_same_time_and_keep_apart(windows: list[tuple[int, int]]) -> None:
-    found = united(windows)
+    found = merge_intervals(windows)
     assert all(one[1] < other[0] for one, other in pairwise(found))
     for half in range(80):
         assert any(begin <= half / 2 <= end for begin, end in found) == any(

@@ -20,7 +20,7 @@ from contextlib import chdir, redirect_stderr, redirect_stdout
 from pathlib import Path
 
 from quorbit.cli import main
-from quorbit.world.resource_estimate import LIMITS
+from quorbit.world.resource_estimate import LIMITS_VARIABLE
 from tests.scenario.numeric_keys import LABORATORY, ORBIT, REGIONS, numeric_keys
 
 REFUSAL_CPU_S, RUN_CPU_S = 2, 10
@@ -91,7 +91,7 @@ def try_key(key):
 
 
 if __name__ == "__main__":
-    os.environ.pop(LIMITS, None)
+    os.environ.pop(LIMITS_VARIABLE, None)
     keys = [key for key in numeric_keys() if re.search("".join(sys.argv[1:]), str(key))]
     with tempfile.TemporaryDirectory() as folder, chdir(folder):
         Path("regions.csv").write_text(REGIONS)

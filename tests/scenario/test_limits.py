@@ -51,7 +51,7 @@ def refusal(tmp_path_factory):
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(resource_estimate, "free_bytes", lambda: 8e9)
-        patch.delenv(resource_estimate.LIMITS, raising=False)
+        patch.delenv(resource_estimate.LIMITS_VARIABLE, raising=False)
         yield refuse
 
 

@@ -11,7 +11,7 @@ from quorbit.scenario import make_scenario
 from quorbit.virtual.assemble import Machine, assemble
 from quorbit.virtual.lone_replica import TELLING, check_pace
 from quorbit.world.build import build_world
-from quorbit.world.resource_estimate import LIMITS
+from quorbit.world.resource_estimate import LIMITS_VARIABLE
 
 ALONE = ["committee.0.count=1", "duration_s=60", "compute.signatures=modelled"]
 ISS = """\
@@ -54,7 +54,7 @@ def test_the_limit_can_be_lifted() -> None:
     machine = run_until_it_tells()
     with pytest.raises(ScenarioError):
         check_pace(machine.setup, machine.watch.ledger, {})
-    check_pace(machine.setup, machine.watch.ledger, {LIMITS: "off"})
+    check_pace(machine.setup, machine.watch.ledger, {LIMITS_VARIABLE: "off"})
 
 
 @pytest.mark.validate

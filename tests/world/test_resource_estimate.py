@@ -14,7 +14,7 @@ from quorbit.cli import main
 from quorbit.scenario import ScenarioError, make_scenario
 from quorbit.world import resource_estimate
 from quorbit.world.build import build_world
-from quorbit.world.resource_estimate import LIMITS, check_needs, excesses, needs_of
+from quorbit.world.resource_estimate import LIMITS_VARIABLE, check_needs, exceeded_limits, needs_of
 
 LABORATORY = """\
 duration_s = 1
@@ -40,8 +40,8 @@ inclination_deg = 70
 """
 GOSSIP = LABORATORY + 'dissemination = "gossip"\n'
 SHREDS = LABORATORY + 'dissemination = "shreds"\n'
-ROOM = f"of memory, and 8.0 GB are free; {LIMITS}=off lifts this limit"
-EXTREME = f"s of computing, and 5 s are allowed for so extreme a value; {LIMITS}=off lifts this limit"
+ROOM = f"of memory, and 8.0 GB are free; {LIMITS_VARIABLE}=off lifts this limit"
+EXTREME = f"s of computing, and 5 s are allowed for so extreme a value; {LIMITS_VARIABLE}=off lifts this limit"
 TLE = "1 25544U 98067A   08264.51782528 -.00002182  00000-0 -11606-4 0  2927\n"
 DIGITS = "9" * 5000
 
@@ -72,7 +72,7 @@ def _little_memory(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         (ORBIT + "[network]\nupdate_interval_s = 1e-9", f"11: network.update_interval_s = 1e-09: 60,000,000,000 updates of delays would need 6,000 GB {ROOM}"),
         (ORBIT.replace("duration_s = 60", "duration_s = 31536000") + "[network]\nstore_and_forward = true\n[workload]\ntransactions_per_s = 0.01", f"11: network.store_and_forward = true: the contacts of 48 satellites, found at 2,108,160 times, would need 10 GB {ROOM}"),
         (LABORATORY + "[workload]\ntransactions_per_s = 1e12", f"11: workload.transactions_per_s = 1000000000000: 1,000,000,000,000 transactions would need 8,000 GB {ROOM}"),
-        (GOSSIP + "gossip = { rounds = 1000000000, round_ms = 1e-6 }", f"11: network.gossip.rounds = 1000000000: 1,000,000,000 rounds for each message would take some 23 days of computing, and 7 are allowed; {LIMITS}=off lifts this limit"),
+        (GOSSIP + "gossip = { rounds = 1000000000, round_ms = 1e-6 }", f"11: network.gossip.rounds = 1000000000: 1,000,000,000 rounds for each message would take some 23 days of computing, and 7 are allowed; {LIMITS_VARIABLE}=off lifts this limit"),
         (LABORATORY + '[[fault]]\nkind = "crash"\ntarget = "all"\ncrashes_per_day = 1e12\nreboot_s = 1e-9', f"13: fault[0].crashes_per_day = 1000000000000: 91,533,181 crashes would need 92 GB {ROOM}"),
         (LABORATORY + "[consensus.parameters]\nwindow = 1000000000", f"11: consensus.parameters.window = 1000000000: 1,000,000,000 blocks, 1,000,000,000 of them in flight at once, would need 600 GB {ROOM}"),
         # Values that make even a short run slow.
@@ -181,7 +181,7 @@ def test_a_million_satellites_with_fifty_voters_have_room_and_others_can_try(mon
     check_needs(million)
     with pytest.raises(ScenarioError, match="the ways between 999,900 replicas would need"):
         check_needs(all_vote)
-    monkeypatch.setenv(LIMITS, "off")
+    monkeypatch.setenv(LIMITS_VARIABLE, "off")
     check_needs(all_vote)
 
 
@@ -195,7 +195,7 @@ def test_processes_need_more_than_replicas_in_virtual_time() -> None:
 def test_the_largest_is_named_where_only_all_together_are_too_much() -> None:
     shell = {"planes": 1000, "satellites_per_plane": 1000, "altitude_km": 550, "inclination_deg": 53}
     tables = {"committee": [{"on": "s1", "count": 5}], "shell": [{**shell, "name": name} for name in ("a", "s1")]}
-    (mistake,) = excesses(needs_of(make_scenario(tables)), 2e9)
+    (mistake,) = exceeded_limits(needs_of(make_scenario(tables)), 2e9)
     assert mistake.path == ("shell", 0, "planes")
     assert "satellites would need 1.4 GB of memory, the whole scenario 2.8 GB, and 2.0 GB are free" in mistake.text
 

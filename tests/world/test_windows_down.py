@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from quorbit.network.delivery.faults import Window
 from quorbit.world import fault_effects
-from quorbit.world.fault_effects import down_alone, windows_down
+from quorbit.world.fault_effects import count_unshared_crashes, windows_down
 
 
 @pytest.mark.parametrize(
@@ -37,8 +37,8 @@ def test_a_crash_counts_where_no_other_has_the_node_down(drawn):
         for number, window in windows.items()
         if any(at in window and sum(at in other for other in windows.values()) == 1 for at in range(30))
     }
-    assert down_alone(windows.items(), [0]) == dict.fromkeys(counted, 1)
-    assert not down_alone(windows.items(), [])
+    assert count_unshared_crashes(windows.items(), [0]) == dict.fromkeys(counted, 1)
+    assert not count_unshared_crashes(windows.items(), [])
 
 
 @pytest.mark.validate
@@ -47,5 +47,5 @@ def test_thousands_of_crashes_are_not_compared_each_with_each(monkeypatch):
     end_ns = fault_effects._end_ns
     monkeypatch.setattr(fault_effects, "_end_ns", lambda window: asked.append(window) or end_ns(window))
     windows = {number: Window(10 * number, 10 * number + 20) for number in range(3000)}
-    assert down_alone(windows.items(), [0]) == {0: 1, 2999: 1}
+    assert count_unshared_crashes(windows.items(), [0]) == {0: 1, 2999: 1}
     assert len(asked) < 10 * len(windows)

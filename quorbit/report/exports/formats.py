@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from quorbit.atomic_files import write_whole
+from quorbit.atomic_files import write_atomically
 from quorbit.result.model import TABLES
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ def export_run(result: Result, file: Path) -> None:
         known = ", ".join(f"{end} ({export.purpose})" for end, export in EXPORTS.items())
         raise ValueError(f"{file.name}: must end in {known}; the run's folder has all tables as Parquet files")
     content = EXPORTS[end].content(result, name.removesuffix(end))
-    write_whole(file, gzip.compress(content, mtime=0) if name != file.name else content)
+    write_atomically(file, gzip.compress(content, mtime=0) if name != file.name else content)
 
 
 def loaded_graph(result: Result) -> nx.Graph:

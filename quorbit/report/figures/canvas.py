@@ -16,7 +16,7 @@ from matplotlib import style
 from matplotlib.figure import Figure
 from matplotlib.transforms import Bbox
 
-from quorbit.atomic_files import write_whole
+from quorbit.atomic_files import write_atomically
 from quorbit.network.arrays import FloatArray
 
 if TYPE_CHECKING:
@@ -137,7 +137,7 @@ def save_figure(figure: Figure, file: Path) -> str:
     with catch_warnings(record=True) as warnings:
         filterwarnings("always", _NO_GLYPH)
         figure.savefig(content, format=form, dpi=300, metadata=None if date is None else {date: None})
-    write_whole(file, content.getvalue())
+    write_atomically(file, content.getvalue())
     missing = [re.match(_NO_GLYPH, str(warning.message)) for warning in warnings]
     signs = dict.fromkeys(chr(int(found[1])) for found in missing if found is not None)
     return "" if form == "svg" else "".join(signs)

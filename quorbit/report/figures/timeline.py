@@ -29,7 +29,7 @@ from quorbit.report.figures.canvas import (
     styled,
 )  # fmt: skip
 from quorbit.report.figures.scales import MUCH_LONGER, around_same, number_axis, with_unit
-from quorbit.time_units import clock_unit, length_text, unit_of
+from quorbit.time_units import clock_unit, format_duration, unit_of
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -232,7 +232,7 @@ def forks(result: Result, width_in: float = FULL_IN) -> Figure:
     axes.set_yticks([])
     axes.set_ylim(lanes.min(initial=0) - 0.7, lanes.max(initial=0) + 0.7)
     places = 0 if end - begin >= 20 else 1
-    part = f"{begin:,.{places}f} to {end:,.{places}f} {clock.name} of {length_text(result.engine.virtual_s)}"
+    part = f"{begin:,.{places}f} to {end:,.{places}f} {clock.name} of {format_duration(result.engine.virtual_s)}"
     where = ", where forks are most frequent" if result.consensus.stale_blocks else ""
     entitle(axes, part + where if shown.sum() < len(shown) else "the whole run")
     axes.set_xlabel(f"{clock.name} into the run")

@@ -17,7 +17,7 @@ from markupsafe import Markup
 from quorbit.report.answer import violation_text
 from quorbit.report.digits import counted
 from quorbit.report.globe.scene import Scene, scene_of
-from quorbit.time_units import UNITS, length_text
+from quorbit.time_units import UNITS, format_duration
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
@@ -90,7 +90,7 @@ def _about(scene: Scene) -> Iterator[str]:
         parts.append(f"{about['satellites']:,} satellites")
     if about["alone"] and about["stations"]:
         parts.append(counted(about["stations"], "ground station"))
-    yield f"{', '.join(parts)}, {length_text(about['duration_s'])}"
+    yield f"{', '.join(parts)}, {format_duration(about['duration_s'])}"
     if about["satellites"]:
         yield "Dim satellites are in the Earth's shadow."
     if about["satellites_shown"] < about["satellites"]:
@@ -98,6 +98,6 @@ def _about(scene: Scene) -> Iterator[str]:
     if "link" not in columns:
         yield "Links are left out: there are too many satellites to see any."
     if about["links_s"]:
-        yield f"Links are drawn as they were every {length_text(round(about['links_s']))}."
+        yield f"Links are drawn as they were every {format_duration(round(about['links_s']))}."
     if about["shown_s"] < about["duration_s"]:
-        yield f"The first {length_text(round(about['shown_s']))} are shown."
+        yield f"The first {format_duration(round(about['shown_s']))} are shown."

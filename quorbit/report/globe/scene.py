@@ -29,7 +29,7 @@ from quorbit.report.protocol_notes import ProtocolNotes, stored_notes, voting_of
 from quorbit.result.columns import COLUMNS
 from quorbit.scenario.quantities import seconds
 from quorbit.world.build import World
-from quorbit.world.episodes import Episodes, outages_of, struck_until
+from quorbit.world.episodes import Episodes, active_intervals, outages_of
 
 if TYPE_CHECKING:
     from pyarrow import ChunkedArray, Table
@@ -208,7 +208,7 @@ def _times_s(fault: Fault, episodes: Episodes, until_ns: int) -> list[list[float
     """Return the intervals in which a fault is active, each as [start, end], or as [start] if it never ends."""
     if not fault.recurs:
         return [list(fault.window_s)]
-    return [[begin_ns / SECOND_NS, end_ns / SECOND_NS] for begin_ns, end_ns in struck_until(episodes, until_ns)]
+    return [[begin_ns / SECOND_NS, end_ns / SECOND_NS] for begin_ns, end_ns in active_intervals(episodes, until_ns)]
 
 
 # -- endpoints and links ---------------------------------------------------------------------------------------------

@@ -26,7 +26,7 @@ from quorbit.report.globe.scene import Scene, SeenRun, Stage, empty_table, shown
 from quorbit.report.page.run_page import page_template, report_style
 from quorbit.report.run_tables import BAD
 from quorbit.report.summary import status_marks
-from quorbit.time_units import TimeUnit, column_unit, length_text
+from quorbit.time_units import TimeUnit, column_unit, format_duration
 from quorbit.world.build import build_world
 
 if TYPE_CHECKING:
@@ -123,7 +123,7 @@ def headline(result: EmulationResult) -> str:
     """Return an emulation's title: the programs, the number of members, and the duration."""
     names = " and ".join(dict.fromkeys(program.name for program in result.programs))
     members = len({program.member for program in result.programs})
-    return f"{names} at {counted(members, 'member')}, {length_text(float(f'{result.lasted_s:.3g}'))}"
+    return f"{names} at {counted(members, 'member')}, {format_duration(float(f'{result.lasted_s:.3g}'))}"
 
 
 def told_answer(result: EmulationResult) -> str:
@@ -227,7 +227,7 @@ def emulation_facts(result: EmulationResult) -> Iterator[tuple[str, str]]:
         yield "pairs", f"the busiest {MOST_PAIRS} of {len(result.pairs):,} are shown"
     if result.ready_s is not None and any(program.ready is not None for program in result.scenario.program):
         since = "; all times count from then" if result.scenario.times_from == "ready" else ""
-        yield "ready", f"after {length_text(float(f'{result.ready_s:.3g}'))}{since}"
+        yield "ready", f"after {format_duration(float(f'{result.ready_s:.3g}'))}{since}"
     late = result.lateness_ms
     yield "packets", f"{number(result.packets)} in {result.cpu_s:.2f} CPU-s"
     yield "late, ms", f"p50 {number(late.p50)}, p99 {number(late.p99)}, max {number(late.max)}"

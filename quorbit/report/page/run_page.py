@@ -25,7 +25,7 @@ from quorbit.report.run_tables import cells, facts_table, head, times_table
 from quorbit.report.summary import count_checks
 from quorbit.scenario import ScenarioError
 from quorbit.scenario.assumptions import list_assumptions
-from quorbit.time_units import length_text
+from quorbit.time_units import format_duration
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
@@ -131,7 +131,7 @@ def _head(result: Result) -> dict[str, Any]:
     """Return the template variables for the top of the page: title, question, verdict and warnings."""
     scenario, safety = result.scenario, result.safety
     replicas = counted(len(result.replicas), "replica")
-    run = f"{scenario.consensus.protocol}, {replicas}, {length_text(result.engine.virtual_s)}"
+    run = f"{scenario.consensus.protocol}, {replicas}, {format_duration(result.engine.virtual_s)}"
     no_blocks = [] if len(result.blocks) else ["No block was proposed in this run, so there are no figures of blocks."]
     return {
         "title": scenario.title or scenario.consensus.protocol,

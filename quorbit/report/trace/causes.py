@@ -17,7 +17,7 @@ from quorbit.report.repeating import Witness
 from quorbit.report.trace.event_lines import Line, lines_of
 from quorbit.report.trace.transcript import CRASHED, RESTARTED, Happening
 from quorbit.scenario.fault_menu import FAULTS
-from quorbit.time_units import length_text
+from quorbit.time_units import format_duration
 
 if TYPE_CHECKING:
     from quorbit.checks.invariants import Violation
@@ -153,5 +153,5 @@ def _fault_lines(fault: FaultReport, begin_s: float, end_s: float) -> Iterator[L
     what = fault.kind if fault.behaviour is None else f"{fault.kind} behaviour ({fault.behaviour})"
     for from_s, to_s in fault.times_s(inf):
         if from_s <= end_s and to_s >= begin_s:
-            until = "" if to_s == inf else f", until {length_text(to_s)}"
+            until = "" if to_s == inf else f", until {format_duration(to_s)}"
             yield Line(from_s, (), f"a fault begins: {what} of {targeted(fault.target, fault.during)}{until}")

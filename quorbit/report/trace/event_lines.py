@@ -11,8 +11,8 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.report.digits import named_replicas, names, time_text
 from quorbit.report.trace.event_words import Phrase, phrase
 from quorbit.report.trace.transcript import CRASHED, RESTARTED, Happening
-from quorbit.time_units import moment_texts
-from quorbit.world.stakes import in_stakes
+from quorbit.time_units import format_timestamps
+from quorbit.world.stakes import format_stake
 
 if TYPE_CHECKING:
     from quorbit.world.run_settings import Setup
@@ -29,7 +29,7 @@ class Line(NamedTuple):
     text: str
 
     def __str__(self) -> str:
-        return f"{moment_texts([self.at_s])[0]:>10}  {self.text}"
+        return f"{format_timestamps([self.at_s])[0]:>10}  {self.text}"
 
 
 class _Group(NamedTuple):
@@ -99,7 +99,7 @@ def _line(group: _Group, events: Sequence[tuple[int, Happening]]) -> Line:
         text += f", within {time_text(round((last_ns - first_ns) / 1e6))}"
     if (times := max(happening.times for happening in happenings)) > 1:
         last_s = max(happening.last_ns for happening in happenings) / 1e9
-        text += f", {times} times until {moment_texts([last_s])[0]}"
+        text += f", {times} times until {format_timestamps([last_s])[0]}"
     return Line(first_ns / 1e9, tuple(replicas), text)
 
 
@@ -129,7 +129,7 @@ def _count_votes(votes: Sequence[Happening], setup: Setup) -> str:
     def enough(some: Iterable[Happening]) -> bool:
         return committee.votes({ReplicaId(vote.replica) for vote in some}) >= needed
 
-    wanted = in_stakes(needed, committee)
+    wanted = format_stake(needed, committee)
     if not enough(votes):
         return f"; {wanted} votes are needed"
     hearers = sorted(setup.honest - votes[0].absent)

@@ -13,8 +13,8 @@ from quorbit.report.repeating import Witness
 from quorbit.report.trace.causes import causes
 from quorbit.report.trace.event_lines import Line, lines_of
 from quorbit.report.trace.transcript import Happening
-from quorbit.scenario.quantities import ETERNITY_S, seconds
-from quorbit.time_units import moment_texts
+from quorbit.scenario.quantities import MAX_TIME_S, seconds
+from quorbit.time_units import format_timestamps
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
@@ -34,7 +34,7 @@ class Excerpt:
     def rows(self, most: int | None = None) -> list[tuple[str, str]]:
         """Return the formatted time and the text of each line, or of the first `most` lines."""
         shown = self.lines[:most]
-        return list(zip(moment_texts([line.at_s for line in shown]), (line.text for line in shown), strict=True))
+        return list(zip(format_timestamps([line.at_s for line in shown]), (line.text for line in shown), strict=True))
 
 
 class Selection(NamedTuple):
@@ -63,7 +63,7 @@ def around_failure(result: Result, progress: Callable[[Progress], None] | None =
 def excerpt(witness: Witness, choice: Selection, about: str) -> Excerpt:
     """Replay a run and return the events that match `choice`, under the title `about`."""
     begin_s, end_s = choice.window_s or (0.0, witness.result.engine.virtual_s)
-    begin_ns, end_ns = seconds(begin_s), seconds(min(end_s, ETERNITY_S))
+    begin_ns, end_ns = seconds(begin_s), seconds(min(end_s, MAX_TIME_S))
     if choice.blocks:
         end_ns = min(end_ns, _settled_ns(witness.result, choice.blocks))
     mined = isinstance(witness.setup.facts.shape, Lottery)
