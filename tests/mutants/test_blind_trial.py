@@ -3,9 +3,12 @@
 import pytest
 
 from quorbit import load_scenario, simulate
-from tests.mutants import blind_trial, second_blind_trial
+from tests.mutants import blind_trial, second_blind_trial, third_blind_trial
 
 MUTANTS = [mutant for trial in (blind_trial, second_blind_trial) for mutant in trial.SAFETY + trial.LIVENESS]
+MUTANTS += [
+    pytest.param(mutant, marks=pytest.mark.validate) for mutant in third_blind_trial.SAFETY + third_blind_trial.LIVENESS
+]
 
 
 @pytest.mark.parametrize("mutant", MUTANTS)
