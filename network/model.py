@@ -1,7 +1,7 @@
 """Network models: how messages get from member to member, behind one interface.
 
-`quorbit.world.plans.network_model_of` chooses the model of a scenario. Engines, bounds and reports ask the model for
-what they need, and never for its kind. A model holds no state of a run, so several runs can share it.
+`quorbit.world.network_objects.network_model_of` chooses the model of a scenario. Engines, bounds and reports ask the
+model for what they need, and never for its kind. A model holds no state of a run, so several runs can share it.
 """
 
 from __future__ import annotations

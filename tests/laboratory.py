@@ -15,7 +15,7 @@ from quorbit.result.model import Result
 from quorbit.scenario import Scenario, make_scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world.episodes import episodes_of
-from quorbit.world.plans import network_model_of
+from quorbit.world.network_objects import network_model_of
 from quorbit.world.targets import Directory
 
 MS = 1_000_000

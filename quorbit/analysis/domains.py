@@ -26,11 +26,11 @@ from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.walker import WalkerShell
 from quorbit.node.protocol_menu import protocol_of
 from quorbit.scenario import Scenario
-from quorbit.scenario.fault_menu import FAULTS
-from quorbit.scenario.space import GroundStationTable
+from quorbit.scenario.fault_kinds import FAULTS
+from quorbit.scenario.network_keys import GroundStationTable
 from quorbit.world.build import World
 from quorbit.world.episodes import Episodes, outages_of
-from quorbit.world.plans import build_delay_map
+from quorbit.world.network_objects import build_delay_map
 from quorbit.world.run_settings import committee_of
 
 SLAB_KM: Final = 50.0

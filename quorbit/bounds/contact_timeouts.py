@@ -21,8 +21,7 @@ from quorbit.network.space.constants import SECOND_NS
 from quorbit.scenario.mistakes import Mistake
 from quorbit.time_units import format_duration
 from quorbit.world.build import World, short_delta_warning
-from quorbit.world.run_settings import Setup, committee_of, protocol_parameters
-from quorbit.world.storing import (
+from quorbit.world.contact_waits import (
     always_linked,
     contacts_until,
     describe_disconnected_replicas,
@@ -30,6 +29,7 @@ from quorbit.world.storing import (
     median_pass_s,
     wait_horizon_ns,
 )
+from quorbit.world.run_settings import Setup, committee_of, protocol_parameters
 
 if TYPE_CHECKING:
     from quorbit.scenario import Scenario

@@ -30,7 +30,7 @@ from quorbit.node.keys import Notary
 from quorbit.node.mempool import Pool
 from quorbit.node.trace import Observer
 from quorbit.node.wire import can_aggregate
-from quorbit.scenario.fault_menu import FAULTS
+from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.world.run_settings import Setup, protocol_parameters
 from quorbit.world.stakes import committee_with, format_stake
 

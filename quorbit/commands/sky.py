@@ -129,7 +129,7 @@ def _show_network(
     from quorbit.analysis.survey import span_s, survey
     from quorbit.commands.sky_files import DELAY_COLUMNS, delay_rows, write_delays, write_links
     from quorbit.world.build import build_world
-    from quorbit.world.storing import describe_disconnected_replicas, longest_wait_s
+    from quorbit.world.contact_waits import describe_disconnected_replicas, longest_wait_s
 
     with ProgressLine("building the network") as line:
         until_s = span_s(scenario, at_s)
@@ -232,7 +232,7 @@ def _show_arrivals(scenario: "Scenario", at_s: Sequence[float], places: Sequence
     """Print how long a block from each endpoint in `places` takes to reach all satellites."""
     from quorbit.analysis.block_propagation import arrival_rows
     from quorbit.world.build import build_world
-    from quorbit.world.storing import snapshot_option_warning
+    from quorbit.world.contact_waits import snapshot_option_warning
 
     with ProgressLine("building the network") as line:
         world = build_world(scenario.model_copy(update={"committee": (), "client": ()}), line.begin, to_run=False)

@@ -16,7 +16,7 @@ from quorbit.report.digits import number
 from quorbit.scenario import Scenario
 from quorbit.scenario.check_protocol import is_lottery
 from quorbit.world.build import World, build_world
-from quorbit.world.storing import snapshot_option_warning
+from quorbit.world.contact_waits import snapshot_option_warning
 
 _MOST_COLUMNS: Final = 10_000_000
 _BY_CONTACTS: Final = (

@@ -14,7 +14,7 @@ from quorbit.network.delivery.stack import channels
 from quorbit.network.model import DeliveryParts
 from quorbit.network.routes.timetable import EVERYBODY, Timetable
 from quorbit.node.random_streams import numpy_random, python_random
-from quorbit.world.plans import build_delay_map
+from quorbit.world.network_objects import build_delay_map
 from quorbit.world.run_settings import conditions_of
 
 if TYPE_CHECKING:

@@ -24,9 +24,9 @@ from quorbit.node.protocol_menu import load_protocol
 from quorbit.node.random_streams import python_random
 from quorbit.scenario import ScenarioError, make_scenario
 from quorbit.scenario.check_protocol import is_lottery
-from quorbit.scenario.fault_menu import FAULTS
-from quorbit.scenario.lines import KeyPath
+from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.reference import JsonSchema, scenario_schema
+from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.world.build import World, build_world
 
 DiceOf = Callable[[str], random.Random]

@@ -19,7 +19,7 @@ from quorbit.network.delivery.faults import FaultKind
 from quorbit.network.spreading import DISSEMINATIONS, delays_needed
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
 from quorbit.node.random_streams import python_random
-from quorbit.scenario.fault_menu import FAULTS
+from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.places import LABORATORY
 
 Tables = dict[str, Any]

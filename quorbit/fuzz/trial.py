@@ -15,7 +15,7 @@ from quorbit.node.watchdog import patience_s
 from quorbit.node.wire import Envelope
 from quorbit.result.model import Result
 from quorbit.scenario import make_scenario
-from quorbit.scenario.fault_menu import FAULTS
+from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.quantities import seconds
 from quorbit.virtual.simulation import simulate
 

@@ -52,7 +52,7 @@ from quorbit.result.columns import (
     replicas_table,
 )
 from quorbit.result.model import CheckOutcome, EffectCount, EngineMetrics, FaultReport, Result, SafetyReport
-from quorbit.scenario.fault_menu import FAULTS
+from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.places import place_of
 from quorbit.scenario.quantities import seconds
 from quorbit.world.fault_effects import FaultEffect

@@ -21,7 +21,7 @@ from quorbit.escaping import command_line
 from quorbit.measure.report_part import ReportPart
 from quorbit.result.table_checks import find_layout_damage, find_value_damage
 from quorbit.scenario import Scenario, ScenarioError, stored_scenario
-from quorbit.scenario.portable import SCENARIO_FILE, Portable
+from quorbit.scenario.bundle import SCENARIO_FILE, Portable
 from quorbit.stored_format import StoredFormat, UnreadableRunError
 
 if TYPE_CHECKING:

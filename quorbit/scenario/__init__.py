@@ -15,8 +15,7 @@ from quorbit.scenario.models import (
     Mqtt,
     Scenario,
 )
-from quorbit.scenario.programs import Program
-from quorbit.scenario.space import (
+from quorbit.scenario.network_keys import (
     Elements,
     GroundStationTable,
     GslRate,
@@ -26,6 +25,7 @@ from quorbit.scenario.space import (
     WalkerDelta,
     WalkerStar,
 )
+from quorbit.scenario.programs import Program
 from quorbit.scenario.workload import Client, Workload
 
 __all__ = [

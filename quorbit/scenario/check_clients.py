@@ -9,11 +9,11 @@ from quorbit.network.table_files import TableError
 from quorbit.node.batches import DIGEST_BYTES
 from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.check_protocol import facts_of
-from quorbit.scenario.lines import KeyPath
+from quorbit.scenario.data_files import Transactions, read_rtts, read_transactions
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.places import Places
 from quorbit.scenario.quantities import did_you_mean
-from quorbit.scenario.tables import Transactions, read_rtts, read_transactions
+from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.scenario.workload import Client, Workload
 
 _CLIENT_ONLY_KEYS = ("mempool_max_bytes", "share", "share_interval_ms")

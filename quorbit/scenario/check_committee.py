@@ -6,9 +6,10 @@ from pathlib import Path
 from quorbit.network.table_files import TableError
 from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.broadcast_keys import FULL_BLOCKS_ONLY
-from quorbit.scenario.lines import KeyPath
+from quorbit.scenario.data_files import DelayMatrix, read_rtts
 from quorbit.scenario.mistakes import Mistake, key_text, until_unreadable
 from quorbit.scenario.models import CommitteeTable
+from quorbit.scenario.network_keys import LABORATORY_MODELS
 from quorbit.scenario.places import (
     GROUND,
     LABORATORY,
@@ -20,8 +21,7 @@ from quorbit.scenario.places import (
     shells_of,
 )
 from quorbit.scenario.quantities import did_you_mean, unknown_name_message
-from quorbit.scenario.space import LABORATORY_MODELS
-from quorbit.scenario.tables import DelayMatrix, read_rtts
+from quorbit.scenario.toml_line_numbers import KeyPath
 
 _SELECTIONS = ("all", "spread", "random", "first")
 

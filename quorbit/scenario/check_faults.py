@@ -8,12 +8,12 @@ from quorbit.network.menu import keys_of
 from quorbit.network.space.conditions import CONDITIONS, Belt
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.scenario.check_protocol import facts_of, is_lottery
-from quorbit.scenario.fault_menu import FAULTS, Crash, Misbehaviour
-from quorbit.scenario.lines import KeyPath
+from quorbit.scenario.fault_kinds import FAULTS, Crash, Misbehaviour
 from quorbit.scenario.mistakes import Mistake, until_unreadable
 from quorbit.scenario.models import Fault
 from quorbit.scenario.places import Places
 from quorbit.scenario.quantities import Choice
+from quorbit.scenario.toml_line_numbers import KeyPath
 
 _BYZANTINE = Misbehaviour.name
 _SCHEDULE = ("leaders", "partitions", "votes_reach")

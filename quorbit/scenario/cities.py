@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import Final
 
 from quorbit.example_menu import FOLDER
-from quorbit.scenario.lines import KeyPath
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.place_names import city_key
 from quorbit.scenario.quantities import did_you_mean
+from quorbit.scenario.toml_line_numbers import KeyPath
 
 ALL_CITIES: Final = "cities"
 """The value of `ground_stations` that stands for the whole table."""

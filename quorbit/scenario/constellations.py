@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any, Final, TypeAlias
 
 from quorbit.example_menu import Example
-from quorbit.scenario.lines import KeyPath
+from quorbit.scenario.toml_line_numbers import KeyPath
 
 ShellTable: TypeAlias = dict[str, Any]
 ALL_SHELLS: Final = "orbit"

@@ -25,14 +25,14 @@ from quorbit.scenario.check_faults import check_fault
 from quorbit.scenario.check_programs import check_program
 from quorbit.scenario.check_protocol import check_leaders, check_protocol, check_quorum, check_reversals
 from quorbit.scenario.compute import VERIFICATION_KEYS
-from quorbit.scenario.lines import KeyPath
+from quorbit.scenario.data_files import read_peers, read_regions, read_rtts
 from quorbit.scenario.mistakes import ABSENT, Mistake, until_unreadable
 from quorbit.scenario.models import Scenario
+from quorbit.scenario.network_keys import Elements, Shell, Walker
 from quorbit.scenario.place_names import place_key
 from quorbit.scenario.places import PLACES, Places
 from quorbit.scenario.quantities import unknown_name_message
-from quorbit.scenario.space import Elements, Shell, Walker
-from quorbit.scenario.tables import read_peers, read_regions, read_rtts
+from quorbit.scenario.toml_line_numbers import KeyPath
 
 
 def cross_check(draft: Scenario) -> Iterator[Mistake]:

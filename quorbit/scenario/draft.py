@@ -15,11 +15,11 @@ from pydantic import TypeAdapter, ValidationError
 
 from quorbit.scenario.base import Table
 from quorbit.scenario.check_protocol import parameters_of
-from quorbit.scenario.lines import KeyPath
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.scenario.models import Consensus, Scenario
+from quorbit.scenario.network_keys import PATTERNS, Elements, WalkerDelta, WalkerStar, pattern_of
 from quorbit.scenario.quantities import MISTAKE, Verbatim, did_you_mean, invalid_value_reason
-from quorbit.scenario.space import PATTERNS, Elements, WalkerDelta, WalkerStar, pattern_of
+from quorbit.scenario.toml_line_numbers import KeyPath
 
 AnyTable = TypeVar("AnyTable", bound=Table)
 

@@ -11,23 +11,23 @@ from quorbit.network.json_and_toml import NestingError, parse_toml
 from quorbit.network.table_files import TableError
 from quorbit.network.text_files import read_text
 from quorbit.scenario.access_presets import fill_in_access
-from quorbit.scenario.alternatives import convert_duration, drop_replaced_keys, fill_in_block_size
 from quorbit.scenario.check_protocol import convert_integer_parameters, fill_in_protocol_folder, try_load_protocol
 from quorbit.scenario.cities import cities_among, expand_cities
 from quorbit.scenario.compute import fill_in_compute
 from quorbit.scenario.constellations import expand_all_shells, expand_constellation
 from quorbit.scenario.crosscheck import cross_check
+from quorbit.scenario.data_files import read_stations
 from quorbit.scenario.draft import Reader
-from quorbit.scenario.lines import KeyPath, index_lines
+from quorbit.scenario.exclusive_keys import convert_duration, drop_replaced_keys, fill_in_block_size
 from quorbit.scenario.mistakes import Mistake, ScenarioError, Sources
 from quorbit.scenario.models import DEFAULT_START, Scenario
+from quorbit.scenario.network_keys import GroundStationTable
 from quorbit.scenario.overrides import Setting, apply_overrides, settings_of
 from quorbit.scenario.place_names import PlaceNames
 from quorbit.scenario.places import GROUND, TERRESTRIAL
 from quorbit.scenario.programs import expand_scenario_folder
 from quorbit.scenario.quantities import did_you_mean, existing_file
-from quorbit.scenario.space import GroundStationTable
-from quorbit.scenario.tables import read_stations
+from quorbit.scenario.toml_line_numbers import KeyPath, index_lines
 
 _ELEMENT_SET = re.compile(r"^1 [0-9A-Z ]{5}[A-Z ] .{60}$", re.MULTILINE)
 """Matches the first line of a two-line element set (TLE)."""

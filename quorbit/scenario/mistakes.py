@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from quorbit.scenario.base import UnreadableError
-from quorbit.scenario.lines import KeyPath, line_of
+from quorbit.scenario.toml_line_numbers import KeyPath, line_of
 
 _OVERLONG_WORD: Final = re.compile(r"(\S{300})\S{100,}")
 ABSENT: Final = object()

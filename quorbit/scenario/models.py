@@ -20,9 +20,10 @@ from quorbit.node.protocol_menu import PROTOCOLS
 from quorbit.scenario.base import Table, key_fields, with_fields
 from quorbit.scenario.compute import Compute
 from quorbit.scenario.constellations import CONSTELLATION_TITLES, CONSTELLATIONS
-from quorbit.scenario.fault_menu import FAULTS
+from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.labels import Label, find_label
 from quorbit.scenario.mistakes import Mistake, ScenarioError, Sources
+from quorbit.scenario.network_keys import GroundStationTable, Network, Shell
 from quorbit.scenario.programs import Program
 from quorbit.scenario.quantities import (
     AS_INTEGER,
@@ -43,7 +44,6 @@ from quorbit.scenario.quantities import (
     TimeoutMs,
     TimeScale,
 )
-from quorbit.scenario.space import GroundStationTable, Network, Shell
 from quorbit.scenario.workload import Client, Workload
 
 DEFAULT_START: Final = datetime(2026, 1, 1, tzinfo=UTC)

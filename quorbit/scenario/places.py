@@ -14,11 +14,11 @@ from quorbit.network.space.elements import median_epoch, read_elements
 from quorbit.network.table_files import TableError
 from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.cities import find_city, suggest_city
+from quorbit.scenario.data_files import DelayMatrix, read_regions
 from quorbit.scenario.models import CommitteeTable, Scenario
+from quorbit.scenario.network_keys import Elements, Shell, Walker
 from quorbit.scenario.place_names import PlaceNames
 from quorbit.scenario.quantities import did_you_mean, unknown_name_message
-from quorbit.scenario.space import Elements, Shell, Walker
-from quorbit.scenario.tables import DelayMatrix, read_regions
 
 GROUND: Final = "ground"
 TERRESTRIAL: Final = "terrestrial"

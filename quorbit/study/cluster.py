@@ -15,7 +15,7 @@ from distributed import Client, Future, KilledWorker, as_completed
 
 from quorbit.atomic_files import scratch_folder
 from quorbit.scenario import Scenario, load_scenario
-from quorbit.scenario.portable import Portable
+from quorbit.scenario.bundle import Portable
 from quorbit.study.row import GONE, Job, Row, append_rows, failed, rows_of
 
 ANSWER_S: Final = 10

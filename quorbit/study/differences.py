@@ -10,8 +10,8 @@ from typing import Any
 
 from quorbit.report.digits import counted
 from quorbit.scenario import Scenario
-from quorbit.scenario.lines import KeyPath
 from quorbit.scenario.mistakes import key_text
+from quorbit.scenario.toml_line_numbers import KeyPath
 
 
 def differences(scenarios: Mapping[str, Scenario]) -> dict[str, list[str]]:

@@ -10,8 +10,8 @@ from quorbit.network.space.ground import positions_itrs_km
 from quorbit.scenario import CommitteeTable, Scenario
 from quorbit.scenario.places import GROUND, TERRESTRIAL, Places
 from quorbit.world.build import constellation_of
-from quorbit.world.members import choose_members, weights_of
-from quorbit.world.plans import stations_of
+from quorbit.world.network_objects import stations_of
+from quorbit.world.replica_placement import choose_members, weights_of
 
 
 def worlds_of(scenario: Scenario) -> Mapping[str, Callable[[Scenario], Scenario]]:

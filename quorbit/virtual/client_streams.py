@@ -16,7 +16,7 @@ from quorbit.node.host import Host
 from quorbit.node.lanes import Lanes
 from quorbit.node.random_streams import numpy_random, python_random
 from quorbit.node.trace import Trace
-from quorbit.scenario.tables import Transactions
+from quorbit.scenario.data_files import Transactions
 from quorbit.world.run_settings import Setup
 from quorbit.world.submissions import Submission, SubmissionRules
 

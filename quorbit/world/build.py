@@ -26,17 +26,17 @@ from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.node.random_streams import sample_indices
 from quorbit.scenario import CommitteeTable, Fault, GroundStationTable, Network, Scenario, ScenarioError
 from quorbit.scenario.check_protocol import load_scenario_protocol
-from quorbit.scenario.fault_menu import FAULTS
+from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.place_names import PlaceNames
 from quorbit.scenario.places import Places
 from quorbit.scenario.quantities import unknown_name_message
 from quorbit.world.episodes import Episodes, episodes_of, outage_in, outages_of
 from quorbit.world.file_warnings import file_warnings
-from quorbit.world.members import choose_members, weights_of
 from quorbit.world.missing_routes import isl_limit_warning, missing_routes
+from quorbit.world.network_objects import build_delay_map, network_model_of, rules_of, shell_of, stations_of
 from quorbit.world.peers import peer_mistakes
-from quorbit.world.plans import build_delay_map, network_model_of, rules_of, shell_of, stations_of
+from quorbit.world.replica_placement import choose_members, weights_of
 from quorbit.world.resource_estimate import check_needs
 from quorbit.world.targets import Directory, Target, victims_of
 

@@ -20,7 +20,7 @@ from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.upsets import Hazard, constant_hazard, radiation_hazards
 from quorbit.node.random_streams import python_random
-from quorbit.scenario.fault_menu import FAULTS
+from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.quantities import seconds
 from quorbit.world.resource_estimate import crash_need, require_resources, sampling_need
 from quorbit.world.targets import Directory, Target

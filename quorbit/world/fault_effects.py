@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from quorbit.network.delivery.faults import Window
-from quorbit.scenario.fault_menu import FAULTS, OutageFault
+from quorbit.scenario.fault_kinds import FAULTS, OutageFault
 from quorbit.scenario.quantities import seconds
 from quorbit.world.episodes import active_intervals, merge_intervals
 

@@ -20,8 +20,8 @@ from pydantic.fields import FieldInfo
 
 from quorbit.scenario import Scenario
 from quorbit.scenario.labels import tables_in
-from quorbit.scenario.lines import KeyPath
 from quorbit.scenario.mistakes import ABSENT, Mistake, key_text
+from quorbit.scenario.toml_line_numbers import KeyPath
 
 
 class Feature(Enum):

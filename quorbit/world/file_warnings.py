@@ -13,10 +13,10 @@ from quorbit.network.pair_files import read_pair_rows
 from quorbit.network.space.constants import SPEED_OF_LIGHT_KM_S
 from quorbit.network.space.terrestrial import MILLISECOND_NS, great_circle_km
 from quorbit.network.spreading.gossip import GossipRules
+from quorbit.scenario.data_files import read_region_table, read_rtts, read_transactions
 from quorbit.scenario.load import station_warnings
 from quorbit.scenario.places import Places
-from quorbit.scenario.tables import read_region_table, read_rtts, read_transactions
-from quorbit.world.plans import stations_of, terrestrial_delays_ns
+from quorbit.world.network_objects import stations_of, terrestrial_delays_ns
 
 if TYPE_CHECKING:
     from quorbit.scenario import Scenario

@@ -13,7 +13,7 @@ from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
 from quorbit.network.space.isl import closest_approach_km
 from quorbit.network.space.links import Links, Topology
 from quorbit.scenario import Scenario
-from quorbit.world.plans import build_delay_map
+from quorbit.world.network_objects import build_delay_map
 
 PAIRS_NAMED: Final = 3
 """Number of missing routes or stations that a warning names; the rest are counted."""

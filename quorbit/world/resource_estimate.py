@@ -28,10 +28,10 @@ from quorbit.network.spreading.shreds import ShredRules, Shreds
 from quorbit.node.protocol_menu import PROTOCOLS
 from quorbit.scenario import Scenario
 from quorbit.scenario.check_protocol import PARAMETERS, load_scenario_protocol
-from quorbit.scenario.lines import KeyPath
 from quorbit.scenario.mistakes import ABSENT, Mistake, ScenarioError
+from quorbit.scenario.network_keys import Walker
 from quorbit.scenario.places import Places
-from quorbit.scenario.space import Walker
+from quorbit.scenario.toml_line_numbers import KeyPath
 
 LIMITS_VARIABLE: Final = "QUORBIT_LIMITS"
 """Name of the environment variable that lifts the limits, if it is "off"."""

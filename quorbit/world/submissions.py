@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from quorbit.consensus.replica import Dag, ProtocolFacts
 from quorbit.node.batch_exchange import BatchRules
+from quorbit.scenario.data_files import Transactions, read_transactions
 from quorbit.scenario.quantities import milliseconds
-from quorbit.scenario.tables import Transactions, read_transactions
 
 if TYPE_CHECKING:
     from quorbit.scenario import Scenario

@@ -17,7 +17,7 @@ from quorbit.fuzz.twins.enumeration import has_schedules
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
 from quorbit.protocol import Lottery
 from quorbit.scenario import make_scenario
-from quorbit.scenario.fault_menu import FAULTS
+from quorbit.scenario.fault_kinds import FAULTS
 
 MANY = 120
 

@@ -26,7 +26,7 @@ from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
 from quorbit.node.random_streams import python_random
 from quorbit.protocol import ProtocolFacts
 from quorbit.scenario import make_scenario
-from quorbit.scenario.fault_menu import FAULTS
+from quorbit.scenario.fault_kinds import FAULTS
 
 MANY = 60
 

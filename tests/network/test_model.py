@@ -20,7 +20,7 @@ KIND_TEST = re.compile(
     rf"|isinstance\(.*\b(?:OrbitDelays|MatrixDelays|Among|Timetable|StoreAndForward|HopByHop|{MODELS})\b"
 )
 MAY_TEST = {
-    "quorbit/world/plans.py": "the factory of delay maps and models",
+    "quorbit/world/network_objects.py": "the factory of delay maps and models",
     "quorbit/world/resource_estimate.py": "estimates the cost of a scenario before anything is built",
 }
 

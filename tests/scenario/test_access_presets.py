@@ -6,7 +6,7 @@ import pytest
 from scipy.stats import gamma
 
 from quorbit.scenario import ScenarioError, make_scenario
-from quorbit.world.plans import stations_of
+from quorbit.world.network_objects import stations_of
 
 
 def test_access_delays_come_from_the_station_the_network_or_a_preset(tmp_path: Path) -> None:

@@ -3,7 +3,7 @@
 import pytest
 
 from quorbit.cli import main
-from quorbit.scenario import tables
+from quorbit.scenario import data_files
 
 LABORATORY = '[[committee]]\non = "laboratory"\ncount = 2\n'
 MATRIX = LABORATORY + '[network]\nmodel = "matrix"\nfile = "data"\n'
@@ -55,10 +55,10 @@ def test_files(tmp_path, capsys, case):
 
 
 def test_a_table_with_more_labels_than_a_matrix_can_have(tmp_path, monkeypatch):
-    monkeypatch.setattr(tables, "MAX_LABELS", 3)
+    monkeypatch.setattr(data_files, "MAX_LABELS", 3)
     (tmp_path / "data").write_text("from,to,rtt\na,b,1\nc,d,1\n")
-    with pytest.raises(tables.TableError, match="has 4 different names; at most 3"):
-        tables.read_delays(tmp_path / "data")
+    with pytest.raises(data_files.TableError, match="has 4 different names; at most 3"):
+        data_files.read_delays(tmp_path / "data")
 
 
 SETTINGS = {

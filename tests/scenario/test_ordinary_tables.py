@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from quorbit.scenario import ScenarioError, make_scenario
-from quorbit.scenario.tables import (
+from quorbit.scenario.data_files import (
     TableError,
     read_delays,
     read_peers,

@@ -23,11 +23,11 @@ from quorbit.scenario import (
     load_scenario,
     make_scenario,
 )
-from quorbit.scenario.lines import index_lines, line_of
+from quorbit.scenario.data_files import TableError, read_delays, read_rtts
 from quorbit.scenario.overrides import FILE_KEYS
 from quorbit.scenario.places import Places
 from quorbit.scenario.reference import scenario_markdown, scenario_schema
-from quorbit.scenario.tables import TableError, read_delays, read_rtts
+from quorbit.scenario.toml_line_numbers import index_lines, line_of
 from tests.scenario.mistakes import SCHEDULE
 
 ROOT = Path(__file__).parents[2]

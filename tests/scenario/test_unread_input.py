@@ -9,7 +9,7 @@ from quorbit.analysis.station_coverage import station_rows
 from quorbit.cli import main
 from quorbit.network.pair_files import read_pair_rows
 from quorbit.scenario import ScenarioError, make_scenario
-from quorbit.scenario.tables import (
+from quorbit.scenario.data_files import (
     TableError,
     read_delays,
     read_peers,

@@ -9,7 +9,7 @@ from quorbit import load_scenario
 from quorbit.network.space.ground import positions_itrs_km
 from quorbit.study.worlds import worlds_of
 from quorbit.world.build import build_world
-from quorbit.world.plans import stations_of
+from quorbit.world.network_objects import stations_of
 
 
 def test_every_world_has_the_same_replicas_in_the_same_order() -> None:

@@ -19,7 +19,7 @@ from quorbit.network.space.constellation import Constellation
 from quorbit.report.digits import megabytes
 from quorbit.report.globe.scene import load_window_ns
 from quorbit.world.build import World
-from quorbit.world.plans import stations_of
+from quorbit.world.network_objects import stations_of
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result

@@ -17,7 +17,7 @@ from quorbit.network.space.constants import SECOND_NS, propagation_ns
 from quorbit.network.space.endpoints import Endpoints
 from quorbit.network.space.ground import positions_itrs_km
 from quorbit.world.build import World
-from quorbit.world.plans import stations_of
+from quorbit.world.network_objects import stations_of
 
 MOST_LINKED: Final = 20_000
 """Maximum number of satellites for which links are drawn; more lines would hide the Earth."""

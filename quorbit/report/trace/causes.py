@@ -16,7 +16,7 @@ from quorbit.report.digits import targeted
 from quorbit.report.repeating import Witness
 from quorbit.report.trace.event_lines import Line, lines_of
 from quorbit.report.trace.transcript import CRASHED, RESTARTED, Happening
-from quorbit.scenario.fault_menu import FAULTS
+from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.time_units import format_duration
 
 if TYPE_CHECKING:

@@ -36,8 +36,8 @@ from quorbit.network.table_files import Row, TableError, TableFile, is_error
 from quorbit.network.text_files import cached_by_file
 from quorbit.network.written_numbers import UnclearNumberError
 from quorbit.scenario.coordinates import COORDINATE_FORMATS, hemisphere_signs, parse_degrees
+from quorbit.scenario.delay_matrices import parse_delay_matrix
 from quorbit.scenario.delay_rows import MAX_DELAY_MS, parse_delay_rows
-from quorbit.scenario.delay_squares import parse_delay_matrix
 from quorbit.scenario.place_names import SUMMARY_LABELS, place_key
 from quorbit.scenario.quantities import MAX_TIME_S
 

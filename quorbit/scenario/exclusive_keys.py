@@ -9,9 +9,9 @@ from typing import Final
 import msgspec
 
 from quorbit.consensus.replica import Replica
-from quorbit.scenario.lines import KeyPath
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.quantities import MAX_TIME_S, MAX_TIME_TEXT
+from quorbit.scenario.toml_line_numbers import KeyPath
 
 _BLOCKS: Final = "duration_blocks"
 _ALTERNATIVES: Final[tuple[tuple[KeyPath, str, str], ...]] = (

@@ -18,6 +18,7 @@ from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.scenario.access_presets import ACCESS_PRESETS
 from quorbit.scenario.base import Table, key_fields, with_fields
 from quorbit.scenario.broadcast_keys import RULES_TABLES, CompactTable
+from quorbit.scenario.data_files import DelayMatrix, read_delays, read_rtts
 from quorbit.scenario.labels import Label
 from quorbit.scenario.quantities import (
     ENDING,
@@ -62,7 +63,6 @@ from quorbit.scenario.quantities import (
     Terrestrial,
     Text,
 )
-from quorbit.scenario.tables import DelayMatrix, read_delays, read_rtts
 from quorbit.scenario.transport_keys import TransportTable
 
 PACKET_BYTES = 9000
