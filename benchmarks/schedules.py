@@ -11,7 +11,7 @@ from quorbit.fuzz.twins.branching import play_all
 from quorbit.fuzz.twins.enumeration import has_schedules, space_of
 from quorbit.fuzz.twins.schedules import FANS, Choices
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
-from quorbit.virtual.simulation import no_collection
+from quorbit.virtual.simulation import gc_disabled
 
 _FAMILY = math.prod(FANS)
 _FAMILIES, _APART, _PASSES = 4, 7, 25
@@ -30,7 +30,7 @@ def measure() -> dict[str, float]:
 
 
 def _pass_s(arena: Arena, schedules: list[Choices]) -> float:
-    with no_collection():
+    with gc_disabled():
         before_s = time.process_time()
         for outcome in play_all(arena, schedules):
             assert not outcome.failed, "a benchmark that fails measures nothing"

@@ -23,7 +23,7 @@ from quorbit.network.delivery.channel import Channel
 from quorbit.network.delivery.delay_models import MODELS, Draws
 from quorbit.network.delivery.fabric import Fabric
 from quorbit.network.delivery.forwarding import Count, Direct, Forwarding, HopByHop
-from quorbit.network.delivery.in_flight import unheard
+from quorbit.network.delivery.in_flight import ignore_drop
 from quorbit.network.delivery.internet import InternetRules
 from quorbit.network.delivery.meter import Meter
 from quorbit.network.delivery.stack import ChannelConfig
@@ -72,7 +72,7 @@ class DeliveryParts:
     rng: random.Random
     """Random source for the jitter of individual links."""
     meter: Meter | None = None
-    lost: Callable[[object, str, int], None] = unheard
+    lost: Callable[[object, str, int], None] = ignore_drop
     """Called for each copy that is dropped after it has left; see `Fabric`."""
     connections: Connections | None = None
     """The connections of the transport, if there is one."""
@@ -276,7 +276,7 @@ class QueuedLinks(NetworkModel):
             buffer_bytes=lambda kind: self.gsl_buffer_bytes if kind in to_ground else self.isl_buffer_bytes,
             processing_ns_per_hop=self.processing_ns_per_hop,
             vanished=self.vanished,
-            dice=parts.rng,
+            rng=parts.rng,
             meter=parts.meter,
             lost=lost,
         )

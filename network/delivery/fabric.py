@@ -33,7 +33,14 @@ import numpy as np
 from quorbit.network.arrays import NOWHERE, UNREACHABLE, IntArray
 from quorbit.network.clock import Action, Actions, Cargo, VirtualClock
 from quorbit.network.delivery.channel import Drop
-from quorbit.network.delivery.in_flight import FabricAccount, Link, MessageInFlight, Packets, endless, unheard
+from quorbit.network.delivery.in_flight import (
+    FabricAccount,
+    Link,
+    MessageInFlight,
+    Packets,
+    ignore_drop,
+    unlimited_buffer,
+)
 from quorbit.network.delivery.link_loads import LinkLoads
 from quorbit.network.delivery.link_table import LinkTable
 from quorbit.network.delivery.meter import Meter
@@ -51,17 +58,17 @@ class Fabric:
         until_ns: int,
         *,
         mtu_bytes: int = 9000,
-        buffer_bytes: Callable[[LinkClass], float] = endless,
+        buffer_bytes: Callable[[LinkClass], float] = unlimited_buffer,
         processing_ns_per_hop: int = 0,
         vanished: Literal["lost", "rerouted"] = "lost",
-        dice: random.Random | None = None,
+        rng: random.Random | None = None,
         meter: Meter | None = None,
-        lost: Callable[[object, str, int], None] = unheard,
+        lost: Callable[[object, str, int], None] = ignore_drop,
     ) -> None:
         """Set up the links of `plan`, which stop changing after `until_ns`.
 
         `vanished` says whether messages on a link that disappears are lost or rerouted. `processing_ns_per_hop` is the
-        part of each link's delay that is reported as processing. `dice` draws the access times of links with jitter.
+        part of each link's delay that is reported as processing. `rng` draws the access times of links with jitter.
         `lost(parcel, reason, now_ns)` is called for every copy that is dropped in flight.
         """
         self._lost = lost
@@ -72,9 +79,9 @@ class Fabric:
         self._mtu = mtu_bytes
         self.processing_ns_per_hop = processing_ns_per_hop
         self._reroutes = vanished == "rerouted"
-        self._exponential = (dice or random.Random(0)).expovariate
+        self._exponential = (rng or random.Random(0)).expovariate
         self._changes_ns = iter(plan.changes_ns(until_ns))
-        self._await_change()
+        self._schedule_link_change()
         self.link_loads = LinkLoads(clock, self.wiring, until_ns)
         self.aside = 0
         """Number of in-flight copies that a batched engine handles and counts outside the fabric."""
@@ -84,7 +91,11 @@ class Fabric:
         # A message that is split into packets still counts as one copy per receiver.
         parts: set[tuple[int, int]] = set()
         count = 0
-        for flight in (*self._awaiting(self._arrive), *self._awaiting(self._join), *self._awaiting(self._complete)):
+        for flight in (
+            *self._copies_awaiting(self._arrive),
+            *self._copies_awaiting(self._join),
+            *self._copies_awaiting(self._complete),
+        ):
             if flight.message is None:
                 count += len(flight.bound_for())
             else:
@@ -126,7 +137,7 @@ class Fabric:
             parcel, size_bytes, actions, now_ns, target=self.wiring.receivers[target], member=target
         )
         if node == self.wiring.senders[target]:
-            self._stay(flight, source, now_ns)
+            self._deliver_locally(flight, source, now_ns)
         else:
             self._route(flight, node, now_ns)
 
@@ -151,7 +162,7 @@ class Fabric:
 
     # Messages in flight
 
-    def _stay(self, flight: MessageInFlight, source: int, now_ns: int) -> None:
+    def _deliver_locally(self, flight: MessageInFlight, source: int, now_ns: int) -> None:
         """Deliver a message to an endpoint on the sender's own node, without crossing a link."""
         within_ns = self.wiring.within_ns(source)
         if within_ns == UNREACHABLE:
@@ -181,30 +192,30 @@ class Fabric:
         if not link.present:
             # The link has disappeared since the multicast tree was built, or since this packet began to wait.
             flight.link = link
-            self._divert(flight, link.tail, now_ns)
+            self._reroute_or_drop(flight, link.tail, now_ns)
             return
         size, ns_per_byte, free_ns = flight.size, link.ns_per_byte, link.free_ns
         if ns_per_byte < flight.feed and size > self._mtu:
             # The link is faster than what feeds it: packets leave gaps, into which others fit.
-            self._scatter(flight, link, now_ns)
+            self._split_into_packets(flight, link, now_ns)
             return
         start_ns = free_ns if free_ns > now_ns else now_ns
         # `due_ns` is when the packet that the next event waits for has left; `rest_ns` is how long the others take.
         due_ns, rest_ns = now_ns, 0
         if ns_per_byte:
             # `whole_ns` is when the last byte has come in. What the link has not sent by then has to fit its buffer.
-            whole_ns = now_ns
+            complete_ns = now_ns
             free_ns = start_ns + size * ns_per_byte
             due_ns = end_ns = round(free_ns)
             if size > self._mtu:
-                whole_ns += round((size - self._mtu) * flight.feed)
+                complete_ns += round((size - self._mtu) * flight.feed)
                 # If one of the links behind breaks before then, the rest never comes.
-                flight.trail = flight.still_coming(now_ns, whole_ns)
+                flight.trail = flight.still_coming(now_ns, complete_ns)
                 if link.head != flight.target:
                     # A node on the way passes the message on with the first packet.
                     due_ns = round(start_ns + self._mtu * ns_per_byte)
                     rest_ns = round((size - self._mtu) * ns_per_byte)
-            if end_ns - whole_ns > link.buffer_ns:
+            if end_ns - complete_ns > link.buffer_ns:
                 link.dropped += 1
                 flight.link = link
                 self._drop(flight, Drop.BUFFER_FULL, flight.bound_for())
@@ -239,7 +250,7 @@ class Fabric:
         flight.link, flight.begin_ns, flight.delay_ns = link, begin_ns, propagation_ns
         self._clock.at(due_ns + delay_ns, self._arrive, flight)
 
-    def _scatter(self, flight: MessageInFlight, link: Link, now_ns: int) -> None:
+    def _split_into_packets(self, flight: MessageInFlight, link: Link, now_ns: int) -> None:
         """Split a message into packets, and schedule each to join the link's queue when it has arrived at the node."""
         size, mtu = flight.size, self._mtu
         count = -(-size // mtu)
@@ -311,7 +322,7 @@ class Fabric:
 
     # Link changes
 
-    def _await_change(self) -> None:
+    def _schedule_link_change(self) -> None:
         change_ns = next(self._changes_ns, None)
         if change_ns is not None:
             self._clock.before(change_ns, self._change)
@@ -321,26 +332,26 @@ class Fabric:
         disappeared."""
         vanished = self.wiring.change(now_ns)
         if vanished:
-            for flight in self._awaiting(self._arrive):
+            for flight in self._copies_awaiting(self._arrive):
                 # The first packet is on this link, and the others may still be on the links before it.
                 on = flight.link if flight.link in vanished else None
-                self._strand(flight, flight.broken_by(vanished, now_ns) or on, now_ns)
-            for flight in (*self._awaiting(self._join), *self._awaiting(self._complete)):
-                self._strand(flight, flight.broken_by(vanished, now_ns), now_ns)
-        self._await_change()
+                self._evict_from_link(flight, flight.broken_by(vanished, now_ns) or on, now_ns)
+            for flight in (*self._copies_awaiting(self._join), *self._copies_awaiting(self._complete)):
+                self._evict_from_link(flight, flight.broken_by(vanished, now_ns), now_ns)
+        self._schedule_link_change()
 
-    def _strand(self, flight: MessageInFlight, link: Link | None, now_ns: int) -> None:
+    def _evict_from_link(self, flight: MessageInFlight, link: Link | None, now_ns: int) -> None:
         """Reroute or drop a copy whose `link` has disappeared; do nothing if `link` is None. The time since its
         transmission began counts as queueing."""
         if link is None:
             return
         flight.queueing_ns += now_ns - flight.begin_ns
         flight.feed, flight.trail = 0.0, ()
-        self._divert(flight, link.tail, now_ns)
+        self._reroute_or_drop(flight, link.tail, now_ns)
         # The copy's next event cannot be taken out of the clock. It will find that there is nothing to do.
         flight.gone = True
 
-    def _divert(self, flight: MessageInFlight, node: int, now_ns: int) -> None:
+    def _reroute_or_drop(self, flight: MessageInFlight, node: int, now_ns: int) -> None:
         """Reroute a copy from the node before a missing link, or drop it if rerouting is off."""
         members = flight.bound_for()
         # A copy without a receiver crosses one link only, as in a flood, so it has no other route.
@@ -353,7 +364,7 @@ class Fabric:
             copy.branches, copy.member, copy.target = None, member, self.wiring.receivers[member]
             self._route(copy, node, now_ns)
 
-    def _awaiting(self, stage: Action[MessageInFlight]) -> list[MessageInFlight]:
+    def _copies_awaiting(self, stage: Action[MessageInFlight]) -> list[MessageInFlight]:
         """Return the live copies whose pending event is the handler `stage`, earliest first."""
         return [
             flight

@@ -21,7 +21,7 @@ from quorbit.network.delivery.channel import Channel, Drop
 from quorbit.network.delivery.forwarding import UNDER_WAY, Forwarding
 from quorbit.network.menu import Key
 
-Chance = Callable[[str], np.random.Generator]
+RngFactory = Callable[[str], np.random.Generator]
 """A factory that returns an independent random generator for each stream name."""
 
 
@@ -39,7 +39,7 @@ class Window:
 _NEVER = Window(0, 0)
 
 
-Dice = Literal["with the others", "alone", "never"]
+FuzzStream = Literal["with the others", "alone", "never"]
 
 
 class FaultKind:
@@ -63,12 +63,12 @@ class FaultKind:
     """True if the fault blocks all messages between the affected endpoints while it is active."""
     counted: ClassVar[str] = "messages"
     """The unit in which its effect is counted."""
-    vain_because: ClassVar[str] = ""
+    no_effect_reason: ClassVar[str] = ""
     """Explanation shown if such a fault had no effect because it is misconfigured; "" if having no effect can be
     legitimate."""
     certain: ClassVar[bool] = False
     """True if the fault always takes effect, so that fuzzing can check that it did."""
-    drawn: ClassVar[Dice] = "alone"
+    drawn: ClassVar[FuzzStream] = "alone"
     """Which random stream fuzzing uses to generate this kind.
 
     "alone" is a separate stream, so that adding a kind does not change scenarios without it. The original kinds share
@@ -76,13 +76,13 @@ class FaultKind:
     """
 
     @classmethod
-    def draw(cls, dice: random.Random, delta_ms: float, in_time: bool) -> dict[str, float]:
+    def draw(cls, rng: random.Random, delta_ms: float, in_time: bool) -> dict[str, float]:
         """Draw random values for this kind's keys, for `quorbit fuzz`. With `in_time`, no added delay exceeds
         `delta_ms`."""
         return {}
 
 
-class Passages:
+class AffectedPairs:
     """The (source, target) pairs that a fault affects, as a compact boolean matrix indexed by source.
 
     All `named` sources share one row, and all other sources share another.
@@ -135,22 +135,22 @@ class FaultSpec:
     values: dict[str, float] = field(default_factory=dict)
     """The values of the keys that are specific to the fault's kind, in the scenario's units."""
 
-    def fault(self, count: int, chance: Chance) -> NetworkFault:
+    def fault(self, count: int, make_rng: RngFactory) -> NetworkFault:
         """Build the described fault for a network of `count` endpoints."""
-        return NETWORK_FAULTS[self.kind].of(self, count, chance)
+        return NETWORK_FAULTS[self.kind].of(self, count, make_rng)
 
 
 class Phases:
     """Splits time at the starts and ends of a fault's active intervals, and finds the affected pairs in each phase."""
 
-    def __init__(self, strikes: Sequence[Strike], touching: Callable[[Sequence[Strike]], Passages]) -> None:
+    def __init__(self, strikes: Sequence[Strike], touching: Callable[[Sequence[Strike]], AffectedPairs]) -> None:
         self._strikes = strikes
         self._touching = touching
         self._begins_ns = np.array([strike.begin_ns for strike in strikes], dtype=np.int64)
         self._ends_ns = np.array([NEVER_NS if each.end_ns is None else each.end_ns for each in strikes], dtype=np.int64)
         self.edges_ns = np.unique([self._begins_ns, self._ends_ns])
 
-    def at(self, now_ns: int) -> tuple[Window, Passages | None]:
+    def at(self, now_ns: int) -> tuple[Window, AffectedPairs | None]:
         """Return the phase that contains `now_ns`, and the pairs affected in it (None if the fault is inactive)."""
         after = int(self.edges_ns.searchsorted(now_ns, side="right"))
         begin_ns = int(self.edges_ns[after - 1]) if after else 0
@@ -164,19 +164,19 @@ class Impairment(NamedTuple):
     `strike`."""
 
     fault: NetworkFault
-    touched: Passages
+    touched: AffectedPairs
     loss: float
     delay_ns: int
 
 
 class NetworkFault(FaultKind, ABC):
-    """Base class of network faults. `touched` gives the affected (source, target) pairs, as `Passages` or bool[source,
-    target]."""
+    """Base class of network faults. `touched` gives the affected (source, target) pairs, as `AffectedPairs` or
+    bool[source, target]."""
 
     harms = "messages"
     on_clients = True
 
-    def __init__(self, window: Window, touched: Passages | BoolArray | None) -> None:
+    def __init__(self, window: Window, touched: AffectedPairs | BoolArray | None) -> None:
         self._window = window
         self._touched = touched
         self._phases: Phases | None = None
@@ -185,10 +185,10 @@ class NetworkFault(FaultKind, ABC):
         """Number of messages that this fault has changed so far."""
 
     @classmethod
-    def of(cls, spec: FaultSpec, count: int, chance: Chance) -> NetworkFault:
+    def of(cls, spec: FaultSpec, count: int, make_rng: RngFactory) -> NetworkFault:
         """Build a fault from its description, for a network of `count` endpoints."""
 
-        def touching(strikes: Sequence[Strike]) -> Passages:
+        def touching(strikes: Sequence[Strike]) -> AffectedPairs:
             named: BoolArray = np.zeros(count, dtype=np.bool_)
             for strike in strikes:
                 named[list(strike.members)] = True
@@ -196,22 +196,22 @@ class NetworkFault(FaultKind, ABC):
 
         if len(spec.strikes) == 1:
             (only,) = spec.strikes
-            return cls.made(Window(only.begin_ns, only.end_ns), touching(spec.strikes), spec, chance)
-        fault = cls.made(_NEVER, None, spec, chance)
+            return cls.made(Window(only.begin_ns, only.end_ns), touching(spec.strikes), spec, make_rng)
+        fault = cls.made(_NEVER, None, spec, make_rng)
         if spec.strikes:
             fault._phases = Phases(spec.strikes, touching)
         return fault
 
     @classmethod
-    def made(cls, window: Window, touched: Passages | None, spec: FaultSpec, chance: Chance) -> NetworkFault:
+    def made(cls, window: Window, touched: AffectedPairs | None, spec: FaultSpec, make_rng: RngFactory) -> NetworkFault:
         """Construct the fault. Subclasses override this to read their own keys from `spec`."""
         return cls(window, touched)
 
     @classmethod
-    def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> Passages:
+    def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> AffectedPairs:
         """Return the affected pairs: messages to and from the `named` endpoints, and both directions of each of
         `pairs`."""
-        touched = Passages(named, np.ones_like(named), named)
+        touched = AffectedPairs(named, np.ones_like(named), named)
         for one, other in pairs:
             touched.add(one, other)
             touched.add(other, one)
@@ -252,7 +252,7 @@ class NetworkFault(FaultKind, ABC):
         """Return the loss and delay that the fault applies to packets at `now_ns`, or None if it applies neither."""
         if not any(self.on_packets) or not self.on(now_ns):
             return None
-        assert isinstance(self._touched, Passages), "the faults of a run are made by `of`"
+        assert isinstance(self._touched, AffectedPairs), "the faults of a run are made by `of`"
         return Impairment(self, self._touched, *self.on_packets)
 
     def strike(self, source: int, targets: IntArray, due_ns: IntArray, now_ns: int) -> None:
@@ -267,7 +267,7 @@ class NetworkFault(FaultKind, ABC):
         """Change `due_ns` in place where `hit`; returns how many messages were changed."""
 
 
-class Dividing(NetworkFault):
+class PartitioningFault(NetworkFault):
     """Base class of partitions, which drop every affected message."""
 
     divides = True
@@ -277,7 +277,7 @@ class Dividing(NetworkFault):
         return int(hit.sum())
 
 
-class Partition(Dividing):
+class Partition(PartitioningFault):
     """Drops all messages between two sides, in both directions."""
 
     name = "partition"
@@ -290,42 +290,42 @@ class Partition(Dividing):
         return cls(window, cls.passages(one_side, ()))
 
     @classmethod
-    def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> Passages:
+    def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> AffectedPairs:
         """Return the affected pairs: messages between the `named` endpoints and all others."""
-        return Passages(named, ~named, named)
+        return AffectedPairs(named, ~named, named)
 
 
-class OneWayPartition(Dividing):
+class OneWayPartition(PartitioningFault):
     """Drops messages from the target to all others, but delivers those in the opposite direction."""
 
     name = "one_way_partition"
     does = "the rest do not hear the target, which hears them"
 
     @classmethod
-    def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> Passages:
+    def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> AffectedPairs:
         """Return the affected pairs: messages from the `named` endpoints to all others."""
-        return Passages(named, ~named, np.zeros_like(named))
+        return AffectedPairs(named, ~named, np.zeros_like(named))
 
 
-class Chancy(NetworkFault):
+class RandomFault(NetworkFault):
     """Base class of faults that affect each matching message with a given probability."""
 
     def __init__(
-        self, window: Window, touched: Passages | BoolArray | None, probability: float, rng: np.random.Generator
+        self, window: Window, touched: AffectedPairs | BoolArray | None, probability: float, rng: np.random.Generator
     ) -> None:
         super().__init__(window, touched)
         self._probability = probability
         self._rng = rng
 
     @classmethod
-    def made(cls, window: Window, touched: Passages | None, spec: FaultSpec, chance: Chance) -> NetworkFault:
+    def made(cls, window: Window, touched: AffectedPairs | None, spec: FaultSpec, make_rng: RngFactory) -> NetworkFault:
         """Construct the fault with the probability `rate` from `spec`, and a random stream of its own."""
-        return cls(window, touched, spec.values["rate"], chance(f"fault/{spec.number}"))
+        return cls(window, touched, spec.values["rate"], make_rng(f"fault/{spec.number}"))
 
     @classmethod
-    def draw(cls, dice: random.Random, delta_ms: float, in_time: bool) -> dict[str, float]:
+    def draw(cls, rng: random.Random, delta_ms: float, in_time: bool) -> dict[str, float]:
         """Draw a random `rate` for `quorbit fuzz`."""
-        return {"rate": round(dice.uniform(0.1, 1.0), 2)}
+        return {"rate": round(rng.uniform(0.1, 1.0), 2)}
 
     def _chosen(self, hit: BoolArray) -> BoolArray:
         """Select each message in the mask `hit` independently with the fault's probability."""
@@ -333,7 +333,7 @@ class Chancy(NetworkFault):
         return chosen
 
 
-class Losing(Chancy):
+class Losing(RandomFault):
     """Drops each message to or from the target with a given probability."""
 
     name = "loss"
@@ -347,7 +347,7 @@ class Losing(Chancy):
         ),
     )
     on_links = True
-    drawn: ClassVar[Dice] = "with the others"
+    drawn: ClassVar[FuzzStream] = "with the others"
 
     @property
     def on_packets(self) -> tuple[float, int]:
@@ -374,9 +374,9 @@ class LosingSent(Losing):
     drawn = "alone"
 
     @classmethod
-    def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> Passages:
+    def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> AffectedPairs:
         """Return the affected pairs: all messages from the `named` endpoints."""
-        return Passages(named, np.ones_like(named), np.zeros_like(named))
+        return AffectedPairs(named, np.ones_like(named), np.zeros_like(named))
 
 
 class LosingReceived(Losing):
@@ -391,9 +391,9 @@ class LosingReceived(Losing):
     drawn = "alone"
 
     @classmethod
-    def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> Passages:
+    def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> AffectedPairs:
         """Return the affected pairs: all messages to the `named` endpoints."""
-        return Passages(named, named, named)
+        return AffectedPairs(named, named, named)
 
 
 class Slow(NetworkFault):
@@ -405,19 +405,19 @@ class Slow(NetworkFault):
     on_links = True
     drawn = "with the others"
 
-    def __init__(self, window: Window, touched: Passages | BoolArray | None, delay_ns: int) -> None:
+    def __init__(self, window: Window, touched: AffectedPairs | BoolArray | None, delay_ns: int) -> None:
         super().__init__(window, touched)
         self._delay_ns = delay_ns
 
     @classmethod
-    def made(cls, window: Window, touched: Passages | None, spec: FaultSpec, chance: Chance) -> NetworkFault:
+    def made(cls, window: Window, touched: AffectedPairs | None, spec: FaultSpec, make_rng: RngFactory) -> NetworkFault:
         """Construct the fault with the delay `delay_ms` from `spec`."""
         return cls(window, touched, round(spec.values["delay_ms"] * 1e6))
 
     @classmethod
-    def draw(cls, dice: random.Random, delta_ms: float, in_time: bool) -> dict[str, float]:
+    def draw(cls, rng: random.Random, delta_ms: float, in_time: bool) -> dict[str, float]:
         """Draw a random `delay_ms` for `quorbit fuzz`: up to Δ if `in_time`, and otherwise up to 4Δ."""
-        return {"delay_ms": round(delta_ms * dice.uniform(0.2, 1.0 if in_time else 4.0), 1)}
+        return {"delay_ms": round(delta_ms * rng.uniform(0.2, 1.0 if in_time else 4.0), 1)}
 
     @property
     def on_packets(self) -> tuple[float, int]:
@@ -429,11 +429,11 @@ class Slow(NetworkFault):
         return int(hit.sum())
 
 
-class Duplicate(Chancy):
+class Duplicate(RandomFault):
     """Sends each message to or from the target twice, with a given probability.
 
     The second copy leaves at the same time and travels independently: it uses links, and can be delayed or lost. A
-    channel returns only one arrival time per target, so `Doubling` sends the extra copies.
+    channel returns only one arrival time per target, so `DuplicatingForwarding` sends the extra copies.
     """
 
     name = "duplicate"
@@ -464,7 +464,7 @@ class Duplicate(Chancy):
         return 0
 
 
-class Faulty(Channel):
+class FaultyChannel(Channel):
     """A channel that applies all active faults in order. It uses a list instead of nested wrappers, because there may
     be thousands."""
 
@@ -478,17 +478,17 @@ class Faulty(Channel):
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
         """Return the inner channel's arrival times after applying all active faults."""
         due_ns = self._inner.carry(source, targets, size_bytes, now_ns)
-        for fault in self._on_at(now_ns):
+        for fault in self._active_at(now_ns):
             fault.strike(source, targets, due_ns, now_ns)
         return due_ns
 
     def carry_one(self, source: int, target: int, size_bytes: int, now_ns: int) -> int:
         """Return the arrival time at one target, with a shortcut for the common case that no fault is active."""
-        if self._on_at(now_ns):
+        if self._active_at(now_ns):
             return super().carry_one(source, target, size_bytes, now_ns)
         return self._inner.carry_one(source, target, size_bytes, now_ns)
 
-    def _on_at(self, now_ns: int) -> Sequence[NetworkFault]:
+    def _active_at(self, now_ns: int) -> Sequence[NetworkFault]:
         """Return the faults that are active at `now_ns`. The list is cached until a fault begins or ends."""
         begin_ns, end_ns = self._unchanged_ns
         if not begin_ns <= now_ns < end_ns:
@@ -498,7 +498,7 @@ class Faulty(Channel):
         return self._on
 
 
-class Doubling(Forwarding):
+class DuplicatingForwarding(Forwarding):
     """Wraps a `Forwarding` and sends the extra copies that `duplicate` faults cause."""
 
     def __init__(self, inner: Forwarding, faults: Sequence[Duplicate]) -> None:
@@ -524,7 +524,8 @@ NETWORK_FAULTS: dict[str, type[NetworkFault]] = {
 }
 
 
-def doubled(forwarding: Forwarding, faults: Iterable[NetworkFault]) -> Forwarding:
-    """Wrap `forwarding` in `Doubling` if any of the faults duplicates messages; otherwise return it unchanged."""
+def with_duplicates(forwarding: Forwarding, faults: Iterable[NetworkFault]) -> Forwarding:
+    """Wrap `forwarding` in `DuplicatingForwarding` if any of the faults duplicates messages; otherwise return it
+    unchanged."""
     duplicates = [fault for fault in faults if isinstance(fault, Duplicate)]
-    return Doubling(forwarding, duplicates) if duplicates else forwarding
+    return DuplicatingForwarding(forwarding, duplicates) if duplicates else forwarding

@@ -83,7 +83,7 @@ class Link:
         self.clear_ns = 0
 
 
-class Branches:
+class MulticastTree:
     """A multicast tree. For each node, it lists the outgoing links and the receivers at that node."""
 
     __slots__ = ("links", "members")
@@ -140,7 +140,7 @@ class MessageInFlight:
         *,
         target: int = NOWHERE,
         member: int = NOWHERE,
-        branches: Branches | None = None,
+        branches: MulticastTree | None = None,
     ) -> None:
         """Create a copy for receiver `member` at node `target`, or for the tree `branches`. `actions` has each
         receiver's callback."""
@@ -186,11 +186,11 @@ class MessageInFlight:
         twin.propagation_ns, twin.queueing_ns = self.propagation_ns, self.queueing_ns
         return twin
 
-    def still_coming(self, now_ns: int, whole_ns: int) -> Trail:
+    def still_coming(self, now_ns: int, complete_ns: int) -> Trail:
         """Return the links that later packets are still crossing, given that the first packet has reached a node at
-        `now_ns` and the last will at `whole_ns`."""
+        `now_ns` and the last will at `complete_ns`."""
         still = tuple(part for part in self.trail if part[1] > now_ns)
-        return still if self.link is None or whole_ns <= now_ns else (*still, (self.link, whole_ns))
+        return still if self.link is None or complete_ns <= now_ns else (*still, (self.link, complete_ns))
 
     def broken_by(self, vanished: set[Link], now_ns: int) -> Link | None:
         """Return the first `vanished` link that later packets of the message still need, or None."""
@@ -267,10 +267,10 @@ class FabricAccount:
         return self.entered - self.delivered - self.drops.total() - under_way
 
 
-def endless(kind: LinkClass) -> float:
+def unlimited_buffer(kind: LinkClass) -> float:
     """Return an unlimited buffer size for any link class."""
     return float("inf")
 
 
-def unheard(parcel: object, reason: str, now_ns: int) -> None:
+def ignore_drop(parcel: object, reason: str, now_ns: int) -> None:
     """Do nothing. This is the default callback for dropped copies."""

@@ -27,7 +27,7 @@ this value."""
 _SHAPE_PER_MS: Final = 0.2
 """Pareto shape parameter per ms of mean latency. With the minimum latency as the scale, the distribution has
 that mean."""
-_LAST_BITS: Final = 1e-12
+_POW_TOLERANCE: Final = 1e-12
 """Upper limit on the relative difference between two implementations of `pow`."""
 
 
@@ -74,7 +74,7 @@ class Internet(Channel):
         self._plan = plan
         self._outages = not plan.constant
         self._uniform = rng.random
-        self._lots = MessageRng(int.from_bytes(rng.bytes(8), "little"))
+        self._message_rng = MessageRng(int.from_bytes(rng.bytes(8), "little"))
         self._until_arrival = rules.until_arrival
         self._small_below_bytes = rules.small_below_bytes
         self._small_ns = rules.small_message_ns + rules.processing_ns
@@ -110,7 +110,7 @@ class Internet(Channel):
         """Return the arrival times of a message at a few targets, as a list."""
         if self._outages or size_bytes >= self._small_below_bytes:
             return [self.carry_one(source, target, size_bytes, now_ns) for target in targets]
-        draw, from_ns = self._lots.draw, now_ns + self._small_ns
+        draw, from_ns = self._message_rng.draw, now_ns + self._small_ns
         least_ns, exponent = self._pairs[self._places[source]]
         return [
             from_ns + int(least_ns[target] * (1 - draw(source, target, size_bytes, now_ns)) ** exponent[target])
@@ -123,8 +123,8 @@ class Internet(Channel):
             return int(Drop.NO_ROUTE)
         place = self._places[source]
         least_ns, exponent = self._pairs[place]
-        lot = self._lots.draw(source, target, size_bytes, now_ns)
-        latency_ns = int(least_ns[target] * (1 - lot) ** exponent[target])
+        uniform = self._message_rng.draw(source, target, size_bytes, now_ns)
+        latency_ns = int(least_ns[target] * (1 - uniform) ** exponent[target])
         if size_bytes < self._small_below_bytes:
             return now_ns + self._small_ns + latency_ns
         free_ns = self._free_ns[source]
@@ -148,13 +148,13 @@ class Internet(Channel):
     def latencies_ns(self, source: IntArray, target: IntArray, size_bytes: IntArray, now_ns: IntArray) -> IntArray:
         """Return the random latencies of many messages. They equal those of `carry_one` to the nanosecond."""
         place = self._place[source]
-        left = 1 - self._lots.draw_many(source, target, size_bytes, now_ns)
+        left = 1 - self._message_rng.draw_many(source, target, size_bytes, now_ns)
         pair = place * len(self._place) + target
         least_ns, exponent = self._least_ns.take(pair), self._exponent.take(pair)
         exact_ns = least_ns * left**exponent
         latency_ns: IntArray = exact_ns.astype(np.int64)
         # Use Python's `pow` where rounding matters: numpy's last bits differ on some processors.
-        close = np.flatnonzero(np.abs(exact_ns - np.rint(exact_ns)) <= _LAST_BITS * exact_ns)
+        close = np.flatnonzero(np.abs(exact_ns - np.rint(exact_ns)) <= _POW_TOLERANCE * exact_ns)
         powers = map(pow, left[close].tolist(), exponent[close].tolist())
         latency_ns[close] = [int(least * power) for least, power in zip(least_ns[close].tolist(), powers, strict=True)]
         return latency_ns
@@ -190,13 +190,13 @@ class Internet(Channel):
         takes_ns = np.rint(rates * size_bytes[large]).astype(np.int64) + self._processing_ns
         if self._until_arrival:
             takes_ns += latency_ns[large]
-        due_ns[large] = in_turn(uplink[large], now_ns[large], takes_ns, free_ns)
+        due_ns[large] = serve_fifo(uplink[large], now_ns[large], takes_ns, free_ns)
         if not self._until_arrival:
             due_ns[large] += latency_ns[large]
         return due_ns
 
 
-def in_turn(server: IntArray, at_ns: IntArray, takes_ns: IntArray, free_ns: IntArray) -> IntArray:
+def serve_fifo(server: IntArray, at_ns: IntArray, takes_ns: IntArray, free_ns: IntArray) -> IntArray:
     """Return the completion times of jobs at FIFO servers. Jobs are given in arrival order, and `free_ns` is
     updated."""
     order = np.argsort(server, kind="stable")

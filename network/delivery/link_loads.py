@@ -50,9 +50,9 @@ class LinkLoads:
         firsts = np.flatnonzero(np.diff(windows, prepend=-1)).tolist()
         for begin, end in pairwise((*firsts, len(keys))):
             self._windows.append((int(windows[begin]), links[begin:end], amounts[begin:end]))
-        self._counted = self._books()
+        self._counted = self._read_counters()
 
-    def _books(self) -> IntArray:
+    def _read_counters(self) -> IntArray:
         """Return each link's current message and byte counters, int64[links, 2]."""
         return np.array([(link.messages, link.bytes) for link in self._wiring.links], dtype=np.int64).reshape(-1, 2)
 
@@ -66,7 +66,7 @@ class LinkLoads:
 
     def _count(self, window: int) -> None:
         """Record each link's traffic since the last reading under `window`."""
-        counted = self._books()
+        counted = self._read_counters()
         news = counted.copy()
         news[: len(self._counted)] -= self._counted
         used = np.flatnonzero(news[:, 0])

@@ -7,7 +7,7 @@ from typing import Final
 
 from quorbit.network.arrays import NOWHERE, IntArray
 from quorbit.network.cache import Cache
-from quorbit.network.delivery.in_flight import Branches, Link
+from quorbit.network.delivery.in_flight import Link, MulticastTree
 from quorbit.network.routes.mesh import LinkClass, MeshSource
 
 NextHops = list[Link | None]
@@ -29,7 +29,7 @@ class LinkTable:
         self._present: list[Link] = []
         """The present links, in the order of the mesh's edges."""
         self._towards: dict[int, NextHops] = {}
-        self._trees: Cache[tuple[int, bytes], tuple[Branches, list[int]]] = Cache(limit=TREES_KEPT)
+        self._trees: Cache[tuple[int, bytes], tuple[MulticastTree, list[int]]] = Cache(limit=TREES_KEPT)
         self._out_of_reach: dict[int, list[int]] = {}
         self.node_names = plan.node_names
         self.senders: list[int] = plan.senders.tolist()
@@ -37,7 +37,7 @@ class LinkTable:
         self._mesh = plan.mesh(0)
         self.behind = True
         """True while links still have the delays of an earlier mesh. Call `catch_up` before you use a delay."""
-        self._choose()
+        self._update_links()
 
     @property
     def links(self) -> list[Link]:
@@ -60,20 +60,20 @@ class LinkTable:
 
     def towards(self, target: int) -> NextHops:
         """Return each node's next link on the route to node `target`; None for nodes without a route."""
-        ways = self._towards.get(target)
-        if ways is None:
+        next_hops = self._towards.get(target)
+        if next_hops is None:
             present = self._present
             edges: list[int] = self._mesh.ways.towards(target).tolist()
-            ways = self._towards[target] = [None if edge == NOWHERE else present[edge] for edge in edges]
-        return ways
+            next_hops = self._towards[target] = [None if edge == NOWHERE else present[edge] for edge in edges]
+        return next_hops
 
-    def tree(self, node: int, targets: IntArray) -> tuple[Branches, list[int]]:
+    def tree(self, node: int, targets: IntArray) -> tuple[MulticastTree, list[int]]:
         """Return the shortest-path tree from `node` to the targets, and the targets that it omits because they are
         unreachable or on `node` itself."""
         key = node, targets.tobytes()
         found = self._trees.get(key)
         if found is None:
-            found = self._trees.put(key, self._grow(node, targets.tolist()))
+            found = self._trees.put(key, self._build_tree(node, targets.tolist()))
         return found
 
     def out_of_reach(self, node: int) -> list[int]:
@@ -95,7 +95,7 @@ class LinkTable:
         vanished: set[Link] = set()
         if self._mesh.ways is not chosen:
             before = set(self._present)
-            self._choose()
+            self._update_links()
             vanished = before - set(self._present)
             for link in vanished:
                 link.cut(now_ns)
@@ -104,10 +104,10 @@ class LinkTable:
 
     def catch_up(self) -> None:
         """Update the links' delays to those of the current mesh."""
-        self._measure()
+        self._update_delays()
         self.behind = False
 
-    def _choose(self) -> None:
+    def _update_links(self) -> None:
         mesh, links = self._mesh, self._links
         for before in self._present:
             before.present = False
@@ -129,11 +129,11 @@ class LinkTable:
             for link, jitter_ns in zip(self._present, mesh.jitter_ns.tolist(), strict=True):
                 link.jitter_ns = jitter_ns
 
-    def _measure(self) -> None:
+    def _update_delays(self) -> None:
         for link, delay_ns in zip(self._present, self._mesh.delay_ns.tolist(), strict=True):
             link.delay_ns = delay_ns
 
-    def _grow(self, root: int, targets: Sequence[int]) -> tuple[Branches, list[int]]:
+    def _build_tree(self, root: int, targets: Sequence[int]) -> tuple[MulticastTree, list[int]]:
         entered_by: list[int] = self._mesh.ways.tree(root).tolist()
         links: dict[int, list[Link]] = {}
         members: dict[int, list[int]] = {}
@@ -150,4 +150,4 @@ class LinkTable:
                 link = self._present[entered_by[node]]
                 links.setdefault(link.tail, []).append(link)
                 node = link.tail
-        return Branches(links, members), left_out
+        return MulticastTree(links, members), left_out

@@ -42,5 +42,5 @@ class MessageRng:
         mixed += (source.astype(np.uint64) << np.uint64(32)) + target.astype(np.uint64)
         mixed = (mixed ^ (mixed >> np.uint64(30))) * np.uint64(_FIRST)
         mixed = (mixed ^ (mixed >> np.uint64(27))) * np.uint64(_SECOND)
-        lots: FloatArray = ((mixed ^ (mixed >> np.uint64(31))) >> np.uint64(11)) * _UNIT
-        return lots
+        uniforms: FloatArray = ((mixed ^ (mixed >> np.uint64(31))) >> np.uint64(11)) * _UNIT
+        return uniforms

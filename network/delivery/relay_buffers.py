@@ -35,13 +35,13 @@ class RelayBuffer:
         self._open: list[Stay] = []
         """Reservations that may not have ended yet; tracked only if the capacity is limited."""
 
-    def keeps(self, stay: Stay, now_ns: int) -> bool:
+    def try_reserve(self, stay: Stay, now_ns: int) -> bool:
         """Reserve buffer space for a stay, and return False if there is not enough. Precondition: no later call has a
         stay that begins before `now_ns`."""
         if self._room_bytes < float("inf"):
             self._open = [each for each in self._open if each.end_ns > now_ns]
             beside = [each for each in self._open if each.begin_ns < stay.end_ns and each.end_ns > stay.begin_ns]
-            if most_bytes(beside) + stay.size_bytes > self._room_bytes:
+            if peak_bytes(beside) + stay.size_bytes > self._room_bytes:
                 return False
             self._open.append(stay)
         self._stays.append(stay)
@@ -50,10 +50,10 @@ class RelayBuffer:
     def waiting(self) -> Waiting:
         """Return the statistics of all messages that have waited in this buffer."""
         waits_ns = [stay.end_ns - stay.begin_ns for stay in self._stays]
-        return Waiting(len(waits_ns), sum(waits_ns), max(waits_ns, default=0), most_bytes(self._stays))
+        return Waiting(len(waits_ns), sum(waits_ns), max(waits_ns, default=0), peak_bytes(self._stays))
 
 
-def most_bytes(stays: Iterable[Stay]) -> int:
+def peak_bytes(stays: Iterable[Stay]) -> int:
     """Return the peak total size of overlapping stays. At equal times, departures count before arrivals."""
     turns = [turn for begin, end, size in stays for turn in ((begin, 1, size), (end, 0, -size))]
     most = level = 0

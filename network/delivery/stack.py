@@ -21,7 +21,7 @@ from quorbit.network.delivery.channel import (
     Transmission,
 )
 from quorbit.network.delivery.delay_models import Draws
-from quorbit.network.delivery.faults import Chance, FaultSpec, Faulty, NetworkFault
+from quorbit.network.delivery.faults import FaultSpec, FaultyChannel, NetworkFault, RngFactory
 from quorbit.network.delivery.internet import Internet, InternetRules
 from quorbit.network.delivery.store_and_forward import StoreAndForward, StoreAndForwardRules
 from quorbit.network.transport.channel import TransportChannel
@@ -63,40 +63,44 @@ class ChannelStack(NamedTuple):
     """The connections of the transport, if there is one."""
 
 
-def channels(conditions: ChannelConfig, plan: DelayMap, chance: Chance) -> ChannelStack:
+def channels(conditions: ChannelConfig, plan: DelayMap, make_rng: RngFactory) -> ChannelStack:
     """Build the channel stack that `conditions` describes, for the endpoints of `plan`."""
-    faults = {spec.number: spec.fault(len(plan.endpoints), chance) for spec in conditions.faults}
+    faults = {spec.number: spec.fault(len(plan.endpoints), make_rng) for spec in conditions.faults}
     if conditions.storage is not None:
         struck = [(spec, faults[spec.number]) for spec in conditions.faults]
-        dice = chance("loss") if conditions.loss else None
-        return ChannelStack(StoreAndForward(conditions.storage, struck, conditions.loss, dice), faults)
+        rng = make_rng("loss") if conditions.loss else None
+        return ChannelStack(StoreAndForward(conditions.storage, struck, conditions.loss, rng), faults)
     if conditions.transport is not None:
-        return _with_transport(conditions, conditions.transport, plan, faults, chance)
-    channel = _delays(conditions, plan, chance)
+        return _with_transport(conditions, conditions.transport, plan, faults, make_rng)
+    channel = _build_delay_channel(conditions, plan, make_rng)
     if conditions.loss:
-        channel = Loss(channel, conditions.loss, chance("loss"))
-    return ChannelStack(Faulty(channel, tuple(faults.values())) if faults else channel, faults)
+        channel = Loss(channel, conditions.loss, make_rng("loss"))
+    return ChannelStack(FaultyChannel(channel, tuple(faults.values())) if faults else channel, faults)
 
 
-def _delays(conditions: ChannelConfig, plan: DelayMap, chance: Chance) -> Channel:
+def _build_delay_channel(conditions: ChannelConfig, plan: DelayMap, make_rng: RngFactory) -> Channel:
     """Build the channel that delays messages and loses none."""
     if conditions.draws is not None:
-        return RandomDelay(plan, conditions.draws.drawer(chance("delay")))
+        return RandomDelay(plan, conditions.draws.drawer(make_rng("delay")))
     if conditions.internet is not None:
-        return Internet(plan, conditions.internet, chance("delay"))
+        return Internet(plan, conditions.internet, make_rng("delay"))
     if conditions.by_links:
         return Entrance()
     channel: Channel = Propagation(plan)
     if plan.at(0).jitter is not None:
-        channel = RouteJitter(channel, plan, chance("jitter"))
+        channel = RouteJitter(channel, plan, make_rng("jitter"))
     return Transmission(channel, plan) if conditions.transmission else channel
 
 
 def _with_transport(
-    conditions: ChannelConfig, config: TransportConfig, plan: DelayMap, faults: dict[int, NetworkFault], chance: Chance
+    conditions: ChannelConfig,
+    config: TransportConfig,
+    plan: DelayMap,
+    faults: dict[int, NetworkFault],
+    make_rng: RngFactory,
 ) -> ChannelStack:
     """Build the channel in which connections deal with rates, losses and faults."""
-    rng, internet = chance("transport"), conditions.internet
+    rng, internet = make_rng("transport"), conditions.internet
     paths = Paths(plan, tuple(faults.values()), conditions.loss, config.end_ns)
     connections = Connections(config, paths, random.Random(rng.bytes(16)))
     if conditions.by_links:
@@ -105,5 +109,5 @@ def _with_transport(
     if internet is not None:
         rates = RegionRates(internet)
         internet = replace(internet, small_below_bytes=sys.maxsize, small_message_ns=0)  # the latency alone
-    latency = _delays(replace(conditions, internet=internet, transmission=False), plan, chance)
+    latency = _build_delay_channel(replace(conditions, internet=internet, transmission=False), plan, make_rng)
     return ChannelStack(TransportChannel(latency, rates, connections, rng), faults, connections)

@@ -92,11 +92,11 @@ class StoreAndForward(Channel):
         rules: StoreAndForwardRules,
         faults: Sequence[tuple[FaultSpec, NetworkFault]] = (),
         loss: float = 0.0,
-        dice: np.random.Generator | None = None,
+        rng: np.random.Generator | None = None,
     ) -> None:
-        """Build the contact graph. Each message is lost with probability `loss`, drawn from `dice`."""
+        """Build the contact graph. Each message is lost with probability `loss`, drawn from `rng`."""
         self._loss = loss
-        self._dice = dice
+        self._rng = rng
         self.rules = rules
         self.graph = ContactGraph(rules.plan.contacts, len(rules.plan.names))
         self.outages = _Outages(rules, [spec for spec, _ in faults])
@@ -119,7 +119,7 @@ class StoreAndForward(Channel):
     def carry_one(self, source: int, target: int, size_bytes: int, now_ns: int) -> int:
         """Compute one copy's journey. Return its arrival time, a `Drop` code, or `FAR_NS` if it is still in flight when
         the run ends."""
-        if self._dice is not None and self._dice.random() < self._loss:
+        if self._rng is not None and self._rng.random() < self._loss:
             return int(Drop.LOSS)
         due_ns = _Journey(self, source, target, size_bytes, now_ns).due_ns()
         if due_ns == FAR_NS:
@@ -188,7 +188,7 @@ class _Journey:
         does."""
         held_ns = 0
         for fault in self._channel.parting:
-            if fault.on(self._now_ns) and self._struck_by(fault, self._now_ns) < 0:
+            if fault.on(self._now_ns) and self._apply_fault(fault, self._now_ns) < 0:
                 held_ns = max(held_ns, FAR_NS if fault.off_ns is None else fault.off_ns)
         if self._node == self._goal:
             for begin_ns, end_ns in self._down:
@@ -201,8 +201,8 @@ class _Journey:
         lost."""
         outages = self._channel.outages
         changes_ns = outages.end_ns(phase)
-        way = self._channel.graph.route(self._node, self._goal, self._now_ns, self._size_bytes, out)
-        for leg in way:
+        route = self._channel.graph.route(self._node, self._goal, self._now_ns, self._size_bytes, out)
+        for leg in route:
             breaks = leg.sent_ns > changes_ns and (leg.before, leg.node) in outages.out(phase + 1)
             if leg.leaves_ns >= changes_ns or breaks:
                 self._now_ns = max(self._now_ns, changes_ns)  # it may be on its way then
@@ -214,28 +214,28 @@ class _Journey:
                 return drop
             self._channel.cross(leg, self._size_bytes)
             self._node, self._now_ns = leg.node, leg.arrives_ns
-            if drop := self._befalls(leg.leaves_ns):
+            if drop := self._apply_faults(leg.leaves_ns):
                 return drop
             self._since_ns = self._now_ns
             if self._now_ns > leg.arrives_ns:  # it may have missed the next contact
                 return None
-        if not way:
+        if not route:
             self._now_ns = changes_ns
         return None
 
-    def _befalls(self, left_ns: int) -> Drop | None:
+    def _apply_faults(self, left_ns: int) -> Drop | None:
         """Apply the faults that were active when the copy left its last node. Return the `Drop` reason if it
         is lost."""
         for place, fault in enumerate(self._channel.striking):
             if place not in self._struck and fault.on(left_ns):
                 self._struck.add(place)
-                due_ns = self._struck_by(fault, left_ns)
+                due_ns = self._apply_fault(fault, left_ns)
                 if due_ns < 0:
                     return Drop(due_ns)
                 self._now_ns = due_ns
         return None
 
-    def _struck_by(self, fault: NetworkFault, left_ns: int) -> int:
+    def _apply_fault(self, fault: NetworkFault, left_ns: int) -> int:
         due_ns = np.array([self._now_ns], dtype=np.int64)
         fault.strike(*self._ends, due_ns, left_ns)
         return int(due_ns[0])
@@ -248,4 +248,4 @@ class _Journey:
         if self._node not in self._channel.stores:
             self._channel.stores[self._node] = RelayBuffer(self._rules.storage_bytes)
         stay = Stay(self._since_ns, end_ns, self._size_bytes)
-        return None if self._channel.stores[self._node].keeps(stay, self._sent_ns) else Drop.STORAGE_FULL
+        return None if self._channel.stores[self._node].try_reserve(stay, self._sent_ns) else Drop.STORAGE_FULL

@@ -15,7 +15,7 @@ from quorbit.network.delay_map import DelayMap, Routes
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.space.constants import SECOND_NS
 
-MOST_WINDOWS: Final = 120
+MAX_WINDOWS: Final = 120
 """Maximum number of time windows into which a run is divided."""
 _MOST_MEMBERS: Final = 200
 """Above this number of endpoints, a run has fewer windows, because mapping all pairs' traffic onto links is slow."""
@@ -72,7 +72,7 @@ NO_LOADS: Final = Loads.summed((), _NOTHING, _NOTHING[:, 0], _NOTHING, SECOND_NS
 def window_ns(duration_ns: int, members: int = 0) -> int:
     """Return the length of the time windows for link loads: one second, or several in long runs or with many
     `members`."""
-    windows = MOST_WINDOWS * min(1.0, (_MOST_MEMBERS / max(1, members)) ** 2)
+    windows = MAX_WINDOWS * min(1.0, (_MOST_MEMBERS / max(1, members)) ** 2)
     return max(1, ceil(duration_ns / SECOND_NS / windows)) * SECOND_NS
 
 
@@ -129,7 +129,7 @@ class Traffic:
         """Add traffic that was counted elsewhere. `messages` and `size_bytes` are float64[source, target]."""
         routes = self._plan.at(now_ns).routes
         if routes is not None:
-            self._lay(now_ns // self._window_ns, routes, messages, size_bytes)
+            self._map_onto_links(now_ns // self._window_ns, routes, messages, size_bytes)
 
     def loads(self) -> Loads:
         """Return the traffic of each link so far, per time window."""
@@ -144,9 +144,9 @@ class Traffic:
         )
 
     def _close(self, key: tuple[int, int]) -> None:
-        self._lay(key[0], *self._open.pop(key))
+        self._map_onto_links(key[0], *self._open.pop(key))
 
-    def _lay(self, window: int, routes: Routes, messages: FloatArray, size_bytes: FloatArray) -> None:
+    def _map_onto_links(self, window: int, routes: Routes, messages: FloatArray, size_bytes: FloatArray) -> None:
         """Map the traffic between pairs of endpoints onto the links of their routes, and store it for `window`."""
         self._names = routes.names
         amounts = np.stack([routes.load(messages), routes.load(size_bytes)], axis=1).round().astype(np.int64)

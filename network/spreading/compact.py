@@ -23,7 +23,7 @@ from quorbit.network.delivery.message_rng import MessageRng
 Sizes = Callable[..., tuple[int, int]]
 """`sizes(parcel, size_bytes)` returns the size of a message's compact form and the number of bytes that it omits."""
 
-Letter = tuple[int, int, Cargo, Actions[Cargo]]
+CompactMessage = tuple[int, int, Cargo, Actions[Cargo]]
 """A compact message: its sender, the number of bytes omitted, the full message, and each receiver's callback."""
 
 
@@ -64,7 +64,7 @@ class Compact(Forwarding):
         self._transport = transport
         self.sizes = sizes
         self.rules = rules
-        self._lots = MessageRng(rng.getrandbits(64))
+        self._message_rng = MessageRng(rng.getrandbits(64))
         members = range(len(rules))
         self._take_header = [partial(self._on_header, member) for member in members]
         self._take_request = [partial(self._on_request, member) for member in members]
@@ -95,28 +95,28 @@ class Compact(Forwarding):
         if not left_out_bytes or self.rules[source] is None or self.rules[target] is None:
             return self._transport.carry_one(source, target, size_bytes, parcel, actions, now_ns)
         self.spared_bytes += left_out_bytes
-        letter = source, left_out_bytes, parcel, actions
-        due_ns = self._transport.carry_one(source, target, compact_bytes, letter, self._take_header, now_ns)
+        compact = source, left_out_bytes, parcel, actions
+        due_ns = self._transport.carry_one(source, target, compact_bytes, compact, self._take_header, now_ns)
         return UNDER_WAY if due_ns >= 0 else due_ns
 
-    def _on_header(self, me: int, letter: Letter[Cargo], now_ns: int) -> None:
-        source, left_out_bytes, parcel, actions = letter
+    def _on_header(self, me: int, compact: CompactMessage[Cargo], now_ns: int) -> None:
+        source, left_out_bytes, parcel, actions = compact
         rules = self.rules[me]
         assert rules is not None, "only who has rules is sent compact messages"
-        if self._lots.draw(source, me, left_out_bytes, now_ns) >= rules.misses or not self._up(me):
+        if self._message_rng.draw(source, me, left_out_bytes, now_ns) >= rules.misses or not self._up(me):
             actions[me](parcel, now_ns)
         else:
-            question = me, letter
+            question = me, compact
             self._transport.carry_one(me, source, rules.request_bytes, question, self._take_request, now_ns)
 
-    def _on_request(self, me: int, question: tuple[int, Letter[Cargo]], now_ns: int) -> None:
+    def _on_request(self, me: int, question: tuple[int, CompactMessage[Cargo]], now_ns: int) -> None:
         asker, (_, left_out_bytes, parcel, actions) = question
         if not self._up(me):
             return
         rules = self.rules[asker]
         assert rules is not None, "only who has rules lacks anything"
-        lot = self._lots.draw(asker, me, left_out_bytes, now_ns)
-        size_bytes = round(left_out_bytes * rules.missing[int(lot * len(rules.missing))])
+        uniform = self._message_rng.draw(asker, me, left_out_bytes, now_ns)
+        size_bytes = round(left_out_bytes * rules.missing[int(uniform * len(rules.missing))])
         self._transport.carry_one(me, asker, size_bytes, parcel, actions, now_ns)
 
     # Vectorised versions for batched mining
@@ -124,15 +124,15 @@ class Compact(Forwarding):
     def lack(self, source: IntArray, target: IntArray, left_out_bytes: IntArray, now_ns: IntArray) -> BoolArray:
         """Return whether each receiver of a compact block lacks transactions, with the same random draws as
         `_on_header`."""
-        lacking: BoolArray = self._lots.draw_many(source, target, left_out_bytes, now_ns) < self._misses[target]
+        lacking: BoolArray = self._message_rng.draw_many(source, target, left_out_bytes, now_ns) < self._misses[target]
         return lacking
 
     def lacked_bytes(self, asker: IntArray, asked: IntArray, left_out_bytes: IntArray, now_ns: IntArray) -> IntArray:
         """Return the size of the reply to each request for missing transactions, with the same random draws as
         `_on_request`."""
-        lots = self._lots.draw_many(asker, asked, left_out_bytes, now_ns)
+        uniforms = self._message_rng.draw_many(asker, asked, left_out_bytes, now_ns)
         first, count = self._shares_of[asker].T
-        shares = self._shares[first + (lots * count).astype(np.int64)]
+        shares = self._shares[first + (uniforms * count).astype(np.int64)]
         sizes: IntArray = np.rint(left_out_bytes * shares).astype(np.int64)
         return sizes
 

@@ -33,7 +33,7 @@ Peers = Sequence[Sequence[int]]
 """Each replica's peers, in ascending order."""
 
 
-def everybody(count: int) -> Peers:
+def complete_graph(count: int) -> Peers:
     """Return the peer lists of a complete graph of `count` replicas."""
     return [[other for other in range(count) if other != member] for member in range(count)]
 
@@ -88,12 +88,12 @@ class Dissemination(ABC):
     """Number of one-way delays that a broadcast may take, if nothing is lost and all replicas are peers."""
 
     @abstractmethod
-    def __init__(self, medium: Medium, *rules_and_chance: object) -> None:
+    def __init__(self, medium: Medium, *rules_and_rng: object) -> None:
         """Set up the method on `medium`. If the class declares `rules`, it also gets an instance of them and a
         `random.Random`."""
 
     @classmethod
-    def draw(cls, dice: random.Random) -> dict[str, float]:
+    def draw(cls, rng: random.Random) -> dict[str, float]:
         """Draw random values for some of the method's keys, for `quorbit fuzz`. The other keys keep their defaults."""
         return {}
 
@@ -159,7 +159,7 @@ class Multicast(Dissemination):
         return size_bytes * self._fabric.wiring.forks(source, targets)
 
 
-class Wave:
+class FloodedMessage:
     """The state of one flooded message: the nodes that have seen it, and the channel's entry time or drop for each
     target."""
 
@@ -210,7 +210,7 @@ class Flood(Dissemination):
         """Start flooding a message from the source's node. Return `UNDER_WAY` or a `Drop` code for each target."""
         enters_ns = self._channel.carry(source, targets, size_bytes, now_ns)
         self._fabric.admit(targets, enters_ns)
-        wave = Wave(source, targets, enters_ns, size_bytes, parcel, self._nodes, now_ns)
+        wave = FloodedMessage(source, targets, enters_ns, size_bytes, parcel, self._nodes, now_ns)
         self._fabric.when(now_ns, self._begin, wave)
         return entered(enters_ns)
 
@@ -218,7 +218,7 @@ class Flood(Dissemination):
         """Return the bytes that the source sends: one copy per link of its node."""
         return size_bytes * len(self._fabric.wiring.neighbours(self._senders[source]))
 
-    def _begin(self, wave: Wave, now_ns: int) -> None:
+    def _begin(self, wave: FloodedMessage, now_ns: int) -> None:
         node = self._senders[wave.source]
         wave.seen[node] = 1
         for member in self._fabric.wiring.out_of_reach(node):
@@ -230,7 +230,7 @@ class Flood(Dissemination):
             for member in self._beside[node]:
                 self._hand_over(wave, member, now_ns + within_ns)
 
-    def _arrive(self, copy: tuple[Wave, Link], now_ns: int) -> None:
+    def _arrive(self, copy: tuple[FloodedMessage, Link], now_ns: int) -> None:
         wave, link = copy
         node = link.head
         if self._meter is not None and node in self._members:
@@ -243,14 +243,14 @@ class Flood(Dissemination):
         else:
             self._accept(copy, now_ns)
 
-    def _accept(self, copy: tuple[Wave, Link], now_ns: int) -> None:
+    def _accept(self, copy: tuple[FloodedMessage, Link], now_ns: int) -> None:
         wave, link = copy
         members = self._members.get(link.head, ())
         self._pass_on(wave, link.head, link.tail, members[0] if members else NOWHERE, now_ns)
         for member in members:
             self._hand_over(wave, member, now_ns)
 
-    def _pass_on(self, wave: Wave, node: int, came_from: int, member: int, now_ns: int) -> None:
+    def _pass_on(self, wave: FloodedMessage, node: int, came_from: int, member: int, now_ns: int) -> None:
         hop, arrive = self._fabric.hop, self._arrive
         links = [link for link in self._fabric.wiring.neighbours(node) if link.head != came_from]
         if self._meter is not None and member != NOWHERE:
@@ -258,7 +258,7 @@ class Flood(Dissemination):
         for link in links:
             hop(link, wave.size_bytes, (wave, link), arrive, now_ns)
 
-    def _hand_over(self, wave: Wave, member: int, now_ns: int) -> None:
+    def _hand_over(self, wave: FloodedMessage, member: int, now_ns: int) -> None:
         """Schedule delivery of a flooded message to a replica, at most once, unless the channel dropped its copy.
 
         Any delay that the channel added is applied here. Delivery is always an event, so it never interrupts the

@@ -22,7 +22,7 @@ import numpy as np
 from quorbit.network.arrays import NEVER_NS, IntArray
 from quorbit.network.delivery.forwarding import UNDER_WAY
 from quorbit.network.menu import FromOne, FromZero, TableFile, TimeNs
-from quorbit.network.spreading.dissemination import Dissemination, Medium, Peers, everybody
+from quorbit.network.spreading.dissemination import Dissemination, Medium, Peers, complete_graph
 
 
 @dataclass(frozen=True)
@@ -78,10 +78,10 @@ def regular_peers(count: int, degree: int, seed: int) -> Peers:
     """
     degree += degree * count % 2
     if degree >= count - 1:
-        return everybody(count)
-    dice, edges = random.Random(seed), None
+        return complete_graph(count)
+    rng, edges = random.Random(seed), None
     while edges is None:
-        edges = _regular_edges(count, degree, dice)
+        edges = _regular_edges(count, degree, rng)
     peers: list[list[int]] = [[] for _ in range(count)]
     for one, other in edges:
         peers[one].append(other)
@@ -89,7 +89,7 @@ def regular_peers(count: int, degree: int, seed: int) -> Peers:
     return [sorted(some) for some in peers]
 
 
-def _regular_edges(count: int, degree: int, dice: random.Random) -> set[tuple[int, int]] | None:
+def _regular_edges(count: int, degree: int, rng: random.Random) -> set[tuple[int, int]] | None:
     """Try to draw the edges of a random regular graph by pairing edge ends, redrawing loops and duplicates. Return None
     on failure.
 
@@ -99,7 +99,7 @@ def _regular_edges(count: int, degree: int, dice: random.Random) -> set[tuple[in
     edges: set[tuple[int, int]] = set()
     ends = list(range(count)) * degree
     while ends:
-        dice.shuffle(ends)
+        rng.shuffle(ends)
         left: Counter[int] = Counter()
         for one, other in zip(ends[::2], ends[1::2], strict=True):
             edge = min(one, other), max(one, other)
@@ -107,13 +107,13 @@ def _regular_edges(count: int, degree: int, dice: random.Random) -> set[tuple[in
                 edges.add(edge)
             else:
                 left.update(edge)
-        if left and not _can_go_on(edges, left):
+        if left and not _has_free_pair(edges, left):
             return None
         ends = list(left.elements())
     return edges
 
 
-def _can_go_on(edges: set[tuple[int, int]], left: Iterable[int]) -> bool:
+def _has_free_pair(edges: set[tuple[int, int]], left: Iterable[int]) -> bool:
     """Return True if some pair of the vertices in `left` has no edge yet. It examines the same pairs as networkx."""
     for one in left:
         lowest = one
@@ -181,15 +181,15 @@ class Gossip(Dissemination):
         self._validation_ns = medium.validation_ns
         self._up = medium.up
         count = len(medium.receivers)
-        self.peers: Peers = everybody(count) if medium.peers is None else medium.peers()
+        self.peers: Peers = complete_graph(count) if medium.peers is None else medium.peers()
         self._take_body = [partial(self._on_body, member) for member in range(count)]
         self._take_announcement = [partial(self._on_announcement, member) for member in range(count)]
         self._take_request = [partial(self._on_request, member) for member in range(count)]
 
     @classmethod
-    def draw(cls, dice: random.Random) -> dict[str, float]:
+    def draw(cls, rng: random.Random) -> dict[str, float]:
         """Draw a random push fanout for `quorbit fuzz`, with announcements to up to 16 peers."""
-        return {"push": dice.randint(0, 4), "lazy": 16}
+        return {"push": rng.randint(0, 4), "lazy": 16}
 
     def spread(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
         """Start gossiping a message from `source`. Return `UNDER_WAY` for every target."""
@@ -219,7 +219,7 @@ class Gossip(Dissemination):
             if rules.lazy:
                 peers = [peer for peer in peers if peer not in pushed]
         if rules.lazy:
-            peers = self._some(peers, rules.lazy)
+            peers = self._sample_peers(peers, rules.lazy)
             beat_ns = -(-now_ns // rules.heartbeat_ns) * rules.heartbeat_ns if rules.heartbeat_ns else now_ns
             if beat_ns > now_ns:
                 self._clock.at(beat_ns, self._announce_later, (me, rumour, peers))
@@ -229,7 +229,7 @@ class Gossip(Dissemination):
             self._clock.at(now_ns + rules.round_ns, self._push_again, (me, rumour, rules.rounds - 1))
 
     def _push(self, me: int, rumour: Rumour, peers: Sequence[int], now_ns: int) -> Sequence[int]:
-        chosen = self._some(peers, self._rules.push)
+        chosen = self._sample_peers(peers, self._rules.push)
         if self._waits:
             self._send_after_waits(self._send_bodies, me, rumour, chosen, now_ns)
         elif chosen:
@@ -267,7 +267,7 @@ class Gossip(Dissemination):
             me, peers, rules.announcement_bytes, (rumour, me), self._take_announcement, now_ns, deaf, first_ns
         )
 
-    def _some(self, peers: Sequence[int], count: int) -> Sequence[int]:
+    def _sample_peers(self, peers: Sequence[int], count: int) -> Sequence[int]:
         return peers if count >= len(peers) else sorted(self._rng.sample(peers, count))
 
     # Waits for the sleep of a peer's loop and for the flush of its connection

@@ -18,7 +18,16 @@ from quorbit.bounds.prediction import (
     predicted_forks,
     shape_of,
 )
-from quorbit.bounds.zero_load import AT_ONCE, FAR, Proposals, batches, block_bounds, lane_cuts, rank, turns_needed
+from quorbit.bounds.zero_load import (
+    FAR,
+    MAX_BATCH_ENTRIES,
+    Proposals,
+    batches,
+    block_bounds,
+    lane_cuts,
+    rank,
+    turns_needed,
+)
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.consensus.byzantine.censoring import Censor
 from quorbit.consensus.byzantine.withholding import SendLate, Silent, SilentLeader, WithholdBlock, WithholdCommit
@@ -39,7 +48,7 @@ TOLERATED_ERRORS = 6
 The limit is wide so that a million correct runs pass. Even if delays are as skewed as a half-normal distribution, only
 one block in a million exceeds it, and means of several blocks do so less often.
 """
-DRAWN_PER_BLOCK = 4
+SAMPLES_PER_BLOCK = 4
 """Monte-Carlo samples per block of the run. The bound's standard error is then half of the run's, and increases the
 combined error by an eighth."""
 ONLY_SLOWER = (Silent, SilentLeader, SendLate, WithholdBlock, WithholdCommit, Censor)
@@ -112,7 +121,7 @@ NO_BLOCKS = BlockBounds(_NONE, _NONE, _NONE, incident=())
 def compare(setup: Setup, metrics: BlockMetrics) -> tuple[BoundComparison, BlockBounds]:
     """Compute the `bound` part of a result, and the bounds of individual blocks if the network model has them."""
     if isinstance(setup.facts.shape, Lottery):
-        forks, stale = _predictions(setup, metrics) or (None, None)
+        forks, stale = _predict_fork_rates(setup, metrics) or (None, None)
         return _no_bound("a longest chain is never final by certainty", forks, stale), NO_BLOCKS
     shape = shape_of(setup.facts)
     if shape is None:
@@ -128,7 +137,7 @@ def compare(setup: Setup, metrics: BlockMetrics) -> tuple[BoundComparison, Block
             return _no_bound("every message draws its delay, and a DAG's rounds all hang together"), NO_BLOCKS
         return _monte_carlo_bound(setup, metrics), NO_BLOCKS
     bounds = bounds_of_blocks(setup, metrics)
-    return _floor(bounds), bounds
+    return _check_block_bounds(bounds), bounds
 
 
 def _no_bound(why: str, forks: Prediction | None = None, stale: Prediction | None = None) -> BoundComparison:
@@ -156,11 +165,11 @@ def bounds_of_blocks(setup: Setup, metrics: BlockMetrics) -> BlockBounds:
     final_ns = start_ns + measured_ns
     epoch_ns = epoch_length_ns(setup.scenario, setup.facts)
     proposals = _proposals(setup, ledger, rows, final_ns, epoch_ns)
-    rounds, numbers = _rounds(setup, ledger), np.array([ledger.blocks[row].view for row in rows.tolist()])
+    rounds, numbers = _dag_rounds(setup, ledger), np.array([ledger.blocks[row].view for row in rows.tolist()])
     begin_ns = start_ns if rounds is None else rounds.made_ns[numbers].min(axis=1)
     first, last = plan.steps(begin_ns), plan.steps(final_ns)
     bound_ns = np.full(len(rows), FAR)
-    for some in batches(first, last, AT_ONCE // ledger.n**2):
+    for some in batches(first, last, MAX_BATCH_ENTRIES // ledger.n**2):
         # Each replica sends about three messages per block.
         times = 3 * ledger.n * (some.stop - some.start)
         arrive = plan.within(int(first[some].min()), int(last[some].max()), times)
@@ -186,7 +195,7 @@ def bounds_of_blocks(setup: Setup, metrics: BlockMetrics) -> BlockBounds:
     )
 
 
-def _rounds(setup: Setup, ledger: Ledger) -> DagRounds | None:
+def _dag_rounds(setup: Setup, ledger: Ledger) -> DagRounds | None:
     """Return the times and leaders of the rounds in a DAG protocol's run, or None for other protocols."""
     if not isinstance(setup.facts.shape, Dag) or isinstance(setup.facts.shape, LaneCuts):
         return None
@@ -205,7 +214,7 @@ def _proposals(setup: Setup, ledger: Ledger, rows: IntArray, final_ns: IntArray,
     start_ns = ledger.proposed_ns[rows]
     epochs = 1 + int((final_ns - start_ns).max()) // epoch_ns if epoch_ns else 0
     turns = range(1, turns_needed(setup.facts, epochs))
-    lead, committee = _lead(setup, ledger), setup.committee
+    lead, committee = _leader_schedule(setup, ledger), setup.committee
     blocks = [ledger.blocks[row] for row in rows.tolist()]
     leaders = [[block.proposer, *(lead(committee, View(block.view + turn)) for turn in turns)] for block in blocks]
     # A replica that restarted while a block was pending may have voted for it.
@@ -214,7 +223,7 @@ def _proposals(setup: Setup, ledger: Ledger, rows: IntArray, final_ns: IntArray,
     return Proposals(start_ns, np.array(leaders, dtype=np.int64), up)
 
 
-def _lead(setup: Setup, ledger: Ledger) -> Leaders:
+def _leader_schedule(setup: Setup, ledger: Ledger) -> Leaders:
     """Return a function that gives the leader of each view. With dynamic election, it gives the view's actual proposer
     if there was one."""
     in_turn = setup.config.leaders(setup.protocol)
@@ -242,14 +251,14 @@ def _incidents(
     led = proposals.up[np.arange(len(rows))[:, None], proposals.leaders].all(axis=1)
     happened = {
         "a Byzantine replica": misbehaving,
-        "a view change": (_given_up_ns(ledger, rows) <= final_ns) | ~led,
+        "a view change": (_next_view_change_ns(ledger, rows) <= final_ns) | ~led,
         "a fetched ancestor": fetched,
         "a missed round": missed,
     }
     return np.select(list(happened.values()), list(happened), default="").tolist()  # type: ignore[no-any-return]
 
 
-def _given_up_ns(ledger: Ledger, rows: IntArray) -> IntArray:
+def _next_view_change_ns(ledger: Ledger, rows: IntArray) -> IntArray:
     """Return, for each block, the time of the first view change into a view after the block's own, int64[blocks]."""
     views = np.array(sorted(ledger.view_changes_ns), dtype=np.int64)
     changed_ns = np.array([*(ledger.view_changes_ns[view] for view in views.tolist()), FAR], dtype=np.int64)
@@ -258,7 +267,7 @@ def _given_up_ns(ledger: Ledger, rows: IntArray) -> IntArray:
     return first_ns[np.searchsorted(views, own, side="right")]
 
 
-def _floor(bounds: BlockBounds) -> BoundComparison:
+def _check_block_bounds(bounds: BlockBounds) -> BoundComparison:
     """Check that no block was faster than its bound, except after an incident, and summarise the ratios to
     the bound."""
     known = bounds.bound_ns < FAR
@@ -306,10 +315,12 @@ def _monte_carlo_bound(setup: Setup, metrics: BlockMetrics) -> BoundComparison:
     shape = setup.facts.shape
     # Consecutive blocks share all but one phase, which multiplies the variance of the mean by at most `chain`.
     independent = len(measured) / (shape.chain if isinstance(shape, Chained) else 1)
-    mean_ns, se_ns, draws = monte_carlo_bound(setup.world, setup.facts, setup.committee, DRAWN_PER_BLOCK * independent)
+    mean_ns, se_ns, draws = monte_carlo_bound(
+        setup.world, setup.facts, setup.committee, SAMPLES_PER_BLOCK * independent
+    )
     # A correct run's blocks vary as the samples do. Their own variance is a poor estimate if they are few.
     measured_se = se_ns * math.sqrt(draws / independent)
-    finding = _beside_draws(setup, metrics.ledger, measured_mean - mean_ns, math.hypot(se_ns, measured_se))
+    finding = _check_against_samples(setup, metrics.ledger, measured_mean - mean_ns, math.hypot(se_ns, measured_se))
     return BoundComparison(
         blocks=len(measured),
         finality_ms=round(mean_ns / MS, 6),
@@ -322,8 +333,8 @@ def _monte_carlo_bound(setup: Setup, metrics: BlockMetrics) -> BoundComparison:
     )
 
 
-def _beside_draws(setup: Setup, ledger: Ledger, difference_ns: float, se_ns: float) -> Finding:
-    if why := _not_as_drawn(setup, ledger):
+def _check_against_samples(setup: Setup, ledger: Ledger, difference_ns: float, se_ns: float) -> Finding:
+    if why := _why_not_comparable(setup, ledger):
         return Finding(None, why)
     away = abs(difference_ns) / se_ns if se_ns else 0.0
     if away > TOLERATED_ERRORS and difference_ns > 0 and isinstance(setup.facts.shape, AllToAll):
@@ -331,7 +342,7 @@ def _beside_draws(setup: Setup, ledger: Ledger, difference_ns: float, se_ns: flo
     return Finding(away <= TOLERATED_ERRORS, f"{away:.1f} combined standard errors from the Monte-Carlo mean")
 
 
-def _not_as_drawn(setup: Setup, ledger: Ledger) -> str:
+def _why_not_comparable(setup: Setup, ledger: Ledger) -> str:
     """Return the reason why the run's mean finality may differ from the Monte-Carlo mean, or "" if there is none."""
     if ledger.view_changes_ns:
         return "there were view changes"
@@ -349,7 +360,7 @@ def _not_as_drawn(setup: Setup, ledger: Ledger) -> str:
 # Longest chain: predictions
 
 
-def _predictions(setup: Setup, metrics: BlockMetrics) -> tuple[Prediction, Prediction] | None:
+def _predict_fork_rates(setup: Setup, metrics: BlockMetrics) -> tuple[Prediction, Prediction] | None:
     """Predict the fork rate and the stale rate of a longest chain. Return None if there is no mean delay.
 
     With queues or relayed broadcasts, the mean delay is the run's measured propagation time. Otherwise it comes from

@@ -35,13 +35,13 @@ if TYPE_CHECKING:
     from quorbit.scenario import Scenario
     from quorbit.scenario.models import Consensus
 
-MOST_TRIED: Final = 30_000
+SEARCH_BUDGET: Final = 30_000
 """Search budget for the slowest decision: the maximum of (proposals evaluated) × (replicas)."""
-STEPS: Final = 8
+MAX_DECISION_STEPS: Final = 8
 """Maximum number of sequential message delays in one decision."""
-ROOM: Final = 1.1
+TIMEOUT_MARGIN: Final = 1.1
 """Safety factor: the initial view timeout is this multiple of the slowest decision found."""
-LATE: Final = 100
+LATENESS_DIVISOR: Final = 100
 """In store-and-forward networks, the default lateness budget of real nodes is Δ divided by this number."""
 SHORT_RUN_NS: Final = 600 * SECOND_NS
 """About one pass in low orbit. Runs up to this length in which no message waits keep the normal defaults.
@@ -65,20 +65,24 @@ def setup_of(world: World, protocol: type[Replica]) -> Setup:
     if duration_ns <= SHORT_RUN_NS and always_linked(world, duration_ns):
         warnings = tuple(dict.fromkeys((*world.warnings, *short_delta_warning(scenario, world.plan))))
         return Setup(replace(world, warnings=warnings), protocol)
-    consensus, found = scenario.consensus, from_contacts(world, protocol)
+    consensus, found = scenario.consensus, derive_timing(world, protocol)
     parameters = consensus.parameters | {key: value for key, value in found.items() if key in INTERVALS}
     others = {key: value for key, value in found.items() if key not in INTERVALS}
     consensus = consensus.model_copy(update={**others, "parameters": parameters})
-    warnings = (*world.warnings, *_too_short(world, consensus.timeout_ms), *_few_blocks(scenario, consensus, protocol))
-    warnings += tuple(_intact_contacts(scenario, found))
+    warnings = (
+        *world.warnings,
+        *_warn_if_too_short(world, consensus.timeout_ms),
+        *_warn_of_few_blocks(scenario, consensus, protocol),
+    )
+    warnings += tuple(_warn_of_lost_contacts(scenario, found))
     mqtt = scenario.mqtt
     if "lateness_budget_ms" not in mqtt.model_fields_set:
-        mqtt = mqtt.model_copy(update={"lateness_budget_ms": consensus.delta_ms / LATE})
+        mqtt = mqtt.model_copy(update={"lateness_budget_ms": consensus.delta_ms / LATENESS_DIVISOR})
     scenario = scenario.model_copy(update={"consensus": consensus, "mqtt": mqtt})
     return Setup(replace(world, scenario=scenario, warnings=warnings), protocol)
 
 
-def _too_short(world: World, timeout_ms: float | None) -> Iterator[str]:
+def _warn_if_too_short(world: World, timeout_ms: float | None) -> Iterator[str]:
     """Yield warnings if the run, Δ or the timeout is shorter than the longest wait for a contact, or the run is shorter
     than one view."""
     consensus, duration_s = world.scenario.consensus, world.scenario.duration_s
@@ -112,7 +116,7 @@ def _too_short(world: World, timeout_ms: float | None) -> Iterator[str]:
         )
 
 
-def _intact_contacts(scenario: Scenario, found: Mapping[str, float]) -> Iterator[str]:
+def _warn_of_lost_contacts(scenario: Scenario, found: Mapping[str, float]) -> Iterator[str]:
     """Yield a warning if Δ was derived from the intact network's contacts although faults remove some of them."""
     kinds = dict.fromkeys(each.kind for each in scenario.fault if bound_ignores(each.kind, each.behaviour, waits=True))
     if kinds and "delta_ms" in found:
@@ -123,7 +127,7 @@ def _intact_contacts(scenario: Scenario, found: Mapping[str, float]) -> Iterator
         )
 
 
-def _few_blocks(scenario: Scenario, consensus: Consensus, protocol: type[Replica]) -> Iterator[str]:
+def _warn_of_few_blocks(scenario: Scenario, consensus: Consensus, protocol: type[Replica]) -> Iterator[str]:
     """Yield a warning if the run is expected to end before a longest chain is deep enough for any block to be final."""
     interval_s = float(str(consensus.parameters.get(MINING_INTERVAL, 0)))
     deep = getattr(protocol_parameters(scenario, protocol), "confirmations", 1)
@@ -161,7 +165,7 @@ def _interval_ms(parameters: Mapping[str, object]) -> float:
     return float(str(next((parameters[pace] for pace in PACES if pace in parameters), 0)))
 
 
-def from_contacts(world: World, protocol: type[Replica]) -> Mapping[str, float]:
+def derive_timing(world: World, protocol: type[Replica]) -> Mapping[str, float]:
     """Derive the timing settings that the scenario omits (Δ, timeout, block interval) from the contacts. Return them by
     key."""
     consensus, longest_s = world.scenario.consensus, longest_wait_s(world)
@@ -183,7 +187,7 @@ def from_contacts(world: World, protocol: type[Replica]) -> Mapping[str, float]:
         slowest_s = None if longest_s is None else slowest_decision_s(world, protocol, facts, longest_s)
         if slowest_s is not None:
             interval_ms = _interval_ms({**consensus.parameters, **found})
-            found["timeout_ms"] = (floor(slowest_s * ROOM + interval_ms / 1e3) + 1) * 1e3
+            found["timeout_ms"] = (floor(slowest_s * TIMEOUT_MARGIN + interval_ms / 1e3) + 1) * 1e3
     return found
 
 
@@ -193,10 +197,11 @@ def slowest_decision_s(
     """Return the longest time from a proposal to its commit by a quorum, if only waiting for contacts delays it. Return
     None if some proposal is never committed.
 
-    The result is within a factor of `ROOM` of the true maximum, unless the search budget `MOST_TRIED` runs out.
+    The result is within a factor of `TIMEOUT_MARGIN` of the true maximum, unless the search budget `SEARCH_BUDGET`
+    runs out.
     """
     over_ns, committee = wait_horizon_ns(world), committee_of(world, protocol)
-    plan = contacts_until(world, over_ns + round(STEPS * longest_wait_s) * SECOND_NS)
+    plan = contacts_until(world, over_ns + round(MAX_DECISION_STEPS * longest_wait_s) * SECOND_NS)
     arrive, turns = ContactArrivals(plan), range(turns_needed(facts, 1))
     # A wait is longest just after a contact has ended.
     ends_ns = np.unique([0, *(contact.end_ns for contact in plan.contacts if contact.end_ns < over_ns)])
@@ -209,16 +214,16 @@ def slowest_decision_s(
         return reached_at(block_bounds(facts, arrive, proposals, committee), committee.quorum, committee.stakes)
 
     count = first_views(committee)[-1] + 1
-    views = np.arange(0, count, 1 + count * committee.n // MOST_TRIED)
-    longest_ns = _longest_ns(committed_ns, ends_ns.astype(np.int64), views, MOST_TRIED // committee.n)
+    views = np.arange(0, count, 1 + count * committee.n // SEARCH_BUDGET)
+    longest_ns = _search_longest_ns(committed_ns, ends_ns.astype(np.int64), views, SEARCH_BUDGET // committee.n)
     return longest_ns / SECOND_NS if longest_ns < FAR // 2 else None
 
 
-def _longest_ns(
+def _search_longest_ns(
     committed_ns: Callable[[IntArray, IntArray], IntArray], starts_ns: IntArray, views: IntArray, most: int
 ) -> int:
-    """Find the longest decision time over all start times by bisection, to a factor of `ROOM`, trying about `most`
-    proposals at most.
+    """Find the longest decision time over all start times by bisection, to a factor of `TIMEOUT_MARGIN`, trying
+    about `most` proposals at most.
 
     A later proposal is never decided earlier. A proposal between two start times therefore takes at most from the first
     start to the second one's decision. Intervals are halved while this upper limit exceeds the longest time found.
@@ -229,7 +234,7 @@ def _longest_ns(
     tried = 2 * len(views)
     while tried < most and longest_ns < FAR // 2:
         promised_ns = until_ns - starts_ns[np.minimum(first + 1, last)]
-        open_ = (last - first > 1) & (promised_ns > ROOM * longest_ns)
+        open_ = (last - first > 1) & (promised_ns > TIMEOUT_MARGIN * longest_ns)
         if not open_.any():
             break
         chosen = open_ & (promised_ns >= np.median(promised_ns[open_]))

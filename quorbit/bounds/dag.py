@@ -16,7 +16,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from quorbit.bounds.zero_load import FAR, Arrive, heard, phase
+from quorbit.bounds.zero_load import FAR, Arrive, phase, quorum_received_ns
 from quorbit.consensus.types import Committee, Leaders, View, round_robin
 from quorbit.network.arrays import IntArray
 
@@ -41,27 +41,27 @@ class DagRounds:
         made_ns[1] = 0
         rounds = cls(made_ns, leaders_of(count + 1, committee, slots), decided_after)
         for number in range(1, count):
-            made_ns[number + 1] = rounds._next(arrive, made_ns[None, number], np.array([number]), committee)[0]
+            made_ns[number + 1] = rounds._next_round_ns(arrive, made_ns[None, number], np.array([number]), committee)[0]
         return rounds
 
     def commits_ns(self, arrive: Arrive, numbers: IntArray, proposers: IntArray, committee: Committee) -> IntArray:
         """Return the earliest commit times of the blocks given by round number and proposer, int64[blocks, replicas]. A
         block that no leader's block descends from gets `FAR`."""
-        deciding = self._deciding(arrive, numbers, proposers)
+        deciding = self._deciding_rounds(arrive, numbers, proposers)
         rounds, row = np.unique(numbers, return_inverse=True)
         made_ns, final_ns = self.made_ns[rounds], np.full((len(numbers), committee.n), FAR)
         for passed in range(1, 1 + int((deciding - numbers).max())):
             # The last rounds need not be followed as far as others.
             before = np.minimum(rounds + passed - 1, len(self.leaders) - 1)
-            made_ns = self._next(arrive, made_ns, before, committee)
+            made_ns = self._next_round_ns(arrive, made_ns, before, committee)
             now = deciding == numbers + passed
             if now.any():
-                final_ns[now] = heard(arrive, made_ns, committee)[row[now]]
+                final_ns[now] = quorum_received_ns(arrive, made_ns, committee)[row[now]]
         # A replica cannot commit a block before receiving it, even if its round is decided.
         held_ns = arrive(self.made_ns[numbers, proposers][:, None], proposers[:, None], np.arange(committee.n))
         return np.maximum(final_ns, held_ns)
 
-    def _next(self, arrive: Arrive, made_ns: IntArray, numbers: IntArray, committee: Committee) -> IntArray:
+    def _next_round_ns(self, arrive: Arrive, made_ns: IntArray, numbers: IntArray, committee: Committee) -> IntArray:
         """Return the earliest times at which replicas can make their blocks of the rounds after `numbers`,
         int64[rounds, replicas]."""
         leaders = self.leaders[numbers]
@@ -70,7 +70,7 @@ class DagRounds:
         next_ns: IntArray = np.maximum(phase(arrive, made_ns, committee), awaited_ns)
         return next_ns
 
-    def _deciding(self, arrive: Arrive, numbers: IntArray, proposers: IntArray) -> IntArray:
+    def _deciding_rounds(self, arrive: Arrive, numbers: IntArray, proposers: IntArray) -> IntArray:
         """Return the round that makes each block final, int64[blocks]; 0 if no leader's block descends from the block.
 
         A block is decided with the first leader's block that was made after the block had reached that leader.

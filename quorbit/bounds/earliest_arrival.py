@@ -26,7 +26,7 @@ from quorbit.world.build import World
 
 MANY: Final = 1 << 62
 """Default for the number of send times in `PlanArrivals.within`: larger than any number of steps."""
-SHORTEST_NS: Final = 10_000_000
+MIN_STEP_NS: Final = 10_000_000
 """Minimum step length for hop-by-hop delays. More frequent plan updates are merged into one step."""
 SLACK_NS: Final = 300
 """How far a link's delay within a merged step can be below its delay at both ends of the step. It is the light time for
@@ -124,7 +124,7 @@ class PlanArrivals:
         every_ns = np.array([0, *plan.changes_ns(until_ns)], dtype=np.int64)
         self.begins_ns = every_ns
         if links is not None and jumps_ns is not None:
-            kept = (np.diff(every_ns // SHORTEST_NS, prepend=-1) > 0) | np.isin(every_ns, list(jumps_ns))
+            kept = (np.diff(every_ns // MIN_STEP_NS, prepend=-1) > 0) | np.isin(every_ns, list(jumps_ns))
             self.begins_ns = every_ns[kept]
         self._ends_ns = np.append(self.begins_ns[1:] - 1, until_ns)
         self._coarse = len(self.begins_ns) < len(every_ns)
@@ -156,12 +156,12 @@ class PlanArrivals:
         if len(steps) == 1 or settled:
             return EarliestArrivals(begins_ns, delay_ns)
         longer_ns = [
-            self._least_ns(step, self._crossed(step, within_ns))
+            self._least_ns(step, self._last_step_in_flight(step, within_ns))
             for step, within_ns in zip(steps, delay_ns, strict=True)
         ]
         return EarliestArrivals(begins_ns, delay_ns, np.stack(longer_ns))
 
-    def _crossed(self, step: int, delay_ns: IntArray) -> int:
+    def _last_step_in_flight(self, step: int, delay_ns: IntArray) -> int:
         """Return the last step during which a message sent in `step` can still be in flight."""
         if step + 1 == len(self.begins_ns):
             return step
@@ -178,7 +178,7 @@ class PlanArrivals:
                     times_ns = sorted({*times_ns, *self._ends_ns[first : last + 1].tolist()})
                 meshes = [self._links.mesh(at_ns) for at_ns in times_ns]
                 slack_ns = SLACK_NS if self._coarse else 0
-                delay_ns = over_links(meshes, self._links, len(self._plan.endpoints), slack_ns)
+                delay_ns = shortest_delays_ns(meshes, self._links, len(self._plan.endpoints), slack_ns)
             else:
                 found = [self._plan.at(at_ns).delay_ns for at_ns in times_ns]
                 if len(found) == 1 and not self._passing_on and found[0].min(initial=0) >= 0:
@@ -212,7 +212,7 @@ def earliest_arrivals(world: World, until_ns: int | None = None) -> PlanArrivals
     )
 
 
-def over_links(meshes: Sequence[Mesh], plan: MeshSource, members: int, slack_ns: int = 0) -> IntArray:
+def shortest_delays_ns(meshes: Sequence[Mesh], plan: MeshSource, members: int, slack_ns: int = 0) -> IntArray:
     """Return the shortest-path delays between a plan's first `members` endpoints, int64[source, target].
 
     Paths may use every link of any of the meshes, at its minimum delay minus `slack_ns`.

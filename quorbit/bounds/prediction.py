@@ -28,15 +28,15 @@ if TYPE_CHECKING:
     from quorbit.scenario import Scenario
     from quorbit.world.build import World
 
-DRAWS = 400
+MAX_SAMPLES = 400
 """Maximum number of sampled blocks for a Monte-Carlo bound."""
-ROUND = 50
+SAMPLES_PER_ROUND = 50
 """Number of blocks sampled between two checks of the standard error. Fewer would not estimate the variance reliably."""
-PRECISE = 0.001
+TARGET_RELATIVE_ERROR = 0.001
 """Relative standard error at which Monte-Carlo sampling stops."""
 LEADERS = 60
 """Approximate number of leaders that are sampled for a scenario's bound in a large committee."""
-SETTLED = 10
+WARM_UP_ROUNDS = 10
 """Number of initial DAG rounds that are skipped as warm-up, because all replicas start at the same instant."""
 
 
@@ -105,8 +105,8 @@ class MonteCarlo(NamedTuple):
 def monte_carlo_bound(world: World, facts: ProtocolFacts, committee: Committee, at_least: float = 0) -> MonteCarlo:
     """Estimate the zero-load finality under random delays by sampling blocks.
 
-    Sample `at_least` blocks, then more until the mean is precise, up to `DRAWS`. A block needs n² random delays, but
-    larger committees vary less and need fewer samples.
+    Sample `at_least` blocks, then more until the mean is precise, up to `MAX_SAMPLES`. A block needs n² random
+    delays, but larger committees vary less and need fewer samples.
     """
     scenario, draws = world.scenario, world.network.draws
     assert draws is not None, "only random delays need drawing"
@@ -119,11 +119,11 @@ def monte_carlo_bound(world: World, facts: ProtocolFacts, committee: Committee, 
 
     values = np.zeros(0)
     while True:
-        proposals = _first_proposals(facts, range(len(values), len(values) + ROUND), committee)
+        proposals = _first_proposals(facts, range(len(values), len(values) + SAMPLES_PER_ROUND), committee)
         commits_ns = block_bounds(facts, arrive, proposals, committee, epoch_length_ns(scenario, facts))
         values = np.append(values, rank(commits_ns, proposals.up, 0.5))
         mean_ns, se_ns = float(values.mean()), float(values.std(ddof=1)) / math.sqrt(len(values))
-        if len(values) >= DRAWS or (len(values) >= at_least and se_ns <= PRECISE * mean_ns):
+        if len(values) >= MAX_SAMPLES or (len(values) >= at_least and se_ns <= TARGET_RELATIVE_ERROR * mean_ns):
             return MonteCarlo(mean_ns, se_ns, len(values))
 
 
@@ -207,33 +207,33 @@ def scenario_bound(scenario: Scenario) -> ScenarioBound:
         return replace(found, finality_ms=drawn.mean_ns / MS, se_ms=drawn.se_ns / MS, draws=drawn.draws)
     arrive = earliest_arrivals(world).within(0, 0)
     if isinstance(shape, Dag) and not isinstance(shape, LaneCuts):
-        return _over_rounds(found, shape, arrive, committee, parameters.leaders)
-    return _over_leaders(found, facts, arrive, committee, epoch_length_ns(scenario, facts))
+        return _add_dag_bounds(found, shape, arrive, committee, parameters.leaders)
+    return _add_leader_bounds(found, facts, arrive, committee, epoch_length_ns(scenario, facts))
 
 
-def _over_leaders(
+def _add_leader_bounds(
     found: ScenarioBound, facts: ProtocolFacts, still: Arrive, committee: Committee, epoch_ns: int | None
 ) -> ScenarioBound:
     """Compute the zero-load finality at t = 0 for a sample of leaders, and add its statistics to `found`."""
     views = first_views(committee)[:: max(1, committee.n // LEADERS)]
     commits_ns = block_bounds(facts, still, _first_proposals(facts, views, committee), committee, epoch_ns)
-    return _summarised(found, commits_ns, len(views), committee)
+    return _add_statistics(found, commits_ns, len(views), committee)
 
 
-def _over_rounds(found: ScenarioBound, shape: Dag, still: Arrive, committee: Committee, slots: int) -> ScenarioBound:
+def _add_dag_bounds(found: ScenarioBound, shape: Dag, still: Arrive, committee: Committee, slots: int) -> ScenarioBound:
     """Compute a DAG's zero-load finality for a sample of proposers and of rounds after the warm-up, and add its
     statistics to `found`."""
     assert shape.decided_after is not None, "shape_of() has asked"
     some = np.arange(0, committee.n, max(1, committee.n // LEADERS))
     # Extra rounds: a block that reaches all replicas late waits for a leader that has received it.
-    rounds = DagRounds.from_start(still, committee, SETTLED + 2 * len(some), slots, shape.decided_after)
-    numbers, proposers = np.repeat(SETTLED + np.arange(len(some)), len(some)), np.tile(some, len(some))
+    rounds = DagRounds.from_start(still, committee, WARM_UP_ROUNDS + 2 * len(some), slots, shape.decided_after)
+    numbers, proposers = np.repeat(WARM_UP_ROUNDS + np.arange(len(some)), len(some)), np.tile(some, len(some))
     commits_ns = rounds.commits_ns(still, numbers, proposers, committee)
     taken_ns = np.where(commits_ns < FAR, commits_ns - rounds.made_ns[numbers, proposers][:, None], FAR)
-    return _summarised(found, taken_ns, len(some), committee)
+    return _add_statistics(found, taken_ns, len(some), committee)
 
 
-def _summarised(found: ScenarioBound, commits_ns: IntArray, leaders: int, committee: Committee) -> ScenarioBound:
+def _add_statistics(found: ScenarioBound, commits_ns: IntArray, leaders: int, committee: Committee) -> ScenarioBound:
     """Add the finality statistics of the first, median, quorum-th and last replica to `found`. `commits_ns`,
     int64[blocks, replicas], has the earliest commit times since proposal."""
     n = committee.n

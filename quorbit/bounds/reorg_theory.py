@@ -25,7 +25,7 @@ UNDECIDED: Final = 1e-9
 """The computation stops when the probability that the race is still undecided falls below this value."""
 LONGEST_RACE: Final = 10_000
 """Maximum length of a computed race, in blocks. Only attackers with nearly half of the hash power race this long."""
-SPREADS: Final = 32
+SAMPLED_BLOCKS: Final = 32
 """Number of blocks whose propagation times are sampled to predict the length of forks."""
 
 Ended = tuple[BoolArray, BoolArray]
@@ -77,13 +77,13 @@ def race(rule: Rule, share: float, confirmations: int, deepest: int) -> Race | N
         final += float(won @ own + lost @ (found - own))
         if alive.sum() < UNDECIDED:
             gone = np.zeros(deepest)
-            some = _beyond(wins)[:deepest]
+            some = _reversed_by_depth(wins)[:deepest]
             gone[: len(some)] = some
             return Race(gone / (gone + final), earned / final)
     return None
 
 
-def _beyond(wins: FloatArray) -> FloatArray:
+def _reversed_by_depth(wins: FloatArray) -> FloatArray:
     """Return the expected number of reversed blocks with at least 1, 2, … confirmations. `wins[k]` is the probability
     that a branch of k blocks is reversed."""
     longer = wins[::-1].cumsum()[::-1]  # at least so long
@@ -91,7 +91,7 @@ def _beyond(wins: FloatArray) -> FloatArray:
     return beyond
 
 
-def fork_lasts(metrics: BlockMetrics, weights: FloatArray, interval_s: float) -> float | None:
+def fork_survival_probability(metrics: BlockMetrics, weights: FloatArray, interval_s: float) -> float | None:
     """Estimate the probability that a fork between honest miners survives the next block, to first order in delay ÷
     interval.
 
@@ -99,10 +99,10 @@ def fork_lasts(metrics: BlockMetrics, weights: FloatArray, interval_s: float) ->
     side finds a block before the other side's next block reaches it. Return None if no block reached all replicas.
     """
     ledger = metrics.ledger
-    whole = np.flatnonzero((ledger.held_ns >= 0).all(axis=1))
-    if not len(whole):
+    reached_all = np.flatnonzero((ledger.held_ns >= 0).all(axis=1))
+    if not len(reached_all):
         return None
-    rows = whole[np.linspace(0, len(whole) - 1, min(SPREADS, len(whole))).astype(np.int64)]
+    rows = reached_all[np.linspace(0, len(reached_all) - 1, min(SAMPLED_BLOCKS, len(reached_all))).astype(np.int64)]
     miners = np.array([ledger.blocks[row].proposer for row in rows.tolist()])
     after_s = (ledger.held_ns[rows] - ledger.proposed_ns[rows][:, None]) / 1e9
     one, other = np.nonzero(miners[:, None] != miners)
@@ -156,7 +156,7 @@ def _with_predictions(
     """Add predicted values to the measured reversal rates and revenues. Return them unchanged if no theory applies."""
     parameters = protocol_parameters(setup.scenario, setup.protocol)
     weights = np.array(setup.committee.weights)
-    lasts = fork_lasts(metrics, weights, parameters.block_interval_s)
+    lasts = fork_survival_probability(metrics, weights, parameters.block_interval_s)
     if getattr(parameters, "tie_break", None) != "first_seen" or lasts is None:
         return rates, revenues
     delays = stale.predicted / (1 - stale.predicted)

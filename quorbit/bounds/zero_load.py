@@ -32,12 +32,12 @@ from quorbit.network.arrays import AFTER_ANY_RUN_NS, BoolArray, IntArray
 FAR: Final = np.int64(AFTER_ANY_RUN_NS)
 """Sentinel time for events that never happen. It is later than any real time, and twice its value still fits in an
 int64."""
-AT_ONCE: Final = 1 << 22
+MAX_BATCH_ENTRIES: Final = 1 << 22
 """Maximum number of (block, sender, receiver) entries processed at once: 32 MB per array."""
-IDLE: Final = 32
+MAX_IDLE_STEPS: Final = 32
 """A gap of more than this many delay steps without a block starts a new batch."""
 
-MOST_VIEWS: Final = 30_000
+MAX_VIEWS: Final = 30_000
 """Number of views searched for each replica's first turn as leader. Replicas with tiny stakes may not be found."""
 
 Arrive = Callable[[IntArray, IntArray, IntArray], IntArray]
@@ -77,12 +77,12 @@ def turns_needed(facts: ProtocolFacts, epochs: int) -> int:
 
 def first_views(committee: Committee) -> Sequence[int]:
     """Return the first view that each replica leads, ascending. With stake-weighted leaders, replicas that do not lead
-    within `MOST_VIEWS` views are omitted."""
+    within `MAX_VIEWS` views are omitted."""
     if committee.stakes is None:
         return range(committee.n)
     first: dict[ReplicaId, int] = {}
     waiting = sum(stake > 0 for stake in committee.stakes)
-    for view in range(MOST_VIEWS):
+    for view in range(MAX_VIEWS):
         first.setdefault(round_robin(committee, View(view)), view)
         if len(first) == waiting:
             break
@@ -97,7 +97,7 @@ def block_bounds(
     `epoch_ns` is how long an epoch lasts in lock-step protocols. Raises `TypeError` for a protocol without a bound.
     """
     blocks, n = proposals.up.shape
-    together = max(1, AT_ONCE // n**2)
+    together = max(1, MAX_BATCH_ENTRIES // n**2)
     parts = [
         _bounds(facts, arrive, proposals.some(slice(begin, begin + together)), committee, epoch_ns)
         for begin in range(0, blocks, together)
@@ -135,10 +135,10 @@ def all_to_all(
     PBFT has two phases, Minimmit one. With `relayed`, replicas that have the block forward the first phase's
     certificate (Simplex). This matters only if an indirect path is faster than the direct one.
     """
-    at_ns = _proposed(arrive, proposals.start_ns, proposals.leaders[:, 0], proposals.up)
+    at_ns = _broadcast_ns(arrive, proposals.start_ns, proposals.leaders[:, 0], proposals.up)
     for number in range(phases):
         if relayed and number == 0:
-            at_ns = _relay(arrive, at_ns, heard(arrive, at_ns, committee), at_ns)
+            at_ns = _relay_certificates(arrive, at_ns, quorum_received_ns(arrive, at_ns, committee), at_ns)
         else:
             at_ns = phase(arrive, at_ns, committee)
     return at_ns
@@ -150,12 +150,12 @@ def two_paths(arrive: Arrive, proposals: Proposals, committee: Committee) -> Int
     A block is decided by 80 % of the votes in one phase, or by a quorum in each of two phases. Replicas forward
     certificates even before they have the block.
     """
-    held_ns = _proposed(arrive, proposals.start_ns, proposals.leaders[:, 0], proposals.up)
+    held_ns = _broadcast_ns(arrive, proposals.start_ns, proposals.leaders[:, 0], proposals.up)
     at_once_ns = np.zeros_like(held_ns)
-    notarized_ns = _relay(arrive, held_ns, heard(arrive, held_ns, committee), at_once_ns)
-    fast_ns = heard(arrive, held_ns, replace(committee, quorum=-(-4 * committee.total // 5)))
-    slow_ns = heard(arrive, notarized_ns, committee)
-    return _relay(arrive, held_ns, np.minimum(fast_ns, slow_ns), at_once_ns)
+    notarized_ns = _relay_certificates(arrive, held_ns, quorum_received_ns(arrive, held_ns, committee), at_once_ns)
+    fast_ns = quorum_received_ns(arrive, held_ns, replace(committee, quorum=-(-4 * committee.total // 5)))
+    slow_ns = quorum_received_ns(arrive, notarized_ns, committee)
+    return _relay_certificates(arrive, held_ns, np.minimum(fast_ns, slow_ns), at_once_ns)
 
 
 def plane_by_plane(arrive: Arrive, proposals: Proposals, committee: Committee) -> IntArray:
@@ -168,27 +168,29 @@ def plane_by_plane(arrive: Arrive, proposals: Proposals, committee: Committee) -
     if not planes:
         return all_to_all(arrive, proposals, committee, phases=2)
     first = np.array([plane[0] for plane in planes])
-    held_ns = _proposed(arrive, proposals.start_ns, proposals.leaders[:, 0], proposals.up)[:, first]
+    held_ns = _broadcast_ns(arrive, proposals.start_ns, proposals.leaders[:, 0], proposals.up)[:, first]
     agreed_ns = held_ns.copy()
     for number, plane in enumerate(planes):
         alone = Proposals(held_ns[:, number], np.zeros_like(proposals.leaders), proposals.up[:, plane])
         if len(plane) > 1:
-            agreed_ns[:, number] = all_to_all(_among(arrive, plane), alone, Committee.of(len(plane)), phases=2)[:, 0]
+            agreed_ns[:, number] = all_to_all(_restrict_to(arrive, plane), alone, Committee.of(len(plane)), phases=2)[
+                :, 0
+            ]
     stakes = None if committee.stakes is None else tuple(committee.stakes[replica] for replica in first)
     voters = replace(committee, n=len(planes), stakes=stakes)
-    prepared_ns = phase(_among(arrive, first), agreed_ns, voters)
-    proved_ns = heard(_among(arrive, first), prepared_ns, voters)
+    prepared_ns = phase(_restrict_to(arrive, first), agreed_ns, voters)
+    proved_ns = quorum_received_ns(_restrict_to(arrive, first), prepared_ns, voters)
     # A first replica that is still waiting for its plane commits on the votes of the other planes.
     final_ns = np.where(proved_ns < agreed_ns, np.maximum(proved_ns, held_ns), np.maximum(proved_ns, prepared_ns))
     done_ns = np.empty_like(proposals.start_ns, shape=proposals.up.shape)
     for number, plane in enumerate(planes):
-        done_ns[:, plane] = _proposed(
-            _among(arrive, plane), final_ns[:, number], np.zeros(len(final_ns), np.int64), proposals.up[:, plane]
+        done_ns[:, plane] = _broadcast_ns(
+            _restrict_to(arrive, plane), final_ns[:, number], np.zeros(len(final_ns), np.int64), proposals.up[:, plane]
         )
     return done_ns
 
 
-def _among(arrive: Arrive, members: IntArray) -> Arrive:
+def _restrict_to(arrive: Arrive, members: IntArray) -> Arrive:
     """Restrict an `Arrive` function to a subset of the replicas, renumbered from 0."""
     return lambda sent_ns, source, target: arrive(sent_ns, members[source], members[target])
 
@@ -203,21 +205,21 @@ def lane_cuts(
     decision. The best leader minimises the median commit time of the `counted` replicas.
     """
     up, everybody = proposals.up, np.arange(proposals.up.shape[1])
-    held_ns = _proposed(arrive, proposals.start_ns, proposals.leaders[:, 0], up)
+    held_ns = _broadcast_ns(arrive, proposals.start_ns, proposals.leaders[:, 0], up)
     if shape.certified:
         known_ns = arrive(held_ns, everybody, proposals.leaders[:, :1])
         known_ns = reached_at(known_ns, committee.f + 1, committee.stakes)
-        held_ns = _proposed(arrive, known_ns, proposals.leaders[:, 0], up)
+        held_ns = _broadcast_ns(arrive, known_ns, proposals.leaders[:, 0], up)
     best_ns, median_ns = np.full_like(held_ns, FAR), np.full(len(held_ns), FAR)
     for leader in everybody:
         collector = np.full(len(held_ns), leader)
-        said_ns = _proposed(arrive, held_ns[:, leader], collector, up)
-        quorum_ns = _counted(arrive, said_ns, collector, committee)
-        decided_ns = _counted(arrive, _proposed(arrive, quorum_ns, collector, up), collector, committee)
+        said_ns = _broadcast_ns(arrive, held_ns[:, leader], collector, up)
+        quorum_ns = _quorum_collected_ns(arrive, said_ns, collector, committee)
+        decided_ns = _quorum_collected_ns(arrive, _broadcast_ns(arrive, quorum_ns, collector, up), collector, committee)
         if shape.whole:
             all_ns = reached_at(arrive(said_ns, everybody, collector[:, None]), committee.total, committee.stakes)
             decided_ns = np.minimum(decided_ns, all_ns)
-        commits_ns = np.minimum(_proposed(arrive, decided_ns, collector, up), FAR)
+        commits_ns = np.minimum(_broadcast_ns(arrive, decided_ns, collector, up), FAR)
         sooner = rank(commits_ns, counted, 0.5) < median_ns
         best_ns[sooner] = commits_ns[sooner]
         median_ns = rank(best_ns, counted, 0.5)
@@ -249,12 +251,16 @@ def chained(arrive: Arrive, proposals: Proposals, committee: Committee, returned
     proposals of the chain have arrived. With `returned`, votes also go to the previous proposer, whose announcement of
     the quorum may arrive first.
     """
-    held_ns = done_ns = _proposed(arrive, proposals.start_ns, proposals.leaders[:, 0], proposals.up)
+    held_ns = done_ns = _broadcast_ns(arrive, proposals.start_ns, proposals.leaders[:, 0], proposals.up)
     for own, leader in zip(proposals.leaders.T, proposals.leaders.T[1:], strict=False):
-        told_ns = _told(arrive, held_ns, own, proposals.up, committee) if returned else np.full_like(held_ns, FAR)
-        counted_ns = np.minimum(_counted(arrive, held_ns, leader, committee), _at(told_ns, leader))
+        told_ns = (
+            _quorum_announced_ns(arrive, held_ns, own, proposals.up, committee)
+            if returned
+            else np.full_like(held_ns, FAR)
+        )
+        counted_ns = np.minimum(_quorum_collected_ns(arrive, held_ns, leader, committee), _at(told_ns, leader))
         start_ns = np.maximum(counted_ns, _at(held_ns, leader))
-        proposed_ns = _proposed(arrive, start_ns, leader, proposals.up)
+        proposed_ns = _broadcast_ns(arrive, start_ns, leader, proposals.up)
         done_ns = np.maximum(held_ns, np.minimum(proposed_ns, told_ns))
         # A replica votes for a block once it also holds the one before.
         held_ns = np.maximum(held_ns, proposed_ns)
@@ -265,17 +271,19 @@ def star(arrive: Arrive, proposals: Proposals, committee: Committee) -> IntArray
     """Return the earliest commit times, int64[blocks, replicas], if the proposer collects the votes and announces the
     decision (Raft)."""
     leader = proposals.leaders[:, 0]
-    held_ns = _proposed(arrive, proposals.start_ns, leader, proposals.up)
-    return np.maximum(held_ns, _told(arrive, held_ns, leader, proposals.up, committee))
+    held_ns = _broadcast_ns(arrive, proposals.start_ns, leader, proposals.up)
+    return np.maximum(held_ns, _quorum_announced_ns(arrive, held_ns, leader, proposals.up, committee))
 
 
-def _told(arrive: Arrive, held_ns: IntArray, collector: IntArray, up: BoolArray, committee: Committee) -> IntArray:
+def _quorum_announced_ns(
+    arrive: Arrive, held_ns: IntArray, collector: IntArray, up: BoolArray, committee: Committee
+) -> IntArray:
     """Return the times at which replicas hear from each block's collector that a quorum has voted, int64[blocks,
     replicas]."""
-    return _proposed(arrive, _counted(arrive, held_ns, collector, committee), collector, up)
+    return _broadcast_ns(arrive, _quorum_collected_ns(arrive, held_ns, collector, committee), collector, up)
 
 
-def _counted(arrive: Arrive, held_ns: IntArray, collector: IntArray, committee: Committee) -> IntArray:
+def _quorum_collected_ns(arrive: Arrive, held_ns: IntArray, collector: IntArray, committee: Committee) -> IntArray:
     """Return the time at which each block's collector has a quorum of votes, int64[blocks]. Replicas vote at
     `held_ns`."""
     votes_ns = arrive(held_ns, np.arange(held_ns.shape[1]), collector[:, None])
@@ -287,7 +295,7 @@ def _at(times_ns: IntArray, replica: IntArray) -> IntArray:
     return np.take_along_axis(times_ns, replica[:, None], axis=1)[:, 0]
 
 
-def _proposed(arrive: Arrive, start_ns: IntArray, leader: IntArray, up: BoolArray) -> IntArray:
+def _broadcast_ns(arrive: Arrive, start_ns: IntArray, leader: IntArray, up: BoolArray) -> IntArray:
     """Return the times at which replicas receive a broadcast that `leader` sends at `start_ns`, int64[blocks,
     replicas]."""
     return np.where(up, arrive(start_ns[:, None], leader[:, None], np.arange(up.shape[1])), FAR)
@@ -296,15 +304,15 @@ def _proposed(arrive: Arrive, start_ns: IntArray, leader: IntArray, up: BoolArra
 def phase(arrive: Arrive, sent_ns: IntArray, committee: Committee) -> IntArray:
     """Return the time at which each replica completes an all-to-all phase: it has voted and has received a quorum of
     votes."""
-    return np.maximum(heard(arrive, sent_ns, committee), sent_ns)
+    return np.maximum(quorum_received_ns(arrive, sent_ns, committee), sent_ns)
 
 
-def heard(arrive: Arrive, sent_ns: IntArray, committee: Committee) -> IntArray:
+def quorum_received_ns(arrive: Arrive, sent_ns: IntArray, committee: Committee) -> IntArray:
     """Return the time at which each replica has received a quorum of the votes broadcast at `sent_ns`, int64[blocks,
     replicas]."""
     blocks, n = sent_ns.shape
     everybody, done_ns = np.arange(n), np.empty_like(sent_ns)
-    together = max(1, AT_ONCE // (blocks * n))
+    together = max(1, MAX_BATCH_ENTRIES // (blocks * n))
     for begin in range(0, n, together):
         some = slice(begin, begin + together)
         votes_ns = arrive(sent_ns[:, None, :], everybody, everybody[some, None])
@@ -312,7 +320,7 @@ def heard(arrive: Arrive, sent_ns: IntArray, committee: Committee) -> IntArray:
     return done_ns
 
 
-def _relay(arrive: Arrive, held_ns: IntArray, done_ns: IntArray, from_ns: IntArray) -> IntArray:
+def _relay_certificates(arrive: Arrive, held_ns: IntArray, done_ns: IntArray, from_ns: IntArray) -> IntArray:
     """Return the time at which each replica has both the block and a certificate, if replicas forward certificates.
 
     `done_ns` is when each replica could assemble the certificate itself. It forwards the certificate as soon as it has
@@ -344,7 +352,7 @@ def batches(first: IntArray, last: IntArray, at_most: int) -> Iterator[slice]:
     """
     begin, lowest, highest = 0, int(first[0]), int(last[0])
     for index, (low, high) in enumerate(zip(first.tolist(), last.tolist(), strict=True)):
-        idle, lowest, highest = low - highest > IDLE, min(lowest, low), max(highest, high)
+        idle, lowest, highest = low - highest > MAX_IDLE_STEPS, min(lowest, low), max(highest, high)
         if index > begin and (idle or highest - lowest >= at_most):
             yield slice(begin, index)
             begin, lowest, highest = index, low, high

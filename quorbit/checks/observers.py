@@ -23,7 +23,7 @@ from quorbit.consensus.replica import Dag, Lottery
 from quorbit.consensus.types import Committee, ReplicaId
 from quorbit.measure.digest import Digest
 from quorbit.measure.ledger import Ledger
-from quorbit.measure.one_order import OneOrder
+from quorbit.measure.one_order import DagAsChain
 from quorbit.measure.recorder import ListeningRecorder, Recorder
 from quorbit.node.batches import BatchedLanes
 from quorbit.node.keys import Notary
@@ -52,7 +52,7 @@ class Watch:
     def observers(self) -> list[Observer]:
         """Return the observers in the order in which they must receive events."""
         if self.in_one_order:
-            return [self.digest, OneOrder(self.ledger, [self.recorder, *self.checks])]
+            return [self.digest, DagAsChain(self.ledger, [self.recorder, *self.checks])]
         return [self.digest, self.ledger, self.recorder, *self.checks]
 
 

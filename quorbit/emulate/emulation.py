@@ -36,7 +36,7 @@ from quorbit.result.columns import links_table, loads_table
 from quorbit.result.fold import fault_report
 from quorbit.result.model import LatenessPercentiles
 from quorbit.scenario.quantities import seconds
-from quorbit.virtual.simulation import no_collection
+from quorbit.virtual.simulation import gc_disabled
 from quorbit.world.fault_effects import crashes_of, fault_effects, windows_down
 
 if TYPE_CHECKING:
@@ -124,7 +124,7 @@ class Emulation:
                 self._watch(number, member)
                 while member.isolated is not None and not member.isolated.pid:
                     self._handle_message(number)
-            with no_collection():
+            with gc_disabled():
                 cpu_s, stopped_early = self._forward_until_end(interrupted)
                 lasted_ns = min(self._forwarder.now_ns, self._end_ns)
                 account = deepcopy(self._forwarder.account)  # exclude the traffic during shutdown

@@ -11,7 +11,7 @@ import msgspec
 from quorbit.emulate.event_times import EventTimes, EventWay, log_events_table
 from quorbit.measure.report_part import ReportPart, Unit, plain
 from quorbit.result.model import FaultReport, LatenessPercentiles
-from quorbit.result.stored_run import RunFiles, TabledReport, attributes
+from quorbit.result.stored_run import RunFiles, TabledReport, decode_attributes
 from quorbit.scenario import Scenario
 from quorbit.stored_format import StoredFormat
 
@@ -143,6 +143,6 @@ class EmulationResult(TabledReport, frozen=True, kw_only=True, eq=False):
         folder = Path(folder)
         found = _FILES.read(folder)
         try:
-            return cls(**attributes(cls, found, (*_TABLES, "scenario")))
+            return cls(**decode_attributes(cls, found, (*_TABLES, "scenario")))
         except msgspec.ValidationError as error:
-            raise _FILES.not_whole(folder, f"{EMULATION_FILE} lacks something: {error}") from error
+            raise _FILES.damage_error(folder, f"{EMULATION_FILE} lacks something: {error}") from error

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from quorbit.emulate.packet_forwarder import InOrder
 from quorbit.network.clock import VirtualClock
-from quorbit.network.delivery.faults import Chancy, NetworkFault, doubled
+from quorbit.network.delivery.faults import NetworkFault, RandomFault, with_duplicates
 from quorbit.network.delivery.forwarding import Direct, Forwarding
 from quorbit.network.delivery.stack import channels
 from quorbit.network.model import DeliveryParts
@@ -50,5 +50,7 @@ def packet_network_of(world: World, clock: VirtualClock) -> PacketNetwork:
     channel, faults, _ = channels(conditions, network.timetable(EVERYBODY), partial(numpy_random, seed))
     parts = DeliveryParts(clock, channel, lambda count: Direct(clock, InOrder(channel)), python_random(seed, "jitter"))
     forwarding, _, fabric = network.delivery(parts)
-    struck = any(isinstance(fault, Chancy) for fault in faults.values())
-    return PacketNetwork(doubled(forwarding, faults.values()), faults, fabric, not conditions.loss and not struck)
+    struck = any(isinstance(fault, RandomFault) for fault in faults.values())
+    return PacketNetwork(
+        with_duplicates(forwarding, faults.values()), faults, fabric, not conditions.loss and not struck
+    )

@@ -32,7 +32,7 @@ from quorbit.node.trace import Observer
 from quorbit.node.watchdog import patience_s, watched
 from quorbit.scenario import make_scenario
 from quorbit.virtual.assemble import assemble
-from quorbit.virtual.simulation import no_collection
+from quorbit.virtual.simulation import gc_disabled
 from quorbit.world.build import build_world
 
 DELTA_MS = 50.0
@@ -201,7 +201,7 @@ def _play(tables: Tables, protocol: type[Replica]) -> Played:
     pace = Pace(n)
     machine = assemble(build_world(scenario), protocol, [pace])
     try:
-        with no_collection(), watched(machine.hosts, patience_s(os.environ)):
+        with gc_disabled(), watched(machine.hosts, patience_s(os.environ)):
             while machine.clock.delivered < DEAREST and machine.clock.run(end_ns, DEAREST // 8):
                 pass
     except (KeyboardInterrupt, MemoryError):

@@ -27,7 +27,7 @@ from quorbit.node.protocol_menu import load_protocol
 from quorbit.node.random_streams import seed_bytes
 from quorbit.node.trace import Observer, Trace
 from quorbit.node.wire import Envelope
-from quorbit.result.fold import EngineReport, fold
+from quorbit.result.fold import EngineReport, build_result
 from quorbit.world.episodes import merge_intervals
 from quorbit.world.fault_effects import fault_effects
 from quorbit.world.run_settings import Setup
@@ -107,7 +107,7 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
     missed = undelivered(traces, reached_ns)
     lateness = _lateness(traces)
     outages = [(emulated_ns(a) / 1e9, emulated_ns(b) / 1e9) for a, b in [*gathered.outages, *account.outages]]
-    return fold(
+    return build_result(
         setup,
         watch,
         mempool,

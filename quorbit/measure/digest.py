@@ -15,18 +15,18 @@ from quorbit.node.trace import Observer
 from quorbit.node.wire import Envelope
 
 _EVENT = Struct("<cqI").pack
-_OF_BLOCK = Struct("<cqI32s").pack
-_MANY_OF_BLOCKS = np.dtype([("event", "S1"), ("now_ns", "<i8"), ("replica", "<u4"), ("block", "V32")])
-"""The record layout of `_OF_BLOCK` as a numpy dtype, for hashing many events at once."""
+_BLOCK_EVENT = Struct("<cqI32s").pack
+_BLOCK_EVENT_DTYPE = np.dtype([("event", "S1"), ("now_ns", "<i8"), ("replica", "<u4"), ("block", "V32")])
+"""The record layout of `_BLOCK_EVENT` as a numpy dtype, for hashing many events at once."""
 _FLUSH = 8192
 
 
-def of_blocks(
+def pack_block_events(
     events: npt.NDArray[np.bytes_], now_ns: IntArray, replicas: IntArray, blocks: npt.NDArray[np.void]
 ) -> npt.NDArray[np.void]:
     """Pack many block events into the records that `Digest` hashes. The event codes are h (block received), a (adopted)
     and c (committed)."""
-    records = np.empty(len(events), _MANY_OF_BLOCKS)
+    records = np.empty(len(events), _BLOCK_EVENT_DTYPE)
     records["event"], records["now_ns"], records["replica"], records["block"] = events, now_ns, replicas, blocks
     return records
 
@@ -79,23 +79,23 @@ class Digest(Observer):
 
     def held(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         parts = self._parts
-        parts.append(_OF_BLOCK(b"h", now_ns, replica, block.id))
+        parts.append(_BLOCK_EVENT(b"h", now_ns, replica, block.id))
         if len(parts) > _FLUSH:
             self._flush()
 
     def adopted(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
-        self._parts.append(_OF_BLOCK(b"a", now_ns, replica, block.id))
+        self._parts.append(_BLOCK_EVENT(b"a", now_ns, replica, block.id))
 
     def speculated(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
-        self._parts.append(_OF_BLOCK(b"p", now_ns, replica, block.id))
+        self._parts.append(_BLOCK_EVENT(b"p", now_ns, replica, block.id))
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
-        self._parts.append(_OF_BLOCK(b"c", now_ns, replica, block.id))
+        self._parts.append(_BLOCK_EVENT(b"c", now_ns, replica, block.id))
 
     def settled(
         self, now_ns: int, replica: ReplicaId, members: tuple[ReplicaId, ...], group: bytes, block: Block
     ) -> None:
-        self._parts.append(_OF_BLOCK(b"s", now_ns, replica, block.id) + group)
+        self._parts.append(_BLOCK_EVENT(b"s", now_ns, replica, block.id) + group)
 
     def rejected(self, now_ns: int, replica: ReplicaId, sender: ReplicaId, reason: str) -> None:
         self._parts.append(_EVENT(b"r", now_ns, replica) + reason.encode())

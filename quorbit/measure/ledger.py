@@ -51,8 +51,8 @@ class Ledger(Observer):
         self._row: dict[BlockId, int] = {GENESIS.id: -1}
         self._proposed_ns = array("q")
         self._base = array("i")
-        self._bases: list[BoolArray] = [np.ones(n, dtype=bool)]
-        self._based_ns = [0]
+        self._up_masks: list[BoolArray] = [np.ones(n, dtype=bool)]
+        self._up_changed_ns = [0]
         self._times: tuple[IntArray, IntArray] | None = None
         """Cache for `up_within`: the times of crashes and restarts, and for each replica the cumulative number of
         periods between them in which it was up."""
@@ -92,14 +92,14 @@ class Ledger(Observer):
     @property
     def base(self) -> BoolArray:
         """Replicas that were up when a block was proposed, bool[blocks, replicas]."""
-        return np.stack(self._bases)[np.frombuffer(self._base, dtype=np.int32)]
+        return np.stack(self._up_masks)[np.frombuffer(self._base, dtype=np.int32)]
 
     def up_within(self, begin_ns: int | IntArray, end_ns: int | IntArray) -> BoolArray:
         """Return which replicas were up at any time from `begin_ns` to `end_ns` inclusive, as bool[replicas]. For
         arrays of times, return bool[times, replicas]."""
         if self._times is None:
-            times_up = np.cumsum([np.zeros(self.n, dtype=np.int64), *self._bases], axis=0)
-            self._times = np.array(self._based_ns, dtype=np.int64), times_up
+            times_up = np.cumsum([np.zeros(self.n, dtype=np.int64), *self._up_masks], axis=0)
+            self._times = np.array(self._up_changed_ns, dtype=np.int64), times_up
         based_ns, times_up = self._times
         first = np.searchsorted(based_ns[1:], begin_ns, side="left")
         last = np.searchsorted(based_ns, end_ns, side="right")
@@ -109,8 +109,8 @@ class Ledger(Observer):
     def down_until(self, end_ns: int) -> tuple[IntArray, BoolArray]:
         """Split the run at every crash and restart. Return the length of each period up to `end_ns`, int64[periods],
         and the replicas that are down in it, bool[periods, replicas]."""
-        begins_ns = np.array(self._based_ns, dtype=np.int64)
-        return np.diff(np.minimum(begins_ns, end_ns), append=end_ns), ~np.stack(self._bases)
+        begins_ns = np.array(self._up_changed_ns, dtype=np.int64)
+        return np.diff(np.minimum(begins_ns, end_ns), append=end_ns), ~np.stack(self._up_masks)
 
     @property
     def branch_ends(self) -> list[int]:
@@ -129,7 +129,7 @@ class Ledger(Observer):
         self._row[block.id] = len(self.blocks)
         self.blocks.append(block)
         self._proposed_ns.append(now_ns)
-        self._base.append(len(self._bases) - 1)
+        self._base.append(len(self._up_masks) - 1)
         self._held_ns.extend(self._never)
         self._committed_ns.extend(self._never)
         self._held_ns[self._slot(block.id, replica)] = now_ns
@@ -145,7 +145,7 @@ class Ledger(Observer):
             self._committed_ns[slot] = now_ns
             self.commits += 1
 
-    def know_all(self, held_ns: IntArray, committed_ns: IntArray) -> None:
+    def set_all_times(self, held_ns: IntArray, committed_ns: IntArray) -> None:
         """Set the receive and commit times of all blocks at once, both int64[blocks, replicas]. This replaces
         individual `held` and `committed` events."""
         self._held_ns, self._committed_ns = (
@@ -191,21 +191,21 @@ class Ledger(Observer):
         self.rejections[reason] += 1
 
     def stopped(self, now_ns: int, replica: ReplicaId) -> None:
-        self._change_base(now_ns, replica, up=False)
+        self._record_up_change(now_ns, replica, up=False)
 
     def restarted(self, now_ns: int, replica: ReplicaId) -> None:
-        self._change_base(now_ns, replica, up=True)
+        self._record_up_change(now_ns, replica, up=True)
 
-    def _change_base(self, now_ns: int, replica: ReplicaId, *, up: bool) -> None:
+    def _record_up_change(self, now_ns: int, replica: ReplicaId, *, up: bool) -> None:
         self._times = None
-        base = self._bases[-1].copy()
+        base = self._up_masks[-1].copy()
         base[replica] = up
         if now_ns == 0:
             # A replica that is down from the start was never up.
-            self._bases[-1] = base
+            self._up_masks[-1] = base
             return
-        self._bases.append(base)
-        self._based_ns.append(now_ns)
+        self._up_masks.append(base)
+        self._up_changed_ns.append(now_ns)
 
     def _rows(self, times_ns: array[int]) -> IntArray:
         return np.frombuffer(times_ns, dtype=np.int64).reshape(-1, self.n)[1:]

@@ -269,7 +269,7 @@ class BlockMetrics:
         median_ns = _at_share(self._since_proposal(reached_ns), self._base[self.chain.rows].sum(axis=1), 0.5)
         undone = np.setdiff1d(reached, self.chain.rows).tolist()
         return (
-            _reached_ms(median_ns),
+            _summarise_reached_ms(median_ns),
             sum(self.ledger.blocks[row].height <= self.chain.heights for row in undone),
         )
 
@@ -351,8 +351,8 @@ class BlockMetrics:
             max_reorg_depth=ledger.max_reorg_depth,
             finality_ms=self.finality_ms,
             finality_first_ms=summary(first_ns[np.isin(chain.rows, self.finality_ns[0])] / MS),
-            finality_quorum_ms=_reached_ms(self._quorum_ns(quorum, stakes)),
-            finality_last_ms=_reached_ms(last_ns),
+            finality_quorum_ms=_summarise_reached_ms(self._quorum_ns(quorum, stakes)),
+            finality_last_ms=_summarise_reached_ms(last_ns),
             never_committed=self._never_committed() if chain.committed else (),
             speculative_finality_ms=speculative_ms,
             speculations_undone=undone,
@@ -380,14 +380,14 @@ class BlockMetrics:
         reached = base & (held != NOT_YET)
         times = np.where(reached, held - ledger.proposed_ns[:, None], NEVER_NS)
         sizes = np.array([ledger.transaction_bytes(block.payload) for block in ledger.blocks], dtype=np.int64)
-        t50, t90, t99, t100 = _coverage(times, base, (0.5, 0.9, 0.99, 1.0))
+        t50, t90, t99, t100 = _coverage_times_ns(times, base, (0.5, 0.9, 0.99, 1.0))
         return PropagationMetrics(
-            t50_ms=_reached_ms(t50),
+            t50_ms=_summarise_reached_ms(t50),
             effective50_mbps=_effective_mbps(sizes, t50),
-            t90_ms=_reached_ms(t90),
+            t90_ms=_summarise_reached_ms(t90),
             effective90_mbps=_effective_mbps(sizes, t90),
-            t99_ms=_reached_ms(t99),
-            t100_ms=_reached_ms(t100),
+            t99_ms=_summarise_reached_ms(t99),
+            t100_ms=_summarise_reached_ms(t100),
             pooled_ms=summary(times[reached] / MS),
             mean_weighted_ms=self._weighted_mean(times),
             by_place=_by_place(times, base, np.array(places)) if len(set(places)) > 1 else None,
@@ -399,11 +399,11 @@ class BlockMetrics:
         others = self._base & (proposers[:, None] != np.arange(self.ledger.n))
         cut_off = others.any(axis=0) & ~(others & (times != NEVER_NS)).any(axis=0)
         base = self._base & ~cut_off
-        whole = (~base | (times != NEVER_NS)).all(axis=1) & base.any(axis=1)
-        if not whole.any():
+        reached_all = (~base | (times != NEVER_NS)).all(axis=1) & base.any(axis=1)
+        if not reached_all.any():
             return None
-        weights = base[whole] * self._weights
-        per_block = (np.where(base, times, 0)[whole] * weights).sum(axis=1) / weights.sum(axis=1)
+        weights = base[reached_all] * self._weights
+        per_block = (np.where(base, times, 0)[reached_all] * weights).sum(axis=1) / weights.sum(axis=1)
         return round(float(per_block.mean()) / MS, 6)
 
     def _transaction_latencies_ms(self, mempool: Pool) -> FloatArray:
@@ -420,14 +420,14 @@ class BlockMetrics:
         return latencies
 
 
-def _coverage(times: IntArray, base: BoolArray, shares: Sequence[float]) -> list[IntArray]:
+def _coverage_times_ns(times: IntArray, base: BoolArray, shares: Sequence[float]) -> list[IntArray]:
     """Return, for each share, the time from proposal until that share of the live replicas received each block. Each
     array is int64[blocks], with `NEVER_NS` where the share was never reached."""
     ascending, sizes = np.sort(times, axis=1), base.sum(axis=1)
     return [_at_share(ascending, sizes, share) for share in shares]
 
 
-def _reached_ms(at_ns: IntArray) -> Summary | None:
+def _summarise_reached_ms(at_ns: IntArray) -> Summary | None:
     """Summarise the times in ms, ignoring `NEVER_NS`."""
     return summary(at_ns[at_ns != NEVER_NS] / MS)
 
@@ -437,8 +437,10 @@ def _by_place(times: IntArray, base: BoolArray, places: npt.NDArray[np.str_]) ->
     found = {}
     for place in sorted(set(places.tolist())):
         there = places == place
-        t50, t90, t100 = _coverage(times[:, there], base[:, there], (0.5, 0.9, 1.0))
-        found[place] = PlaceCoverage(t50_ms=_reached_ms(t50), t90_ms=_reached_ms(t90), t100_ms=_reached_ms(t100))
+        t50, t90, t100 = _coverage_times_ns(times[:, there], base[:, there], (0.5, 0.9, 1.0))
+        found[place] = PlaceCoverage(
+            t50_ms=_summarise_reached_ms(t50), t90_ms=_summarise_reached_ms(t90), t100_ms=_summarise_reached_ms(t100)
+        )
     return found
 
 

@@ -261,16 +261,16 @@ def network_metrics(
         leader_egress_kb=summary(np.array(carried.egress_bytes) / 1e3) if counted else None,
         delays_ms=_delay_parts(carried),
         by_link_class=None if carried.delays is None else _by_class(links),
-        gossip=None if carried.gossip is None else _gossip(carried.gossip, len(carried.sent_bytes)),
+        gossip=None if carried.gossip is None else _gossip_metrics(carried.gossip, len(carried.sent_bytes)),
         transport=None if carried.transport is None else transport_cost(carried.transport),
-        storage=None if carried.waiting is None else _storage(carried.waiting),
+        storage=None if carried.waiting is None else _storage_metrics(carried.waiting),
         handovers=None if turns is None else sum(turn.handovers for turn in turns.values()),
         acquisitions=None if turns is None else sum(turn.acquisitions for turn in turns.values()),
         rejected=dict(sorted(ledger.rejections.items())),
     )
 
 
-def _storage(waiting: Mapping[str, Waiting]) -> Mapping[str, PlaceStorage]:
+def _storage_metrics(waiting: Mapping[str, Waiting]) -> Mapping[str, PlaceStorage]:
     return {
         place: PlaceStorage(
             messages=waits.messages,
@@ -350,22 +350,22 @@ def _class_load(links: Mapping[tuple[str, str], LinkUse]) -> LinkClassLoad:
             mean=_mean_ms(sum(use.waited_ns for use in uses), messages),
             max=max(use.longest_wait_ns for use in uses) / MS,
         ),
-        propagation_ms=_propagation(uses),
-        busiest=_busy_link(*max(links.items(), key=_how_busy)),
+        propagation_ms=_propagation_percentiles(uses),
+        busiest=_busy_link(*max(links.items(), key=_utilisation_key)),
     )
 
 
-def _how_busy(entry: tuple[tuple[str, str], LinkUse]) -> tuple[float, int, tuple[str, str]]:
+def _utilisation_key(entry: tuple[tuple[str, str], LinkUse]) -> tuple[float, int, tuple[str, str]]:
     link, use = entry
     return use.utilisation or 0.0, use.bytes, link
 
 
-def _gossip(account: GossipAccount, members: int) -> GossipLoad:
+def _gossip_metrics(account: GossipAccount, members: int) -> GossipLoad:
     needed = account.rumours * (members - 1)
     return GossipLoad(**asdict(account), redundancy=round(account.bodies / needed, 6) if needed else None)
 
 
-def _propagation(uses: Sequence[LinkUse]) -> LinkPropagation:
+def _propagation_percentiles(uses: Sequence[LinkUse]) -> LinkPropagation:
     """Compute percentiles of link propagation delay over messages. Each message counts with its link's mean delay."""
     carrying = [use for use in uses if use.messages]
     if not carrying:

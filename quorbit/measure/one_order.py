@@ -10,7 +10,7 @@ from quorbit.measure.ledger import Ledger
 from quorbit.node.trace import Observer, Trace
 
 
-class OneOrder(Trace):
+class DagAsChain(Trace):
     """A trace that makes each committed block the child of the block that the same replica committed before it.
 
     The ledger then sees an ordinary chain. A block has height 0 until some replica commits it.
@@ -26,13 +26,13 @@ class OneOrder(Trace):
         super().proposed(now_ns, replica, block, message)
         row = self._ledger.row(block.id)
         if self._ledger.blocks[row] is block:
-            self._ledger.blocks[row] = _moved(block, GENESIS.parent, Height(0))
+            self._ledger.blocks[row] = _reparent(block, GENESIS.parent, Height(0))
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         last = self._last[replica]
         placed = self._placed.get((last.id, block.id))
         if placed is None:
-            placed = self._placed[last.id, block.id] = after(last, block)
+            placed = self._placed[last.id, block.id] = as_child_of(last, block)
             row = self._ledger.row(block.id)
             if not self._ledger.blocks[row].height:
                 self._ledger.blocks[row] = placed
@@ -40,12 +40,12 @@ class OneOrder(Trace):
         super().committed(now_ns, replica, placed)
 
 
-def after(last: Block, block: Block) -> Block:
+def as_child_of(last: Block, block: Block) -> Block:
     """Return a copy of `block` as the child of `last`, the block committed before it."""
-    return _moved(block, last.id, Height(last.height + 1))
+    return _reparent(block, last.id, Height(last.height + 1))
 
 
-def _moved(block: Block, parent: BlockId, height: Height) -> Block:
+def _reparent(block: Block, parent: BlockId, height: Height) -> Block:
     """Return a copy of the block with a new parent and height, but with its original id."""
     placed = Block(parent, height, block.view, block.proposer, block.payload)
     placed.__dict__["id"] = block.id

@@ -12,7 +12,7 @@ from quorbit.measure.statistics import MS, Summary
 from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
 from quorbit.time_units import format_duration
 
-FAR_LONGER: Final = 4
+STALL_FACTOR: Final = 4
 """A stall is reported if the last pause exceeds this multiple of the usual pause. With mined blocks, about 1 run in
 3,000 ends in such a pause at random."""
 
@@ -34,7 +34,7 @@ def pauses_ns(committed_ns: IntArray, honest: BoolArray, finality_ms: Summary | 
 def standstill_warning(
     found_ns: IntArray, finality_ms: Summary | None, timeout_ns: int, until_ns: int
 ) -> Iterator[str]:
-    """Yield a warning if the last pause exceeds `FAR_LONGER` times the usual pause plus one view timeout.
+    """Yield a warning if the last pause exceeds `STALL_FACTOR` times the usual pause plus one view timeout.
 
     The usual pause is the length-weighted mean of the earlier pauses, or the median finality if that is longer. The
     weighting lets hourly gaps between contacts outweigh the short block intervals during a contact.
@@ -44,6 +44,6 @@ def standstill_warning(
         return  # nothing was ever committed, and the check of progress says so
     mean_ns = sum(each**2 for each in before_ns) / max(1, sum(before_ns))
     usual_ns = max(mean_ns, 0.0 if finality_ms is None else finality_ms.p50 * MS)
-    if last_ns > FAR_LONGER * usual_ns + timeout_ns:
+    if last_ns > STALL_FACTOR * usual_ns + timeout_ns:
         since, lasted = (format_duration(round(each / 1e9, 2)) for each in (until_ns - last_ns, last_ns))
         yield f"nothing new was committed after {since}, in the last {lasted} of the run"

@@ -24,15 +24,15 @@ from quorbit.node.wire import Envelope
 if TYPE_CHECKING:
     import pyarrow
 
-MOST_KEPT: Final = 50_000
+MAX_STORED: Final = 50_000
 """Maximum number of messages stored in a result, counted once per receiver."""
-MOST_HELD: Final = 500_000
+MAX_BUFFERED: Final = 500_000
 """Maximum number of messages buffered during a run, before the sample of blocks is known. A vote to a single replica
 takes 1 kB of memory."""
-MOST_LANES: Final = 60
+MAX_RECORDED_REPLICAS: Final = 60
 """Maximum number of replicas whose messages are recorded. A message diagram with more lanes is unreadable."""
 _NOTHING: Final = np.zeros(0, dtype=np.int64)
-_LONGEST: Final = 3
+_WINDOW_FACTOR: Final = 3
 """A block's messages are recorded for at most this multiple of its finality time. The limit is needed because a replica
 that was down may commit the block much later."""
 
@@ -83,12 +83,12 @@ class Recorder(Observer):
         self._sent: list[Sent] = []
         self._messages = 0
         self._held = 0
-        self._most_held = MOST_HELD
+        self._most_held = MAX_BUFFERED
         self._lanes: BoolArray | None = None
         """The sample of replicas whose messages are recorded, bool[replicas]; None if all replicas are recorded."""
-        if n > MOST_LANES:
+        if n > MAX_RECORDED_REPLICAS:
             self._lanes = np.zeros(n, dtype=np.bool_)
-            self._lanes[np.arange(MOST_LANES) * n // MOST_LANES] = True
+            self._lanes[np.arange(MAX_RECORDED_REPLICAS) * n // MAX_RECORDED_REPLICAS] = True
 
     # Events
 
@@ -102,7 +102,7 @@ class Recorder(Observer):
             if envelope.to is None:
                 shown = self._lanes[targets]
                 targets, due_ns = targets[shown], due_ns[shown]
-        self._hold(Sent(now_ns, taken_ns, envelope, targets, due_ns))
+        self._buffer(Sent(now_ns, taken_ns, envelope, targets, due_ns))
 
     def entered(self, now_ns: int, replica: ReplicaId, view: View, timed_out: bool) -> None:
         if timed_out:
@@ -114,11 +114,11 @@ class Recorder(Observer):
     def restarted(self, now_ns: int, replica: ReplicaId) -> None:
         self.disturbances.append(Disturbance(now_ns, "restart", replica))
 
-    def _hold(self, sent: Sent) -> None:
+    def _buffer(self, sent: Sent) -> None:
         self._sent.append(sent)
         self._held += len(sent.targets)
         if self._held > self._most_held:
-            self._make_room()
+            self._evict()
 
     # The recorded sample
 
@@ -126,12 +126,12 @@ class Recorder(Observer):
         """Return the table of messages (one row per receiver) and the ledger rows of the fully recorded blocks."""
         import pyarrow as pa
 
-        kept, rows = self._choose(MOST_KEPT)
+        kept, rows = self._select_sample(MAX_STORED)
         sent = [each for each, stays in zip(self._sent, kept.tolist(), strict=True) if stays]
         copies = [len(each.targets) for each in sent]
         kinds = [each.envelope.message.kind for each in sent]
         names = sorted(set(kinds))
-        subjects = [self._subject(each.envelope.message) for each in sent]
+        subjects = [self._view_and_block_row(each.envelope.message) for each in sent]
 
         def column(values: Sequence[int], kind: type[np.signedinteger]) -> npt.NDArray[np.signedinteger]:
             return np.repeat(np.array(values, dtype=kind), copies)
@@ -160,10 +160,10 @@ class Recorder(Observer):
 
     def account(self, messages: int, blocks: int) -> KeptMessages:
         """Describe the recorded sample, given its numbers of messages and of fully recorded blocks."""
-        lanes = self._ledger.n if self._lanes is None else MOST_LANES
+        lanes = self._ledger.n if self._lanes is None else MAX_RECORDED_REPLICAS
         return KeptMessages(messages=messages, of=self._messages, blocks=blocks, replicas=lanes)
 
-    def _subject(self, message: Message) -> tuple[int, int]:
+    def _view_and_block_row(self, message: Message) -> tuple[int, int]:
         """Return a message's view and the ledger row of the block that it refers to. Each is -1 if there is none."""
         block = message.proposes()
         if block is not None:
@@ -180,27 +180,27 @@ class Recorder(Observer):
 
     # Choosing
 
-    def _make_room(self) -> None:
+    def _evict(self) -> None:
         """Evict about half of the buffered messages. Keep those of the most interesting blocks, and the newest quarter,
         whose blocks are still in progress."""
-        kept, _ = self._choose(MOST_HELD // 4)
+        kept, _ = self._select_sample(MAX_BUFFERED // 4)
         kept[-len(kept) // 4 :] = True
         self._sent = [each for each, stays in zip(self._sent, kept.tolist(), strict=True) if stays]
         self._held = sum(len(each.targets) for each in self._sent)
-        self._most_held = self._held + MOST_HELD // 2
+        self._most_held = self._held + MAX_BUFFERED // 2
 
-    def _choose(self, room: int) -> tuple[BoolArray, IntArray]:
+    def _select_sample(self, room: int) -> tuple[BoolArray, IntArray]:
         """Select the messages of as many blocks as fit into `room` rows. Return a mask over the buffered messages and
         the ledger rows of the selected blocks."""
         self._sent.sort(key=lambda each: each.now_ns)  # hosts' own clocks run ahead
         copies = np.array([len(each.targets) for each in self._sent], dtype=np.int64)
-        begin_ns, end_ns, took_ns = self._lives()
+        begin_ns, end_ns, took_ns = self._recording_windows()
         if copies.sum() <= room:
             return np.ones(len(copies), dtype=np.bool_), np.arange(len(begin_ns))
         at_ns = np.array([each.now_ns for each in self._sent], dtype=np.int64)
         first, last = np.searchsorted(at_ns, begin_ns), np.searchsorted(at_ns, end_ns, side="right")
         kept, rows = np.zeros(len(copies), dtype=np.bool_), []
-        for row in self._by_interest(begin_ns, end_ns, took_ns):
+        for row in self._rank_blocks(begin_ns, end_ns, took_ns):
             life = slice(first[row], last[row])
             more = int(copies[life][~kept[life]].sum())
             if more <= room:
@@ -211,7 +211,7 @@ class Recorder(Observer):
             kept = np.cumsum(copies) <= room
         return kept, np.array(sorted(rows), dtype=np.int64)
 
-    def _lives(self) -> tuple[IntArray, IntArray, IntArray]:
+    def _recording_windows(self) -> tuple[IntArray, IntArray, IntArray]:
         """Return three int64[blocks] arrays: the proposal time, the end of the recording window, and the time that the
         block took to reach the median replica (`NEVER_NS` if it never did)."""
         ledger = self._ledger
@@ -223,11 +223,11 @@ class Recorder(Observer):
         last_ns = took_ns.max(axis=1, initial=0, where=took_ns != NEVER_NS)
         return (
             begin_ns,
-            begin_ns + np.minimum(last_ns, np.minimum(median_ns, NEVER_NS // _LONGEST) * _LONGEST),
+            begin_ns + np.minimum(last_ns, np.minimum(median_ns, NEVER_NS // _WINDOW_FACTOR) * _WINDOW_FACTOR),
             median_ns,
         )
 
-    def _by_interest(self, begin_ns: IntArray, end_ns: IntArray, took_ns: IntArray) -> list[int]:
+    def _rank_blocks(self, begin_ns: IntArray, end_ns: IntArray, took_ns: IntArray) -> list[int]:
         """Return the rows of the blocks that reached the median replica, in order of priority for the sample."""
         done = np.flatnonzero(took_ns != NEVER_NS)
         if not len(done):
@@ -262,12 +262,12 @@ class ListeningRecorder(Recorder):
         if id(envelope) in self._came_ns:
             self._noted_ns[id(envelope)] = came_ns
 
-    def _hold(self, sent: Sent) -> None:
+    def _buffer(self, sent: Sent) -> None:
         self._came_ns[id(sent.envelope)] = {}
-        super()._hold(sent)
+        super()._buffer(sent)
 
-    def _make_room(self) -> None:
-        super()._make_room()
+    def _evict(self) -> None:
+        super()._evict()
         held = {id(each.envelope) for each in self._sent}
         self._came_ns = {number: came_ns for number, came_ns in self._came_ns.items() if number in held}
 

@@ -50,10 +50,10 @@ def recovery(metrics: BlockMetrics, honest: BoolArray, begin_ns: int, end_ns: in
     return FaultRecovery(
         committed_blocks=int(((first_ns >= begin_ns) & (first_ns < end_ns)).sum()),
         lost_blocks=int((struck & is_stale(heights, final)).sum()),
-        resumed_ms=_after(end_ns, int(first_ns[first_ns >= end_ns].min(initial=NEVER_NS))),
-        level_ms=_after(end_ns, int(since_ns.max()) if up.any() else NEVER_NS),
+        resumed_ms=_elapsed_ms(end_ns, int(first_ns[first_ns >= end_ns].min(initial=NEVER_NS))),
+        level_ms=_elapsed_ms(end_ns, int(since_ns.max()) if up.any() else NEVER_NS),
     )
 
 
-def _after(end_ns: int, at_ns: int) -> float | None:
+def _elapsed_ms(end_ns: int, at_ns: int) -> float | None:
     return None if at_ns == NEVER_NS else (at_ns - end_ns) / MS

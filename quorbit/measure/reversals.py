@@ -12,7 +12,7 @@ from quorbit.measure.report_part import ReportPart
 from quorbit.measure.statistics import Rate, proportion
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 
-MOST_UNREACHED: Final = 1000
+MAX_UNREACHED_DEPTH: Final = 1000
 """Rates for confirmation depths that no block reached are reported only up to this depth."""
 
 
@@ -40,12 +40,12 @@ class MinerRevenue(ReportPart, frozen=True, kw_only=True):
 def reversal_rates(ledger: Ledger, final: IntArray, deepest: int) -> list[ReversalRate]:
     """Compute the reversal rates for 1 to `deepest` confirmations, or further if a deeper block was reversed.
 
-    Beyond `MOST_UNREACHED`, the list ends at the greatest depth that a block reached. `final` has the ledger rows of
-    the final chain, by height.
+    Beyond `MAX_UNREACHED_DEPTH`, the list ends at the greatest depth that a block reached. `final` has the ledger
+    rows of the final chain, by height.
     """
     reached, branch = _confirmations(ledger, final)
     reversed_ = branch >= 0
-    deepest = min(deepest, max(MOST_UNREACHED, int(reached.max(initial=0))))
+    deepest = min(deepest, max(MAX_UNREACHED_DEPTH, int(reached.max(initial=0))))
     deepest = max(deepest, int(reached[reversed_].max(initial=0)))
     so_deep: list[int] = np.bincount(reached, minlength=deepest + 1)[::-1].cumsum()[::-1].tolist()
     gone_at: dict[int, list[int]] = {}
@@ -93,11 +93,11 @@ def miner_revenues(proposers: IntArray, weights: FloatArray, honest: BoolArray) 
         own = np.concatenate([[False], proposers == miner, [False]])
         # A secret branch is published as a whole.
         edges = np.flatnonzero(own[1:] != own[:-1])
-        revenue = proportion(int(own.sum()), len(proposers), _mean_bunch(edges[1::2] - edges[::2]))
+        revenue = proportion(int(own.sum()), len(proposers), _mean_cluster_size(edges[1::2] - edges[::2]))
         found.append(MinerRevenue(replica=miner, power=float(weights[miner] / weights.sum()), revenue=revenue))
     return found
 
 
-def _mean_bunch(sizes: IntArray) -> float:
+def _mean_cluster_size(sizes: IntArray) -> float:
     """Return the size-weighted mean of cluster sizes, or 1 if there are no clusters."""
     return float((sizes**2).sum() / sizes.sum()) if sizes.any() else 1.0

@@ -14,7 +14,7 @@ from quorbit.scenario.places import group_of, plane_of
 
 WINDOW = 10
 """Number of neighbouring blocks in a window of chain quality."""
-MOST_GROUPS = 200
+MAX_GROUPS = 200
 """Maximum number of groups (planes, shells, locations) whose shares are reported individually."""
 GINI = Source("Gini 1912; G = Σᵢⱼ|xᵢ-xⱼ|/(2n²x̄)")
 
@@ -102,7 +102,7 @@ def plane_share(proposers: IntArray, weights: FloatArray, endpoints: Sequence[st
         planes=len(planes),
         ratio=_range(ratios),
         gini=gini(ratios),
-        share=share if len(names) <= MOST_GROUPS else None,
+        share=share if len(names) <= MAX_GROUPS else None,
     )
 
 

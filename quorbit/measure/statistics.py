@@ -94,15 +94,15 @@ def median_width(values: Summary) -> float:
     return 3.8 * (values.p90 - values.p50) / math.sqrt(values.count)
 
 
-def proportion(hits: int, of: int, bunch: float = 1.0) -> Rate:
+def proportion(hits: int, of: int, cluster_size: float = 1.0) -> Rate:
     """Return the rate of `hits` among `of` items, with its 95 % interval.
 
-    If hits come in clusters, only the clusters are independent. `bunch` is the size-weighted mean cluster size. The
-    interval is computed for a sample that is `bunch` times smaller.
+    If hits come in clusters, only the clusters are independent. `cluster_size` is the size-weighted mean cluster
+    size. The interval is computed for a sample that is `cluster_size` times smaller.
     """
     if not of:
         return Rate(value=None, low=None, high=None, count=hits, of=of)
-    low, high = wilson(hits / bunch, of / bunch)
+    low, high = wilson(hits / cluster_size, of / cluster_size)
     return Rate(value=hits / of, low=low, high=high, count=hits, of=of)
 
 

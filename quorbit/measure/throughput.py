@@ -96,8 +96,8 @@ def workload_metrics(metrics: BlockMetrics, pool: Pool, reached_ns: int, bytes_s
     final = int(metrics.final_counts.sum())
     submitted = final if isinstance(pool, FullBlocks) else pool.arrived(reached_ns)
     size_bytes = metrics.payload_bytes
-    growth = _growth(metrics, pool, reached_ns)
-    to_replica, in_mempool, in_consensus = _parts(metrics, pool)
+    growth = _estimate_backlog_growth(metrics, pool, reached_ns)
+    to_replica, in_mempool, in_consensus = _split_latencies_ms(metrics, pool)
     steady_per_s, steady_ms = _steady_state(metrics, reached_ns, (to_replica, in_mempool, in_consensus))
     return WorkloadMetrics(
         steady_transactions_per_s=steady_per_s,
@@ -127,19 +127,19 @@ def workload_warnings(found: WorkloadMetrics, cause: str | None = None) -> Itera
         blame, because = ("", f", because {cause}") if cause else ("the protocol cannot keep up with the load: ", "")
         covered = f"transaction_latency_ms covers only the {100 * (found.final_share or 0):.3g} % that became final"
         yield (
-            f"{blame}the number of waiting transactions grew by {growth_in_words(found)} in the second half of the run,"
+            f"{blame}the number of waiting transactions grew by {format_growth(found)} in the second half of the run,"
             f" to {found.backlog:,}{more}{because}; {covered if found.final else 'none became final'}"
         )
 
 
-def growth_in_words(found: WorkloadMetrics) -> str:
+def format_growth(found: WorkloadMetrics) -> str:
     """Format the growth of the backlog with its 95 % interval."""
     growth, most = found.backlog_growth_per_s or 0.0, CONFIDENCE * (found.backlog_growth_se or 0.0)
     value, low, high = map(three_digits, (growth, growth - most, growth + most))
     return f"{value} a second (95 % interval {low} to {high})"
 
 
-def _parts(metrics: BlockMetrics, pool: Pool) -> FloatArray:
+def _split_latencies_ms(metrics: BlockMetrics, pool: Pool) -> FloatArray:
     """Split each final transaction's latency into submission to mempool, mempool to proposal, and proposal to finality.
     Return float64[3, transactions] in ms."""
     if isinstance(pool, FullBlocks):
@@ -179,7 +179,7 @@ def _steady_state(
     return count * 1e9 / float(end_ns - commits_ns[0]), latency_ms
 
 
-def _growth(metrics: BlockMetrics, pool: Pool, reached_ns: int) -> Growth | None:
+def _estimate_backlog_growth(metrics: BlockMetrics, pool: Pool, reached_ns: int) -> Growth | None:
     """Estimate the backlog's growth per second and its standard error. Return None if no transaction was submitted.
 
     Under a stable load, neighbouring segments are negatively correlated, so the standard error is conservative. Of

@@ -13,7 +13,7 @@ from rich.text import Text
 
 from quorbit.measure.metrics import is_stale
 from quorbit.measure.statistics import NORMAL_95, Summary, median_width
-from quorbit.measure.throughput import growth_in_words
+from quorbit.measure.throughput import format_growth
 from quorbit.node.client_intake import KINDS
 from quorbit.report.digits import (
     counted,
@@ -350,9 +350,7 @@ def _add_workload(table: Table, result: Result) -> None:
     if workload.censored is not None:
         table.add_row("Censored transactions", _left_out(workload.censored))
     if workload.stable is False:
-        sentence = (
-            f"{number(workload.backlog)} transactions wait, and their number grows by {growth_in_words(workload)}"
-        )
+        sentence = f"{number(workload.backlog)} transactions wait, and their number grows by {format_growth(workload)}"
         table.add_row(Text("UNSTABLE", BAD), sentence)
 
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from quorbit.measure.statistics import wilson
 from quorbit.result.columns import messages_table
-from quorbit.result.stored_run import LaterTable
+from quorbit.result.stored_run import LazyTable
 from quorbit.stored_format import Migration
 
 if TYPE_CHECKING:
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 def _table(found: Mapping[str, Any], name: str) -> Table:
     """Return a stored table by name, loading it first if it is a lazily read table."""
-    return found[name].read() if isinstance(found[name], LaterTable) else found[name]
+    return found[name].read() if isinstance(found[name], LazyTable) else found[name]
 
 
 def _from_first_format(found: dict[str, Any]) -> dict[str, Any]:
@@ -51,21 +51,21 @@ def _with_messages(found: dict[str, Any]) -> dict[str, Any]:
     """Add empty `loads`, `messages`, `events` and `records` tables, which format 1 did not store."""
     import pyarrow as pa
 
-    whole, text = pa.int64(), pa.string()
+    int64, text = pa.int64(), pa.string()
     new: Mapping[str, Mapping[str, pa.DataType]] = {
-        "loads": {"link": pa.int32(), "begin_ns": whole, "end_ns": whole, "messages": whole, "bytes": whole},
+        "loads": {"link": pa.int32(), "begin_ns": int64, "end_ns": int64, "messages": int64, "bytes": int64},
         "messages": {
             "sender": pa.int32(),
             "target": pa.int32(),
             "kind": pa.dictionary(pa.int32(), text),
-            "view": whole,
-            "block": whole,
-            "taken_ns": whole,
-            "sent_ns": whole,
-            "due_ns": whole,
-            "bytes": whole,
+            "view": int64,
+            "block": int64,
+            "taken_ns": int64,
+            "sent_ns": int64,
+            "due_ns": int64,
+            "bytes": int64,
         },
-        "events": {"at_ns": whole, "event": text, "replica": pa.int32(), "view": whole, "count": whole},
+        "events": {"at_ns": int64, "event": text, "replica": pa.int32(), "view": int64, "count": int64},
         "records": {"replica": pa.int32(), "record": pa.binary()},
     }
     blocks = found["blocks"]

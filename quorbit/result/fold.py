@@ -92,7 +92,7 @@ class EngineReport:
         return [fault for fault in self.effects if seconds(fault.window_s[0]) < self.reached_ns]
 
 
-def fold(setup: Setup, watch: Watch, mempool: Pool, account: EngineReport) -> Result:
+def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineReport) -> Result:
     """Compute all metrics, checks, warnings and tables of a finished run, and return them as a `Result`."""
     scenario, ledger = setup.scenario, watch.ledger
     honest = np.isin(np.arange(ledger.n), sorted(setup.honest))
@@ -121,22 +121,22 @@ def fold(setup: Setup, watch: Watch, mempool: Pool, account: EngineReport) -> Re
         seed=scenario.seed,
         digest=watch.digest.hexdigest(),
         partial=account.partial,
-        engine=_engine(account),
-        safety=_safety(setup, watch, metrics, account, bound),
-        consensus=_consensus(setup, metrics, mempool, bound),
+        engine=_engine_metrics(account),
+        safety=_safety_report(setup, watch, metrics, account, bound),
+        consensus=_consensus_metrics(setup, metrics, mempool, bound),
         compute=compute_metrics(account.work, account.reached_ns),
-        propagation=_propagation(setup, metrics),
+        propagation=_propagation_metrics(setup, metrics),
         network=network,
         workload=workload,
         bound=replace(
             bound, ignored_faults=ignored_faults(setup.world.network, account.begun) if bound.blocks else None
         ),
-        faults=[fault_report(effect, _recovered(effect, metrics, honest)) for effect in account.effects],
+        faults=[fault_report(effect, _measure_recovery(effect, metrics, honest)) for effect in account.effects],
         warnings=[
             *setup_warnings(setup),
             *account.warnings,
-            *_idle_faults(account),
-            *_standstill(setup, metrics, workload),
+            *_warn_of_idle_faults(account),
+            *_warn_of_stall(setup, metrics, workload),
             *cause_warnings(setup, metrics, mempool, workload, network, account.effects),
         ],
         recorded=watch.recorder.account(len(messages), len(recorded)),
@@ -151,7 +151,7 @@ def fold(setup: Setup, watch: Watch, mempool: Pool, account: EngineReport) -> Re
     )
 
 
-def _engine(account: EngineReport) -> EngineMetrics:
+def _engine_metrics(account: EngineReport) -> EngineMetrics:
     found = {
         "bus": account.bus,
         "virtual_s": account.reached_ns / 1e9,
@@ -167,7 +167,7 @@ def _engine(account: EngineReport) -> EngineMetrics:
     return msgspec.convert(found, EngineMetrics)
 
 
-def _propagation(setup: Setup, metrics: BlockMetrics) -> PropagationMetrics:
+def _propagation_metrics(setup: Setup, metrics: BlockMetrics) -> PropagationMetrics:
     """Compute the `propagation` part of a result, including the time to reach satellites without a replica."""
     found, ledger = metrics.propagation([place_of(endpoint) for endpoint in setup.world.plan.endpoints]), metrics.ledger
     if not ledger.blocks:
@@ -176,7 +176,7 @@ def _propagation(setup: Setup, metrics: BlockMetrics) -> PropagationMetrics:
     return replace(found, satellites_ms=first_ms)
 
 
-def _consensus(setup: Setup, metrics: BlockMetrics, mempool: Pool, bound: BoundComparison) -> ConsensusMetrics:
+def _consensus_metrics(setup: Setup, metrics: BlockMetrics, mempool: Pool, bound: BoundComparison) -> ConsensusMetrics:
     """Compute the `consensus` part of a result, and add the predicted rates to the measured ones."""
     ledger = metrics.ledger
     led = not isinstance(setup.facts.shape, Lottery)
@@ -218,7 +218,7 @@ def fault_report(fault: FaultEffect, recovered: FaultRecovery | None = None) -> 
     )
 
 
-def _recovered(fault: FaultEffect, metrics: BlockMetrics, honest: BoolArray) -> FaultRecovery | None:
+def _measure_recovery(fault: FaultEffect, metrics: BlockMetrics, honest: BoolArray) -> FaultRecovery | None:
     """Measure the recovery from a fault. Return None if the fault affected no target or lasted until the end of the
     run."""
     if fault.struck_ns == ():
@@ -229,7 +229,7 @@ def _recovered(fault: FaultEffect, metrics: BlockMetrics, honest: BoolArray) -> 
     return recovery(metrics, honest, begin_ns, end_ns[0]) if end_ns and end_ns[0] < metrics.duration_ns else None
 
 
-def _idle_faults(account: EngineReport) -> Iterator[str]:
+def _warn_of_idle_faults(account: EngineReport) -> Iterator[str]:
     """Yield a warning for each fault that began but had no effect on the run."""
     for fault in account.begun:
         if fault.struck_ns == ():
@@ -240,7 +240,7 @@ def _idle_faults(account: EngineReport) -> Iterator[str]:
             yield f"fault {fault.name} changed nothing: there were no {fault.unit} while it was on"
 
 
-def _standstill(setup: Setup, metrics: BlockMetrics, workload: WorkloadMetrics) -> Iterator[str]:
+def _warn_of_stall(setup: Setup, metrics: BlockMetrics, workload: WorkloadMetrics) -> Iterator[str]:
     """Yield a warning if the run ended in a stall, unless leaders merely had no transactions to propose."""
     idle = not getattr(protocol_parameters(setup.scenario, setup.protocol), "propose_empty", True)
     if workload.backlog or not idle:
@@ -248,7 +248,7 @@ def _standstill(setup: Setup, metrics: BlockMetrics, workload: WorkloadMetrics) 
         yield from standstill_warning(metrics.pauses_ns, metrics.finality_ms, timeout_ns, metrics.duration_ns)
 
 
-def _safety(
+def _safety_report(
     setup: Setup, watch: Watch, metrics: BlockMetrics, account: EngineReport, bound: BoundComparison
 ) -> SafetyReport:
     expect = setup.scenario.expect
@@ -270,7 +270,7 @@ def _safety(
     if account.carried.copies is not None:
         vital.append(conservation_verdict(account.carried.copies))
     if expect.progress_after_s is not None:
-        vital.append(_recovery(setup, watch.ledger, account, seconds(expect.progress_after_s)))
+        vital.append(_check_recovery(setup, watch.ledger, account, seconds(expect.progress_after_s)))
     safe = all(verdict.ok for verdict in safety)
     verdicts = [*safety, *vital]
     violations = [
@@ -289,7 +289,7 @@ def _safety(
     )
 
 
-def _recovery(setup: Setup, ledger: Ledger, account: EngineReport, after_ns: int) -> Verdict:
+def _check_recovery(setup: Setup, ledger: Ledger, account: EngineReport, after_ns: int) -> Verdict:
     """Check that every honest replica that is up at the end of the run committed a block after `after_ns`."""
     up = ledger.up_within(account.reached_ns, account.reached_ns)
     last_ns = ledger.committed_ns.max(axis=0, initial=NOT_YET)

@@ -22,7 +22,7 @@ from quorbit.measure.report_part import LESS, MORE, NEITHER, OR_INF, Beside, Rep
 from quorbit.measure.throughput import WorkloadMetrics
 from quorbit.result.columns import COLUMNS
 from quorbit.result.earlier_results import MIGRATIONS
-from quorbit.result.stored_run import RunFiles, TabledReport, attributes
+from quorbit.result.stored_run import RunFiles, TabledReport, decode_attributes
 from quorbit.scenario import Scenario
 from quorbit.stored_format import StoredFormat
 from quorbit.time_units import format_duration
@@ -230,13 +230,13 @@ class Result(TabledReport, frozen=True, kw_only=True, eq=False, dict=True):
 
     def _repr_html_(self) -> str:
         """Return the HTML that notebooks show: the answer, a table and a figure."""
-        html: str = _report("notebook").notebook_html(self)
+        html: str = _import_report_module("notebook").notebook_html(self)
         return html
 
     @property
     def plot(self) -> Any:
         """The figures of this run. Methods such as `result.plot.finality()` return a matplotlib `Figure`."""
-        return _report("figures.gallery").Gallery(self)
+        return _import_report_module("figures.gallery").Gallery(self)
 
     @cached_property
     def sky(self) -> World:
@@ -269,7 +269,7 @@ class Result(TabledReport, frozen=True, kw_only=True, eq=False, dict=True):
         """
         folder, tables = Path(folder), {name: getattr(self, name) for name in TABLES}
         if FILES.write(folder, self.to_dict(), tables, self.scenario).has_protocol:
-            _report("protocol_notes").store_notes(self, folder)
+            _import_report_module("protocol_notes").store_notes(self, folder)
 
     @classmethod
     def read(cls, folder: str | Path) -> Result:
@@ -282,11 +282,11 @@ class Result(TabledReport, frozen=True, kw_only=True, eq=False, dict=True):
         folder = Path(folder)
         found = FILES.read(folder)
         try:
-            return cls(**attributes(cls, found, (*TABLES, "scenario")))
+            return cls(**decode_attributes(cls, found, (*TABLES, "scenario")))
         except msgspec.ValidationError as error:
-            raise FILES.not_whole(folder, f"{FILES.numbers} lacks something: {error}") from error
+            raise FILES.damage_error(folder, f"{FILES.numbers} lacks something: {error}") from error
 
 
-def _report(module: str) -> ModuleType:
+def _import_report_module(module: str) -> ModuleType:
     """Import a module of `quorbit.report` lazily and by name, because that package is a higher layer than this one."""
     return import_module(f"quorbit.report.{module}")

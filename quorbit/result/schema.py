@@ -118,24 +118,24 @@ def all_keys(part: type[ReportPart] = Result, above: str = "") -> Iterator[Defin
     """Yield the definitions of a struct's keys recursively, with full dotted paths. Summaries and rates are not
     expanded."""
     for definition in definitions(part):
-        whole = definition._replace(key=above + definition.key)
-        yield whole
-        inner, way = definition.type, whole.key
+        qualified = definition._replace(key=above + definition.key)
+        yield qualified
+        inner, path = definition.type, qualified.key
         while get_origin(inner) in (Mapping, Sequence):
-            way += ".*" if get_origin(inner) is Mapping else "[]"
+            path += ".*" if get_origin(inner) is Mapping else "[]"
             inner = get_args(inner)[-1]
-        if _opens(inner):
-            for part_of_it in all_keys(inner, f"{way}."):
+        if _is_expandable(inner):
+            for child in all_keys(inner, f"{path}."):
                 # Measurements inherit the unit of their parent key; counts do not.
-                measured = part_of_it.type in (float, Summary) and not part_of_it.unit
-                yield part_of_it._replace(
-                    unit=definition.unit if measured else part_of_it.unit,
-                    better=definition.better if part_of_it.better is None else part_of_it.better,
-                    limit=part_of_it.limit or definition.limit,
+                measured = child.type in (float, Summary) and not child.unit
+                yield child._replace(
+                    unit=definition.unit if measured else child.unit,
+                    better=definition.better if child.better is None else child.better,
+                    limit=child.limit or definition.limit,
                 )
 
 
-def _opens(kind: object) -> TypeGuard[type[ReportPart]]:
+def _is_expandable(kind: object) -> TypeGuard[type[ReportPart]]:
     return isinstance(kind, type) and issubclass(kind, ReportPart) and kind not in (Summary, Rate)
 
 
@@ -147,12 +147,12 @@ def result_schema() -> JsonSchema:
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "description": _BLOCKS,
-        **_table(Result),
-        "$defs": {"summary": _table(Summary), "rate": _table(Rate)},
+        **_object_schema(Result),
+        "$defs": {"summary": _object_schema(Summary), "rate": _object_schema(Rate)},
     }
 
 
-def _table(part: type[ReportPart]) -> JsonSchema:
+def _object_schema(part: type[ReportPart]) -> JsonSchema:
     found = list(definitions(part))
     return {
         "type": "object",
@@ -178,8 +178,8 @@ def _schema_of(kind: object) -> JsonSchema:
         return {"$ref": f"#/$defs/{_NAMES[kind]}"}
     if kind in _NAMES:
         return {"type": _NAMES[kind]}
-    if _opens(kind):
-        return _table(kind)
+    if _is_expandable(kind):
+        return _object_schema(kind)
     if get_origin(kind) is Mapping:
         return {"type": "object", "additionalProperties": _schema_of(get_args(kind)[1])}
     if get_origin(kind) in (Sequence, tuple):
@@ -204,30 +204,30 @@ def schema_text(which: str | None) -> str:
 
 def metrics_markdown() -> str:
     """Generate the text of `docs/reference/metrics.md`."""
-    parts = [definition for definition in definitions(Result) if _opens(definition.type)]
+    parts = [definition for definition in definitions(Result) if _is_expandable(definition.type)]
     names = tuple(f"{part.key}." for part in parts)
     keys = [key for key in all_keys() if key.key not in {part.key for part in parts}]
-    sections = [_INTRODUCTION, _section("The run", "", [key for key in keys if not key.key.startswith(names)])]
+    sections = [_INTRODUCTION, _format_section("The run", "", [key for key in keys if not key.key.startswith(names)])]
     for part in parts:
         own = [key for key in keys if key.key.startswith(f"{part.key}.")]
-        sections.append(_section(f"`{part.key}`", f"{part.meaning}\n\n", own))
-    return "\n".join([*sections, _TABLES, *(_columns(table) for table in definitions(Result, tables=True))])
+        sections.append(_format_section(f"`{part.key}`", f"{part.meaning}\n\n", own))
+    return "\n".join([*sections, _TABLES, *(_format_columns(table) for table in definitions(Result, tables=True))])
 
 
-def _columns(table: Definition) -> str:
+def _format_columns(table: Definition) -> str:
     """Format the Markdown section that lists the columns of one table."""
     rows = [f"| `{name}` | {meaning} |" for name, meaning in COLUMNS[table.key].items()]
     return "\n".join([f"### `{table.key}`\n\n{table.meaning}\n", "| column | meaning |", "|---|---|", *rows, ""])
 
 
-def _section(title: str, text: str, keys: Sequence[Definition]) -> str:
+def _format_section(title: str, text: str, keys: Sequence[Definition]) -> str:
     lines = ["| key | type | unit | better | meaning | source |", "|---|---|---|---|---|---|"]
     for key in keys:
         better = key.better if key.type in (int, float, Summary, Rate) else ""
-        row = f"| `{key.key}` | {key.type_name} | {key.unit} | {better} | {key.meaning} | {_in_cell(key.source)} |"
+        row = f"| `{key.key}` | {key.type_name} | {key.unit} | {better} | {key.meaning} | {_escape_cell(key.source)} |"
         lines.append(row.replace("  ", " "))
     return f"## {title}\n\n{text}" + "\n".join(lines) + "\n"
 
 
-def _in_cell(text: str) -> str:
+def _escape_cell(text: str) -> str:
     return text.replace("|", "\\|")

@@ -31,7 +31,7 @@ LARGE_BYTES: Final = 2**20
 """Tables in files of at least this size are read lazily, on first use."""
 
 
-class LaterTable:
+class LazyTable:
     """A large table that is read on first use. Its file is memory-mapped, so it may be replaced or deleted
     meanwhile."""
 
@@ -75,7 +75,7 @@ class TabledReport(ReportPart, frozen=True):
         def __getattribute__(self, name: str) -> Any:
             """Read a large table on first use."""
             value = super().__getattribute__(name)
-            if type(value) is LaterTable:
+            if type(value) is LazyTable:
                 value = value.read()
                 msgspec.structs.force_setattr(self, name, value)
             return value
@@ -90,7 +90,7 @@ class RunFiles(msgspec.Struct, frozen=True):
     command: str
     """The command that makes such runs."""
 
-    def not_whole(self, folder: Path, why: str) -> UnreadableRunError:
+    def damage_error(self, folder: Path, why: str) -> UnreadableRunError:
         """Return the error for a folder with a missing or damaged file."""
         again = command_line(*self.command.split(), folder / SCENARIO_FILE)
         return UnreadableRunError(f"{folder}: is not whole: {why}; make it again: {again}")
@@ -139,7 +139,7 @@ class RunFiles(msgspec.Struct, frozen=True):
         except (ValueError, RecursionError):
             found = None
         if not isinstance(found, dict):
-            raise self.not_whole(folder, f"{self.numbers} ends too early, or is no JSON")
+            raise self.damage_error(folder, f"{self.numbers} ends too early, or is no JSON")
         self.format.number_of(found, file)  # a later release may have other tables
         digest = found.get("digest")
         found |= {name: table for name in self.tables if (table := self._table(folder, name, digest)) is not None}
@@ -147,11 +147,11 @@ class RunFiles(msgspec.Struct, frozen=True):
             found = self.format.current(found, file)
         except KeyError as error:
             lacks = f"{error.args[0]}.parquet is missing" if error.args[0] in self.tables else None
-            raise self.not_whole(folder, lacks or f"{self.numbers} or a table has no {error.args[0]!r}") from error
+            raise self.damage_error(folder, lacks or f"{self.numbers} or a table has no {error.args[0]!r}") from error
         except (TypeError, AttributeError, ArithmeticError, ValueError) as error:
             if isinstance(error, UnreadableRunError):
                 raise
-            raise self.not_whole(folder, f"{self.numbers} or a table has a value of the wrong type") from error
+            raise self.damage_error(folder, f"{self.numbers} or a table has a value of the wrong type") from error
         self._check_tables(folder, found)
         return found | {"scenario": self._scenario(folder, found.get("scenario"))}
 
@@ -159,17 +159,17 @@ class RunFiles(msgspec.Struct, frozen=True):
         """Raise `UnreadableRunError` if a table is missing or damaged. The values of a large table are checked when it
         is first used."""
         if missing := [name for name in self.tables if not hasattr(found.get(name), "num_rows")]:
-            raise self.not_whole(folder, f"{missing[0]}.parquet is missing")
+            raise self.damage_error(folder, f"{missing[0]}.parquet is missing")
         rows = {name: found[name].num_rows for name in self.tables}
         for name in self.tables:
             table = found[name]
             damage = find_layout_damage(name, table.schema, rows)
-            if isinstance(table, LaterTable):
+            if isinstance(table, LazyTable):
                 table.find_damage = partial(find_value_damage, name, rows=rows)
             elif damage is None:
                 damage = find_value_damage(name, table, rows)
             if damage is not None:
-                raise self.not_whole(folder, damage)
+                raise self.damage_error(folder, damage)
 
     def _scenario(self, folder: Path, copy: object) -> Scenario:
         """Read a run's scenario.toml, and check it for lost keys against `copy`, the scenario stored in the
@@ -178,26 +178,26 @@ class RunFiles(msgspec.Struct, frozen=True):
         try:
             scenario, tables = stored_scenario(file), tomllib.loads(file.read_text(encoding="utf-8-sig"))
         except (ScenarioError, OSError, ValueError, TypeError, AttributeError, RecursionError) as error:
-            raise self.not_whole(folder, f"{SCENARIO_FILE} is missing or broken") from error
+            raise self.damage_error(folder, f"{SCENARIO_FILE} is missing or broken") from error
         if (key := _find_lost_key(copy, tables)) is not None:
-            raise self.not_whole(folder, f"{SCENARIO_FILE} has lost `{key.lstrip('.')}`, which {self.numbers} has")
+            raise self.damage_error(folder, f"{SCENARIO_FILE} has lost `{key.lstrip('.')}`, which {self.numbers} has")
         return scenario
 
-    def _table(self, folder: Path, name: str, digest: object) -> Table | LaterTable | None:
+    def _table(self, folder: Path, name: str, digest: object) -> Table | LazyTable | None:
         """Open a table in a run's folder, or return None if it is missing. Raises `UnreadableRunError` if the table is
         damaged or belongs to another run."""
         from pyarrow import ArrowException, parquet
 
-        file, damaged = folder / f"{name}.parquet", partial(self.not_whole, folder)
+        file, damaged = folder / f"{name}.parquet", partial(self.damage_error, folder)
         if not file.exists():
             return None
         try:
             about = parquet.read_schema(file).metadata or {}
-            found = parquet.read_table(file) if file.stat().st_size < LARGE_BYTES else LaterTable(file, damaged)
+            found = parquet.read_table(file) if file.stat().st_size < LARGE_BYTES else LazyTable(file, damaged)
         except (OSError, ArrowException, ValueError) as error:
-            raise self.not_whole(folder, f"{file.name} ends too early, or is no table") from error
+            raise self.damage_error(folder, f"{file.name} ends too early, or is no table") from error
         if about.get(b"digest", str(digest).encode()) != str(digest).encode():
-            raise self.not_whole(folder, f"{file.name} belongs to another run than {self.numbers}")
+            raise self.damage_error(folder, f"{file.name} belongs to another run than {self.numbers}")
         return found
 
 
@@ -214,7 +214,7 @@ def _find_lost_key(copy: object, written: object, key: str = "") -> str | None:
     return next(filter(None, (_find_lost_key(*each) for each in inner)), None)
 
 
-def attributes(kind: type[msgspec.Struct], found: Mapping[str, Any], typed: Sequence[str]) -> dict[str, Any]:
+def decode_attributes(kind: type[msgspec.Struct], found: Mapping[str, Any], typed: Sequence[str]) -> dict[str, Any]:
     """Convert stored JSON values into the constructor arguments of a struct. Attributes named in `typed` are passed
     unchanged.
 

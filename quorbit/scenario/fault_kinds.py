@@ -12,7 +12,7 @@ class Crash(FaultKind):
     harms = "replicas"
     stops_nodes = True
     counted = "crashes"
-    vain_because = "its target did not go down"
+    no_effect_reason = "its target did not go down"
     certain = True
     drawn = "with the others"
 
@@ -27,7 +27,7 @@ class OutageFault(FaultKind):
     counted = "pairs of replicas cut or detoured"
     counted_waiting = "one-way contacts missed or cut short"
     """Unit of the fault's effect count under store-and-forward, in place of `counted`."""
-    vain_because = "no satellites have that laser while it lasts"
+    no_effect_reason = "no satellites have that laser while it lasts"
     drawn = "never"
 
 

@@ -23,14 +23,14 @@ from quorbit.node.random_streams import seed_bytes
 from quorbit.node.store import MemoryStore, NoStore
 from quorbit.node.trace import Observer, Trace
 from quorbit.virtual.batched_votes.ballots import SUPPORTS, Ballots
-from quorbit.virtual.client_streams import clients_of, intake_of, lanes_of
-from quorbit.virtual.messaging import Messaging, messaging_of
+from quorbit.virtual.client_streams import build_clients, build_intake, build_lanes
+from quorbit.virtual.messaging import Messaging, build_messaging
 from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:
     from quorbit.world.build import World
 
-COUNTED_FROM = 100
+BATCH_VOTES_FROM = 100
 """Committee size from which batching votes is faster than delivering each vote as an event."""
 DOMAIN = b"quorbit"
 """Domain-separation tag for all signatures in a virtual-time run."""
@@ -69,7 +69,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
     contract = Contract(name, protocol, n)
     make_scheme = Ed25519.derived if config.signatures == "ed25519" else Modelled
     notary = Notary(make_scheme(n, seed_bytes(config.seed, "keys")), DOMAIN)
-    lanes = None if submissions is None else lanes_of(submissions, n)
+    lanes = None if submissions is None else build_lanes(submissions, n)
     mempool = config.mempool(protocol.facts) if lanes is None else lanes
     watch = watch_run(setup, mempool, notary)
     misbehaviours = Counter[int]()
@@ -101,12 +101,12 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
         )
         for i in range(n)
     ]
-    intake = None if lanes is None else intake_of(setup, lanes, hosts, clock, trace)
-    messaging = messaging_of(setup.messaging, world.network, config.seed, clock, stack, hosts, intake, ballots)
+    intake = None if lanes is None else build_intake(setup, lanes, hosts, clock, trace)
+    messaging = build_messaging(setup.messaging, world.network, config.seed, clock, stack, hosts, intake, ballots)
     for host in hosts:
         host.attach(messaging.bus)
     if intake is not None and submissions is not None:
-        intake.open(messaging.bus, clients_of(submissions, config.seed, world.whole_plan, n))
+        intake.open(messaging.bus, build_clients(submissions, config.seed, world.whole_plan, n))
     for host in hosts:
         host.power_on()
     return Machine(setup, watch, mempool, clock, hosts, notary, stack.faults, misbehaviours, messaging, ballots)
@@ -115,7 +115,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
 def why_votes_need_events(setup: Setup, observers: Sequence[Observer]) -> str | None:
     """Return the reason why this run's votes cannot be batched. Return None if they can, or if the committee is too
     small to gain from batching."""
-    if setup.committee.n < COUNTED_FROM:
+    if setup.committee.n < BATCH_VOTES_FROM:
         return None
     if unsupported := setup.features.outside(SUPPORTS):
         return f"batched votes do not support {unsupported[0]}"
@@ -124,6 +124,6 @@ def why_votes_need_events(setup: Setup, observers: Sequence[Observer]) -> str | 
 
 def _ballots(setup: Setup, observers: Sequence[Observer], clock: VirtualClock) -> Ballots | None:
     n, config = setup.committee.n, setup.config
-    if n < COUNTED_FROM or why_votes_need_events(setup, observers) is not None:
+    if n < BATCH_VOTES_FROM or why_votes_need_events(setup, observers) is not None:
         return None
     return Ballots(clock, n, config.cpu, frozenset(i for i in range(n) if setup.down[i]), config.faulty)

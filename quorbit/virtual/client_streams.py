@@ -26,14 +26,14 @@ _FIRST_CHUNK = 8
 only a few."""
 
 
-def lanes_of(rules: SubmissionRules, n: int) -> Lanes:
+def build_lanes(rules: SubmissionRules, n: int) -> Lanes:
     """Create the mempools of n replicas."""
     if rules.batches is not None:
         return BatchedLanes(n, rules.mempool_max_bytes)
     return Lanes(n, rules.mempool_max_bytes, side_by_side=rules.side_by_side)
 
 
-def intake_of(setup: Setup, lanes: Lanes, hosts: Sequence[Host], clock: Clock, trace: Trace) -> Intake:
+def build_intake(setup: Setup, lanes: Lanes, hosts: Sequence[Host], clock: Clock, trace: Trace) -> Intake:
     """Create the `Intake`, which accepts and forwards transactions. The run must have clients or batches."""
     rules, config = setup.submissions, setup.config
     assert rules is not None, "lanes exist only with clients or batches"
@@ -64,11 +64,11 @@ def intake_of(setup: Setup, lanes: Lanes, hosts: Sequence[Host], clock: Clock, t
     )
 
 
-def clients_of(rules: SubmissionRules, seed: int, plan: DelayMap, n: int) -> list[tuple[Stream, ChooseReplica]]:
+def build_clients(rules: SubmissionRules, seed: int, plan: DelayMap, n: int) -> list[tuple[Stream, ChooseReplica]]:
     """Return each client's transaction stream and the function that chooses its replica. In `plan`, the clients'
     endpoints follow those of the n replicas."""
     return [
-        (_stream(client, seed, number, rules.transaction_bytes), _aim(client, plan, n + number, n))
+        (_stream(client, seed, number, rules.transaction_bytes), _replica_chooser(client, plan, n + number, n))
         for number, client in enumerate(rules.clients)
     ]
 
@@ -98,7 +98,7 @@ def poisson(rng: np.random.Generator, rate_per_s: float, size_bytes: int) -> Str
             yield at_ns, size_bytes
 
 
-def _aim(client: Submission, plan: DelayMap, source: int, n: int) -> ChooseReplica:
+def _replica_chooser(client: Submission, plan: DelayMap, source: int, n: int) -> ChooseReplica:
     replica = client.replica
     return _nearest(plan, source, n) if replica is None else lambda now_ns: replica
 

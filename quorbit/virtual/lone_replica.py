@@ -14,24 +14,28 @@ from quorbit.time_units import format_duration, three_digits
 from quorbit.world.resource_estimate import LIMITS_VARIABLE
 from quorbit.world.run_settings import Setup
 
-MOST_BLOCKS: Final = 100_000
+MAX_BLOCKS: Final = 100_000
 """Maximum number of blocks in a run with one replica. Simulating them takes about a minute."""
-TELLING: Final = 1_000
+MIN_BLOCKS_TO_EXTRAPOLATE: Final = 1_000
 """Number of blocks after which the total is extrapolated from the rate so far."""
 
 
 def check_pace(setup: Setup, ledger: Ledger, environment: Mapping[str, str] = os.environ) -> None:
-    """Raise `ScenarioError` if a run with one replica is on course to exceed `MOST_BLOCKS`. The check is skipped if
+    """Raise `ScenarioError` if a run with one replica is on course to exceed `MAX_BLOCKS`. The check is skipped if
     limits are switched off or the scenario sets a block interval."""
-    if setup.committee.n > 1 or len(ledger.blocks) < TELLING or environment.get(LIMITS_VARIABLE) == "off":
+    if (
+        setup.committee.n > 1
+        or len(ledger.blocks) < MIN_BLOCKS_TO_EXTRAPOLATE
+        or environment.get(LIMITS_VARIABLE) == "off"
+    ):
         return
     if any(setup.scenario.consensus.parameters.get(key) for key in INTERVALS):
         return
     scenario, duration_ns = setup.scenario, setup.config.duration_ns
     blocks = duration_ns * len(ledger.blocks) / max(1, int(ledger.proposed_ns.max()))
-    if blocks <= MOST_BLOCKS:
+    if blocks <= MAX_BLOCKS:
         return
-    interval = next((f", or set consensus.parameters.{key}" for key in INTERVALS if _has(setup, key)), "")
+    interval = next((f", or set consensus.parameters.{key}" for key in INTERVALS if _has_parameter(setup, key)), "")
     text = (
         f"one replica waits for nobody, and would make {three_digits(blocks)} blocks in "
         f"{format_duration(duration_ns / SECOND_NS)}; let 4 or more vote{interval}; "
@@ -42,5 +46,5 @@ def check_pace(setup: Setup, ledger: Ledger, environment: Mapping[str, str] = os
     raise scenario.error([Mistake(path, text, ABSENT if count is None else count)])
 
 
-def _has(setup: Setup, parameter: str) -> bool:
+def _has_parameter(setup: Setup, parameter: str) -> bool:
     return parameter in setup.protocol.Parameters.__struct_fields__

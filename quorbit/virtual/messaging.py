@@ -11,9 +11,9 @@ from quorbit.network.arrays import IntArray
 from quorbit.network.bus import VirtualBus
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel import Channel
-from quorbit.network.delivery.faults import doubled
+from quorbit.network.delivery.faults import with_duplicates
 from quorbit.network.delivery.forwarding import Count, Direct, Forwarding
-from quorbit.network.delivery.in_flight import unheard
+from quorbit.network.delivery.in_flight import ignore_drop
 from quorbit.network.delivery.meter import Meter
 from quorbit.network.delivery.stack import ChannelStack
 from quorbit.network.model import Delivery, DeliveryParts, NetworkModel
@@ -63,15 +63,15 @@ class ProposalMeter:
         spared_before = self._spared_bytes()
         due_ns = self._bus.broadcast(source, size_bytes, parcel, now_ns)
         targets = self._bus.directions.targets(source, None)
-        whole_bytes = self._dissemination.egress_bytes(source, targets, size_bytes)
-        self.per_proposal.append(whole_bytes - (self._spared_bytes() - spared_before))
+        full_bytes = self._dissemination.egress_bytes(source, targets, size_bytes)
+        self.per_proposal.append(full_bytes - (self._spared_bytes() - spared_before))
         return due_ns
 
     def _spared_bytes(self) -> int:
         return 0 if self._compact is None else self._compact.spared_bytes
 
 
-def messaging_of(
+def build_messaging(
     rules: MessagingRules,
     network: NetworkModel,
     seed: int,
@@ -95,13 +95,13 @@ def messaging_of(
             return Direct(clock, stack.channel, count, meter)
         return Direct(clock, stack.channel, meter=meter, idle_below_bytes=network.idle_below_bytes)
 
-    lost = unheard if intake is None else intake.lost
+    lost = ignore_drop if intake is None else intake.lost
     parts = DeliveryParts(clock, stack.channel, direct, python_random(seed, "jitter"), meter, lost, stack.connections)
     delivery = network.delivery(parts)
-    between = doubled(delivery.forwarding, stack.faults.values())
+    between = with_duplicates(delivery.forwarding, stack.faults.values())
     if stack.connections is not None and stack.connections.rules.lanes == "by_type":
         between = ByLane(between, stack.connections, lane_of)
-    compact = None if rules.compact is None else _compact(rules.compact, seed, between, hosts)
+    compact = None if rules.compact is None else _build_compact(rules.compact, seed, between, hosts)
     receivers = [host.deliver for host in hosts] if intake is None else intake.receivers
     medium = Medium(
         clock,
@@ -114,15 +114,15 @@ def messaging_of(
         up=lambda member: hosts[member].up,
         peers=rules.peers,
     )
-    way = rules.dissemination
-    chosen = () if rules.spreading is None else (rules.spreading, python_random(seed, way.name))
-    dissemination = way(medium, *chosen)
+    method = rules.dissemination
+    chosen = () if rules.spreading is None else (rules.spreading, python_random(seed, method.name))
+    dissemination = method(medium, *chosen)
     bus = ProposalMeter(VirtualBus(between, receivers, dissemination), dissemination, compact)
     transport = None if stack.connections is None else stack.connections.account
     return Messaging(bus, delivery, dissemination, meter, stack.channel, compact, transport)
 
 
-def _compact(blocks: CompactBlocks, seed: int, transport: Forwarding, hosts: Sequence[Host]) -> Compact:
+def _build_compact(blocks: CompactBlocks, seed: int, transport: Forwarding, hosts: Sequence[Host]) -> Compact:
     def sizes(parcel: object, size_bytes: int) -> tuple[int, int]:
         """Return the bytes sent and the bytes omitted in the compact form of a message or gossip copy."""
         # A copy of gossip is (rumour, sender).
@@ -138,5 +138,5 @@ def _compact(blocks: CompactBlocks, seed: int, transport: Forwarding, hosts: Seq
         left_out_bytes = max(0, message.payload_bytes - blocks.reference_bytes * message.payload_count)
         return size_bytes - left_out_bytes, left_out_bytes
 
-    dice = python_random(seed, "compact")
-    return Compact(transport, sizes, blocks.receivers, dice, up=lambda member: hosts[member].up)
+    rng = python_random(seed, "compact")
+    return Compact(transport, sizes, blocks.receivers, rng, up=lambda member: hosts[member].up)

@@ -21,7 +21,7 @@ from quorbit.network.clock import TimeStandsStillError
 from quorbit.network.spreading.gossip import Gossip
 from quorbit.network.traffic_statistics import NetworkUsage
 from quorbit.node.watchdog import HANDLER_TIMEOUT_S, watched
-from quorbit.result.fold import EngineReport, fold
+from quorbit.result.fold import EngineReport, build_result
 from quorbit.result.model import Result
 from quorbit.virtual.assemble import Machine, assemble, why_votes_need_events
 from quorbit.virtual.batched_mining.arrival_table import NeedsEventsError
@@ -94,21 +94,23 @@ def simulate(
         ruled_out = "the caller observes single events" if watching else why_mining_needs_events(machine.setup)
         try:
             if ruled_out is None:
-                return _mine_lazily(machine, progress, wall_s, cpu_s)
+                return _run_batched_mining(machine, progress, wall_s, cpu_s)
         except NeedsEventsError as error:
             ruled_out, stopped, machine = str(error), machine.clock.stopped, assemble(world, protocol, observers)
             if stopped:
                 machine.clock.stop()
-    with _interrupt_stops(machine), no_collection():
+    with _stop_on_interrupt(machine), gc_disabled():
         with watched(machine.hosts, patience_s, last_resort):
             partial = _run(machine, machine.setup.config.duration_ns, progress, enough, wall_s)
         # Ctrl-C is still deferred here, so that a second one cannot lose the partial result.
         engine = "batched_votes" if machine.ballots is not None and machine.ballots.used else "events"
-        account = _account(machine, partial, wall_s, cpu_s, {"name": engine, "ruled_out": ruled_out})
-        return fold(machine.setup, machine.watch, machine.mempool, account)
+        account = _build_engine_report(machine, partial, wall_s, cpu_s, {"name": engine, "ruled_out": ruled_out})
+        return build_result(machine.setup, machine.watch, machine.mempool, account)
 
 
-def _mine_lazily(machine: Machine, progress: Callable[[Progress], None] | None, wall_s: float, cpu_s: float) -> Result:
+def _run_batched_mining(
+    machine: Machine, progress: Callable[[Progress], None] | None, wall_s: float, cpu_s: float
+) -> Result:
     """Run a longest chain with batched mining. Raises `NeedsEventsError` if the run turns out to need the
     event engine."""
     end_ns = machine.setup.config.duration_ns
@@ -120,16 +122,16 @@ def _mine_lazily(machine: Machine, progress: Callable[[Progress], None] | None, 
             before = _progress(machine, end_ns, wall_s)
             progress(replace(before, virtual_s=now_ns / 1e9, blocks=blocks, deliveries=arrivals))
 
-    with _interrupt_stops(machine), no_collection():
+    with _stop_on_interrupt(machine), gc_disabled():
         mine(machine, tell)
         if progress is not None:
             progress(_progress(machine, end_ns, wall_s, over=True))
         partial = machine.clock.now_ns < end_ns
-        account = _account(machine, partial, wall_s, cpu_s, {"name": "batched_mining"})
-        return fold(machine.setup, machine.watch, machine.mempool, account)
+        account = _build_engine_report(machine, partial, wall_s, cpu_s, {"name": "batched_mining"})
+        return build_result(machine.setup, machine.watch, machine.mempool, account)
 
 
-def _account(
+def _build_engine_report(
     machine: Machine, partial: bool, began_wall_s: float, began_cpu_s: float, engine: Mapping[str, str | None]
 ) -> EngineReport:
     wall_s, cpu_s = time.perf_counter() - began_wall_s, time.process_time() - began_cpu_s
@@ -149,7 +151,7 @@ def _account(
         verifications=machine.notary.verifications,
         work=[host.processor.work(reached_ns) for host in hosts],
         receiver_down=sum(host.receiver_down for host in hosts),
-        carried=carried_by(machine, reached_ns),
+        carried=collect_network_usage(machine, reached_ns),
         effects=fault_effects(setup.world, affected, [host.crashes_ns for host in hosts]),
         more=engine,
     )
@@ -174,7 +176,7 @@ def _run(
 ) -> bool:
     """Run the clock until `end_ns`. Return True if the run was stopped early."""
     clock = machine.clock
-    patience = _STANDSTILL + _STANDSTILL_ROUNDS * len(machine.hosts) ** 2
+    idle_limit = _STANDSTILL + _STANDSTILL_ROUNDS * len(machine.hosts) ** 2
     before_ns, idle, known = -1, 0, 0
     # A replica alone may make thousands of blocks at one event.
     at_most = _SLICE if len(machine.hosts) > 1 else 1
@@ -184,7 +186,7 @@ def _run(
         elif clock.turn >= known:
             # A large backlog at one instant is finite. Count only events that were created during this instant.
             idle += at_most
-        if idle > patience:
+        if idle > idle_limit:
             raise TimeStandsStillError(clock.now_ns)
         check_pace(machine.setup, machine.watch.ledger)
         if progress is not None:
@@ -210,7 +212,7 @@ def _progress(machine: Machine, end_ns: int, began_s: float, *, over: bool = Fal
 
 
 @contextmanager
-def _interrupt_stops(machine: Machine) -> Iterator[None]:
+def _stop_on_interrupt(machine: Machine) -> Iterator[None]:
     """Make Ctrl-C end the run between two events instead of in the middle of one, unless a worker ignores it."""
     ignored = parent_process() is not None and signal.getsignal(signal.SIGINT) is signal.SIG_IGN
     if ignored or threading.current_thread() is not threading.main_thread():
@@ -236,7 +238,7 @@ def keep_freed_memory() -> None:
 
 
 @contextmanager
-def no_collection() -> Iterator[None]:
+def gc_disabled() -> Iterator[None]:
     """Disable the garbage collector inside the `with` block. Events create no reference cycles, and collecting costs a
     tenth of the run."""
     enabled = gc.isenabled()
@@ -248,7 +250,7 @@ def no_collection() -> Iterator[None]:
             gc.enable()
 
 
-def carried_by(machine: Machine, reached_ns: int) -> NetworkUsage:
+def collect_network_usage(machine: Machine, reached_ns: int) -> NetworkUsage:
     """Collect the network's traffic counters for a virtual-time run that ended at `reached_ns`."""
     messaging = machine.messaging
     usage, meter, n = messaging.delivery.usage(reached_ns), messaging.meter, len(machine.hosts)

@@ -94,7 +94,7 @@ def fault_effects(world: World, affected: Mapping[int, int], crashes_ns: Sequenc
             during=fault.during,
             struck_ns=active_intervals(episodes, seconds(world.scenario.duration_s)) if fault.recurs else None,
             # A fault that follows the orbit or is drawn at random may strike no replica at all.
-            mistake="" if count is not None or fault.recurs else FAULTS[fault.kind].vain_because,
+            mistake="" if count is not None or fault.recurs else FAULTS[fault.kind].no_effect_reason,
         )
         for fault, count, episodes in zip(world.scenario.fault, counts, world.episodes, strict=True)
     ]

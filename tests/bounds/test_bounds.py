@@ -888,7 +888,7 @@ def test_a_few_blocks_that_happen_to_be_alike_are_no_mistake() -> None:
 @pytest.mark.parametrize("protocol", ["minimmit", "tendermint"])
 def test_blocks_that_wait_for_their_parents_are_no_mistake(protocol: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Where delays vary by more than they are long, with enough draws for the difference to be certain."""
-    monkeypatch.setattr("quorbit.bounds.prediction.DRAWS", 20_000)
+    monkeypatch.setattr("quorbit.bounds.prediction.MAX_SAMPLES", 20_000)
     network = {"model": "normal", "delay_mean_ms": 10.0, "delay_std_ms": 100.0}
     bound = run_matrix(protocol, constant(6, 0), 120.0, network=network).to_dict()["bound"]
     assert bound["ratio"] > 1.03

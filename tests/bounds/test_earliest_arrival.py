@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorbit.bounds.earliest_arrival import PlanArrivals, over_links
+from quorbit.bounds.earliest_arrival import PlanArrivals, shortest_delays_ns
 from quorbit.bounds.zero_load import FAR
 from quorbit.network.arrays import UNREACHABLE
 from quorbit.network.delivery.link_table import LinkTable
@@ -141,7 +141,7 @@ def test_over_links_the_shortest_way_takes_each_at_its_least_delay() -> None:
         [nx.dijkstra_path_length(graph, source, target) for target in plan.receivers.tolist()]
         for source in plan.senders.tolist()
     ]
-    found = over_links([plan.mesh(second * SECOND_NS) for second in seconds], plan, members=4)
+    found = shortest_delays_ns([plan.mesh(second * SECOND_NS) for second in seconds], plan, members=4)
     assert found.tolist() == expected
     routed_ns = plan.at(seconds[1] * SECOND_NS).delay_ns
     assert (found <= routed_ns).all()
@@ -159,14 +159,14 @@ def test_floods_keep_the_bound_while_links_move() -> None:
 @pytest.mark.validate
 def test_links_that_are_too_short_are_faster_than_possible(monkeypatch: pytest.MonkeyPatch) -> None:
     """A microsecond each is enough."""
-    measure = LinkTable._measure
+    measure = LinkTable._update_delays
 
     def too_short(wiring: LinkTable) -> None:
         measure(wiring)
         for link in wiring.links:
             link.delay_ns -= 1_000
 
-    monkeypatch.setattr(LinkTable, "_measure", too_short)
+    monkeypatch.setattr(LinkTable, "_update_delays", too_short)
     bound = simulate(flooding()).to_dict()["bound"]
     assert bound["ok"] is False
     assert bound["ratio_min"] < 1

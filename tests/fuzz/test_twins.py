@@ -38,7 +38,7 @@ from quorbit.fuzz.twins.play import Play
 from quorbit.fuzz.twins.schedules import FANS, Round, Space, set_partitions
 from quorbit.fuzz.twins.targeted import Aim, search
 from quorbit.fuzz.twins.to_scenario import schedule_tables
-from quorbit.measure.one_order import after
+from quorbit.measure.one_order import as_child_of
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
 from quorbit.node.trace import Observer
 from quorbit.protocol import GENESIS, Block, Committee, Dag, ReplicaId
@@ -114,7 +114,7 @@ class Commits(Observer):
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         before = self.blocks.setdefault(replica, [])
         if self._is_dag:
-            block = after(before[-1][1] if before else GENESIS, block)
+            block = as_child_of(before[-1][1] if before else GENESIS, block)
         before.append((now_ns, block))
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from quorbit.measure.reversals import MOST_UNREACHED, miner_revenues, reversal_rates
+from quorbit.measure.reversals import MAX_UNREACHED_DEPTH, miner_revenues, reversal_rates
 from quorbit.measure.statistics import proportion
 from tests.measure.test_metrics import Story
 
@@ -28,7 +28,7 @@ def test_a_block_is_reversed_from_as_deep_as_it_was_on_any_chain() -> None:
     rates = reversal_rates(story.ledger, story.metrics().chain.rows, deepest=3)
     assert [each.confirmations for each in rates] == [1, 2, 3]
     # The two of one branch went together: they tell as much as one.
-    assert [each.rate for each in rates] == [proportion(2, 5, bunch=2), proportion(1, 4), proportion(0, 2)]
+    assert [each.rate for each in rates] == [proportion(2, 5, cluster_size=2), proportion(1, 4), proportion(0, 2)]
 
 
 def test_depths_go_on_as_far_as_blocks_were_reversed() -> None:
@@ -50,7 +50,7 @@ def test_depths_end_with_the_deepest_block_where_more_confirmations_are_asked_fo
     story.adopted(0, *chain)
     story.committed(chain[-1], {0: 20_000})
     final = story.metrics().chain.rows
-    assert len(reversal_rates(story.ledger, final, deepest=MOST_UNREACHED)) == MOST_UNREACHED
+    assert len(reversal_rates(story.ledger, final, deepest=MAX_UNREACHED_DEPTH)) == MAX_UNREACHED_DEPTH
     rates = reversal_rates(story.ledger, final, deepest=10**12)
     assert [each.confirmations for each in rates] == [*range(1, len(chain) + 1)]
     assert [each.rate.of for each in rates] == [*range(len(chain), 0, -1)]
@@ -62,4 +62,4 @@ def test_byzantine_miners_with_power_have_a_revenue() -> None:
     honest = np.array([True, False, True, False])
     (found,) = miner_revenues(proposers, np.array([2.0, 1.0, 1.0, 0.0]), honest)
     assert (found.replica, found.power) == (1, 0.25)
-    assert found.revenue == proportion(3, 8, bunch=5 / 3)
+    assert found.revenue == proportion(3, 8, cluster_size=5 / 3)

@@ -7,7 +7,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from quorbit.measure.shares import MOST_GROUPS, PlaneShare, chain_quality, fairness, plane_share
+from quorbit.measure.shares import MAX_GROUPS, PlaneShare, chain_quality, fairness, plane_share
 from quorbit.result.schema import definitions
 from quorbit.scenario.places import group_of, place_of, plane_of
 
@@ -91,11 +91,11 @@ def test_without_blocks_there_are_planes_and_no_shares() -> None:
     }
 
 
-@pytest.mark.parametrize(("planes", "listed"), [(MOST_GROUPS, True), (MOST_GROUPS + 1, False)])
+@pytest.mark.parametrize(("planes", "listed"), [(MAX_GROUPS, True), (MAX_GROUPS + 1, False)])
 def test_many_planes_are_only_summed_up(planes: int, listed: bool) -> None:
     endpoints = [f"sat/s1/{plane:02d}/00" for plane in range(planes)]
     found = plane_share(made_by(0), np.ones(planes), endpoints)
     assert found is not None
     assert found.planes == planes
     assert ("share" in found.to_dict()) == listed
-    assert f"more than {MOST_GROUPS} of them" in {key.key: key.meaning for key in definitions(PlaneShare)}["share"]
+    assert f"more than {MAX_GROUPS} of them" in {key.key: key.meaning for key in definitions(PlaneShare)}["share"]

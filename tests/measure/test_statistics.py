@@ -70,7 +70,7 @@ def test_nothing_has_no_share() -> None:
 
 def test_things_that_come_in_bunches_tell_less() -> None:
     """Forty that came ten at a time are as good as four."""
-    together, single = proportion(40, 400, bunch=10), proportion(4, 40)
+    together, single = proportion(40, 400, cluster_size=10), proportion(4, 40)
     assert (together.value, together.low, together.high) == (single.value, single.low, single.high)
 
 

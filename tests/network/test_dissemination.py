@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from quorbit.network.arrays import UNREACHABLE, BoolArray
 from quorbit.network.delivery.channel import Drop, Entrance
-from quorbit.network.delivery.faults import Faulty, Losing, Slow, Window
+from quorbit.network.delivery.faults import FaultyChannel, Losing, Slow, Window
 from quorbit.network.delivery.forwarding import UNDER_WAY
 from quorbit.network.delivery.link_table import TREES_KEPT
 from quorbit.network.spreading.dissemination import Flood, Multicast, Unicast
@@ -139,7 +139,7 @@ def test_multicast_goes_to_those_it_is_for_and_no_further():
 def test_what_a_channel_loses_grows_no_branch_and_what_it_delays_enters_later():
     net = Net(HandMade(5, line(*[(10, 0.0)] * 4)))
     faults = [Losing(ALWAYS, touching(5, 4), 1.0, np.random.default_rng(0)), Slow(ALWAYS, touching(5, 2), 500)]
-    got, told = spread(net, multicast, 0, 9, channel=Faulty(Entrance(), faults))
+    got, told = spread(net, multicast, 0, 9, channel=FaultyChannel(Entrance(), faults))
     assert got == {1: 10, 3: 30, 2: 520}
     assert told == [UNDER_WAY, UNDER_WAY, UNDER_WAY, Drop.FAULT_LOSS]
     assert net.fabric.account.drops == {"fault_loss": 1}
@@ -219,7 +219,7 @@ def test_a_receiver_is_never_called_while_its_neighbour_speaks():
 def test_what_a_channel_loses_is_passed_on_and_what_it_delays_is_handed_over_later():
     net = Net(HandMade(5, line(*[(10, 0.0)] * 4)))
     faults = [Losing(ALWAYS, touching(5, 1), 1.0, np.random.default_rng(0)), Slow(ALWAYS, touching(5, 2), 500)]
-    got, told = spread(net, flood, 0, 9, at_ns=100, channel=Faulty(Entrance(), faults))
+    got, told = spread(net, flood, 0, 9, at_ns=100, channel=FaultyChannel(Entrance(), faults))
     assert got == {2: 100 + 20 + 500, 3: 130, 4: 140}
     assert told == [Drop.FAULT_LOSS, UNDER_WAY, UNDER_WAY, UNDER_WAY]
 

@@ -12,7 +12,7 @@ from quorbit.launch.supported_on_nodes import check_for_nodes
 from quorbit.network.arrays import IntArray
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel import Channel, Drop
-from quorbit.network.delivery.faults import Doubling, Duplicate, Faulty, Window
+from quorbit.network.delivery.faults import Duplicate, DuplicatingForwarding, FaultyChannel, Window
 from quorbit.network.delivery.forwarding import Direct
 from quorbit.scenario import Scenario, ScenarioError, make_scenario
 from quorbit.virtual.simulation import simulate
@@ -87,7 +87,7 @@ def test_the_second_copy_goes_its_own_way() -> None:
             return np.array(next(times_ns), dtype=np.int64)
 
     fault = Duplicate(Window(0), np.ones((3, 3), dtype=np.bool_), 1.0, np.random.default_rng(1))
-    transport = Doubling(Direct(clock, Faulty(Slower(), [fault])), [fault])
+    transport = DuplicatingForwarding(Direct(clock, FaultyChannel(Slower(), [fault])), [fault])
     actions = [lambda parcel, due_ns: got.append(due_ns)] * 3
     assert transport.carry(0, np.array([1, 2]), 10, "news", actions, 0).tolist() == [5, Drop.LOSS]
     clock.run(100, 100)

@@ -16,13 +16,13 @@ import numpy as np
 import pytest
 
 from quorbit.network.arrays import IntArray
-from quorbit.network.spreading.dissemination import everybody
+from quorbit.network.spreading.dissemination import complete_graph
 from quorbit.network.spreading.gossip import GossipRules, regular_peers
 from tests.network.spreading import Line, Party, steady
 from tests.shared import shared
 
 N = 1_000
-EVERYBODY = everybody(N)
+EVERYBODY = complete_graph(N)
 ALL = 10**6
 FLOOD = GossipRules(push=ALL, lazy=0)
 TELL = GossipRules(push=0, lazy=ALL, retry_ns=0)

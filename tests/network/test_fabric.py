@@ -253,7 +253,7 @@ def test_members_at_one_station_need_no_link_either():
 
 def opening(mean_ns: int) -> Net:
     """One link of 1000 ns that opens at random, with 1 ns per byte."""
-    return Net(HandMade(2, line((1000, 1.0)), jitter_ns=mean_ns), dice=random.Random(1))
+    return Net(HandMade(2, line((1000, 1.0)), jitter_ns=mean_ns), rng=random.Random(1))
 
 
 def test_random_access_keeps_order_and_each_wait_is_exponential():

@@ -281,7 +281,7 @@ class Silent(Fabric):
 class Stranding(Fabric):
     """Forgets what was on a link that vanishes."""
 
-    def _strand(self, flight, link, now_ns):
+    def _evict_from_link(self, flight, link, now_ns):
         flight.gone = flight.gone or link is not None
 
 

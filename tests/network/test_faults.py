@@ -8,7 +8,16 @@ import pytest
 from quorbit.network.arrays import BoolArray
 from quorbit.network.delay_map import MatrixDelays
 from quorbit.network.delivery.channel import Drop, Propagation
-from quorbit.network.delivery.faults import FaultSpec, Faulty, Losing, NetworkFault, Partition, Slow, Strike, Window
+from quorbit.network.delivery.faults import (
+    FaultSpec,
+    FaultyChannel,
+    Losing,
+    NetworkFault,
+    Partition,
+    Slow,
+    Strike,
+    Window,
+)
 
 OTHERS = np.array([1, 2, 3])
 EVERYWHERE = np.ones((4, 4), dtype=bool)
@@ -19,7 +28,7 @@ FLAT = Propagation(MatrixDelays([f"lab/{i}" for i in range(4)], np.full((4, 4), 
 
 
 def carry(*faults: NetworkFault, now_ns: int = 150, source: int = 0) -> list[int]:
-    due_ns: list[int] = Faulty(FLAT, faults).carry(source, np.delete(np.arange(4), source), 0, now_ns).tolist()
+    due_ns: list[int] = FaultyChannel(FLAT, faults).carry(source, np.delete(np.arange(4), source), 0, now_ns).tolist()
     return due_ns
 
 

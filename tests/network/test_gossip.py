@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from quorbit.network.delivery.forwarding import Direct
-from quorbit.network.spreading.dissemination import everybody
+from quorbit.network.spreading.dissemination import complete_graph
 from quorbit.network.spreading.gossip import GossipRules, regular_peers
 from tests.network.spreading import NEVER, Line, Party, line_graph, steady
 
@@ -44,7 +44,7 @@ def rules(**changes: int) -> GossipRules:
 def test_what_is_pushed_is_neither_announced_to_the_same_nor_sent_back() -> None:
     """Eager push to some, lazy pull for the others; an announcement goes also to whom it came from."""
     party = Party(12, steady(MS))
-    party.spread(party.gossip(everybody(12), rules(push=3, lazy=ALL)))
+    party.spread(party.gossip(complete_graph(12), rules(push=3, lazy=ALL)))
     party.run()
     sent = party.line.sent
     first = [(target, size) for source, target, size, _ in sent if source == 0][:11]
@@ -101,7 +101,7 @@ def test_a_sleeping_loop_skips_peers_that_have_the_message_but_a_flush_does_not(
     copies = {}
     for wait in ("sleep_ns", "flush_ns"):
         party = Party(12, steady(0))
-        gossip = party.gossip(everybody(12), rules(push=ALL, lazy=0, **{wait: 100 * MS}))
+        gossip = party.gossip(complete_graph(12), rules(push=ALL, lazy=0, **{wait: 100 * MS}))
         party.spread(gossip)
         party.run()
         assert NEVER not in party.got_ns
@@ -179,7 +179,7 @@ def test_who_was_down_can_still_get_it_when_it_is_back() -> None:
     party = Party(3, Line(lambda source, targets, size_bytes: (20 if source == 0 else 10) * MS))
     up = lambda member: member != 2 or party.clock.now_ns >= down_until_ns  # noqa: E731
     party._takes = lambda member, now_ns: now_ns if up(member) else None
-    party.spread(party.gossip(everybody(3), GossipRules(push=ALL, lazy=0), up=up))
+    party.spread(party.gossip(complete_graph(3), GossipRules(push=ALL, lazy=0), up=up))
     party.run()
     assert party.got_ns[2] == 30 * MS
 
@@ -232,7 +232,7 @@ def test_bodies_can_go_another_way_than_control_messages() -> None:
 def test_rounds_push_again_to_others() -> None:
     """Three rounds of one call: at 0, 100 and 200 ms from the source."""
     party = Party(20, steady(MS))
-    party.spread(party.gossip(everybody(20), GossipRules(push=1, lazy=0, rounds=3, round_ns=100 * MS)))
+    party.spread(party.gossip(complete_graph(20), GossipRules(push=1, lazy=0, rounds=3, round_ns=100 * MS)))
     party.run()
     assert [now_ns // MS for source, _, _, now_ns in party.line.sent if source == 0] == [0, 100, 200]
 

@@ -13,7 +13,16 @@ from quorbit.network.arrays import UNREACHABLE, BoolArray
 from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.delivery.channel import Channel, Loss, Propagation, RandomDelay, RouteJitter, Transmission
 from quorbit.network.delivery.delay_models import Draws
-from quorbit.network.delivery.faults import FaultSpec, Faulty, Losing, NetworkFault, Partition, Slow, Strike, Window
+from quorbit.network.delivery.faults import (
+    FaultSpec,
+    FaultyChannel,
+    Losing,
+    NetworkFault,
+    Partition,
+    Slow,
+    Strike,
+    Window,
+)
 from quorbit.network.delivery.internet import Internet, InternetRules, Regions
 from quorbit.network.delivery.stack import ChannelConfig, channels
 
@@ -97,11 +106,11 @@ def uniform() -> Channel:
 
 def everything() -> Built:
     faults = {0: slow(), 2: partition(), 7: losing()}
-    return Faulty(Loss(plain(), 0.2, chance("loss")), tuple(faults.values())), faults
+    return FaultyChannel(Loss(plain(), 0.2, chance("loss")), tuple(faults.values())), faults
 
 
 def struck(number: int, fault: NetworkFault) -> Built:
-    return Faulty(plain(), [fault]), {number: fault}
+    return FaultyChannel(plain(), [fault]), {number: fault}
 
 
 CASES: dict[str, tuple[ChannelConfig, Callable[[], Built]]] = {

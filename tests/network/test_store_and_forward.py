@@ -143,7 +143,7 @@ def test_loads_stand_where_and_when_messages_crossed() -> None:
 
 def test_who_leaves_makes_room_for_who_comes() -> None:
     storage = RelayBuffer(100)
-    assert storage.keeps(Stay(0, 10, 60), 0)
-    assert storage.keeps(Stay(10, 20, 60), 0)
-    assert not storage.keeps(Stay(5, 11, 60), 0)
+    assert storage.try_reserve(Stay(0, 10, 60), 0)
+    assert storage.try_reserve(Stay(10, 20, 60), 0)
+    assert not storage.try_reserve(Stay(5, 11, 60), 0)
     assert storage.waiting().most_bytes == 60

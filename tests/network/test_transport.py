@@ -15,7 +15,7 @@ from quorbit.network.clock import VirtualClock
 from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.delivery.channel import Channel, Drop, Entrance, Propagation
 from quorbit.network.delivery.fabric import Fabric
-from quorbit.network.delivery.faults import Faulty, Losing, Partition, Slow, Window
+from quorbit.network.delivery.faults import FaultyChannel, Losing, Partition, Slow, Window
 from quorbit.network.delivery.forwarding import UNDER_WAY, Direct, HopByHop
 from quorbit.network.routes.mesh import PrivateLinks
 from quorbit.network.routes.orbit_delays import OrbitDelays
@@ -141,7 +141,7 @@ def struck() -> Channel:
         side[fault, :, fault + 1] = True
     always = Window(0)
     lost = Losing(always, side[1], 1.0, np.random.default_rng(0))
-    return Faulty(Entrance(), [Partition(always, side[0]), lost, Slow(always, side[2], 400)])
+    return FaultyChannel(Entrance(), [Partition(always, side[0]), lost, Slow(always, side[2], 400)])
 
 
 def test_hop_by_hop_carries_what_the_channel_lets_in_when_it_does():

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from quorbit.measure.one_order import after
+from quorbit.measure.one_order import as_child_of
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.node.trace import Observer
 from quorbit.protocol import GENESIS, Block, Dag
@@ -38,7 +38,7 @@ class Diary(Observer):
 
     def committed(self, now_ns: int, replica: int, block: Block) -> None:
         if self._is_dag:
-            block = self._last[replica] = after(self._last.get(replica, GENESIS), block)
+            block = self._last[replica] = as_child_of(self._last.get(replica, GENESIS), block)
         self.final[block.height] = block
 
     def of_kind(self, kind: str) -> list[tuple[int, int, int | None, int]]:

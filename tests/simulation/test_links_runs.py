@@ -13,7 +13,7 @@ from quorbit.network.arrays import UNREACHABLE, IntArray
 from quorbit.network.delivery.fabric import Fabric
 from quorbit.network.delivery.forwarding import Direct
 from quorbit.network.delivery.in_flight import MessageInFlight
-from quorbit.network.spreading.dissemination import Wave
+from quorbit.network.spreading.dissemination import FloodedMessage
 from quorbit.network.spreading.gossip import Rumour
 from quorbit.network.spreading.shreds import Shredded
 from quorbit.node.trace import Observer
@@ -257,7 +257,9 @@ def test_memory_holds_what_is_under_way_and_no_more(dissemination: str) -> None:
         machine = assemble(build_world(made))
         machine.clock.run(round(duration_s * 1e9), 10**9)
         gc.collect()
-        left.append(sum(isinstance(each, MessageInFlight | Rumour | Shredded | Wave) for each in gc.get_objects()))
+        left.append(
+            sum(isinstance(each, MessageInFlight | Rumour | Shredded | FloodedMessage) for each in gc.get_objects())
+        )
         assert machine.messaging.delivery.fabric is not None
         sent.append(machine.messaging.delivery.fabric.account.entered)
         del machine

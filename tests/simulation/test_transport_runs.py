@@ -180,7 +180,7 @@ def test_the_page_shows_the_share_of_the_transport(tmp_path):
 def test_counted_votes_change_no_digest(lanes, monkeypatch):
     settings = {"n": 17, "duration_s": 1.5, "block_bytes": 30_000, "network": {"loss": 0.01}}
     events = run("pbft", kind="tcp", lanes=lanes, **settings)
-    monkeypatch.setattr("quorbit.virtual.assemble.COUNTED_FROM", 4)
+    monkeypatch.setattr("quorbit.virtual.assemble.BATCH_VOTES_FROM", 4)
     counted = run("pbft", kind="tcp", lanes=lanes, **settings)
     assert (events.engine.name, counted.engine.name) == ("events", "batched_votes")
     assert counted.digest == events.digest

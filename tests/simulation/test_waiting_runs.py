@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from quorbit.bounds.contact_arrivals import ContactArrivals
-from quorbit.bounds.contact_timeouts import PACES, ROOM, _longest_ns, setup_of
+from quorbit.bounds.contact_timeouts import PACES, TIMEOUT_MARGIN, _search_longest_ns, setup_of
 from quorbit.bounds.prediction import scenario_bound
 from quorbit.bounds.zero_load import FAR, Proposals, block_bounds, rank
 from quorbit.consensus.types import Committee
@@ -85,7 +85,7 @@ def test_the_longest_decision_is_found_with_few_proposals(seed: int) -> None:
         return np.array([row[np.searchsorted(row, at)] for row, at in zip(decided_ns[views], begins_ns, strict=True)])
 
     slowest_ns = max((row[np.searchsorted(row, starts_ns)] - starts_ns).max() for row in decided_ns)
-    assert slowest_ns / ROOM <= _longest_ns(committed_ns, starts_ns, np.arange(3), 10**6) <= slowest_ns
+    assert slowest_ns / TIMEOUT_MARGIN <= _search_longest_ns(committed_ns, starts_ns, np.arange(3), 10**6) <= slowest_ns
     assert tried < len(starts_ns) / 10
 
 

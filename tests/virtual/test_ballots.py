@@ -87,9 +87,9 @@ def both(
     """A run with its votes brought, and with its votes counted."""
     scenario = make_scenario(tables)
     world = build_world(scenario)
-    monkeypatch.setattr(assemble, "COUNTED_FROM", 10_000)
+    monkeypatch.setattr(assemble, "BATCH_VOTES_FROM", 10_000)
     brought = simulate(scenario, sky=world, protocol=protocol)
-    monkeypatch.setattr(assemble, "COUNTED_FROM", 2)
+    monkeypatch.setattr(assemble, "BATCH_VOTES_FROM", 2)
     return brought, simulate(scenario, sky=world, protocol=protocol)
 
 

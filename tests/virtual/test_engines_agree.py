@@ -81,9 +81,9 @@ def values_of(key, rng):
 
 @pytest.fixture(autouse=True)
 def fast_engines_for_small_runs(monkeypatch):
-    monkeypatch.setattr(mining, "FEW", 0)
-    monkeypatch.setattr(fixed_point, "ROUND", 0)
-    monkeypatch.setattr(assemble, "COUNTED_FROM", 2)
+    monkeypatch.setattr(mining, "MIN_ARRIVALS", 0)
+    monkeypatch.setattr(fixed_point, "ROUND_COST", 0)
+    monkeypatch.setattr(assemble, "BATCH_VOTES_FROM", 2)
 
 
 def valid(tables, changes):
@@ -100,7 +100,7 @@ def compare_with_events(world, changes):
     if name != "events":
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(simulation, "why_mining_needs_events", lambda setup: "the test asks for events")
-            patch.setattr(assemble, "COUNTED_FROM", 10_000)
+            patch.setattr(assemble, "BATCH_VOTES_FROM", 10_000)
             events = simulate(world.scenario, sky=world).to_dict()
         assert events.pop("engine")["name"] == "events"
         assert fast == events, changes

@@ -9,7 +9,7 @@ import pytest
 from quorbit import ScenarioError, load_scenario, simulate
 from quorbit.scenario import make_scenario
 from quorbit.virtual.assemble import Machine, assemble
-from quorbit.virtual.lone_replica import TELLING, check_pace
+from quorbit.virtual.lone_replica import MIN_BLOCKS_TO_EXTRAPOLATE, check_pace
 from quorbit.world.build import build_world
 from quorbit.world.resource_estimate import LIMITS_VARIABLE
 
@@ -44,7 +44,7 @@ def test_a_file_with_one_satellite_is_refused_as_well(tmp_path: Path) -> None:
 
 def run_until_it_tells(*changes: str) -> Machine:
     machine = assemble(build_world(load_scenario("smoke", [*ALONE, *changes])))
-    while len(machine.watch.ledger.blocks) < TELLING:
+    while len(machine.watch.ledger.blocks) < MIN_BLOCKS_TO_EXTRAPOLATE:
         assert machine.clock.run(10**9, 1)
     return machine
 

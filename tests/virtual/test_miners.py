@@ -39,8 +39,8 @@ class Runs:
 
         monkeypatch.setattr(simulation, "mine", counted)
         # Small runs and dense ones are faster with events.
-        monkeypatch.setattr(mining, "FEW", 0)
-        monkeypatch.setattr(fixed_point, "ROUND", 0)
+        monkeypatch.setattr(mining, "MIN_ARRIVALS", 0)
+        monkeypatch.setattr(fixed_point, "ROUND_COST", 0)
 
     def both(self, scenario: Scenario) -> tuple[Result, Result]:
         """A run with lazy miners, if it can have some, and one with events."""
@@ -307,7 +307,7 @@ def test_a_run_that_is_stopped_has_what_happened_until_then(
     tables: dict[str, Any], runs: Runs, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Ctrl-C after five minutes: all blocks, arrivals and commits up to a moment, and none after it."""
-    monkeypatch.setattr(fixed_point, "ROOM", 1_000)
+    monkeypatch.setattr(fixed_point, "MAX_BATCH_ARRIVALS", 1_000)
     scenario = scenario_of(tables)
 
     def stop(progress: Progress) -> None:

@@ -72,7 +72,7 @@ def unclassified_key(monkeypatch):
 
 
 def test_an_unclassified_key_selects_the_event_engine(unclassified_key, monkeypatch):
-    monkeypatch.setattr(assemble, "COUNTED_FROM", 4)
+    monkeypatch.setattr(assemble, "BATCH_VOTES_FROM", 4)
     for changes, fast in ((MINING, "batched_mining"), ({}, "batched_votes")):
         assert simulate(laboratory(changes)).engine.name == fast
         engine = simulate(laboratory(changes | unclassified_key)).engine

@@ -28,7 +28,7 @@ from quorbit.consensus.replica import NOTHING, Dag, Lottery, Recovered, Seat, St
 from quorbit.consensus.types import BlockId, Committee, ReplicaId, View
 from quorbit.fuzz.draw import Tables, committee_of
 from quorbit.fuzz.steps.script import Script
-from quorbit.measure.one_order import after
+from quorbit.measure.one_order import as_child_of
 from quorbit.network.arrays import IntArray
 from quorbit.node.contract import Contract
 from quorbit.node.cpu import Cpu
@@ -278,7 +278,7 @@ class Progress(Trace):
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         if self._is_dag:
-            block = self._last[replica] = after(self._last[replica], block)
+            block = self._last[replica] = as_child_of(self._last[replica], block)
         self.height, self.heights[replica] = max(self.height, block.height), block.height
         self.new_commits[replica] += block.id not in self.old
         super().committed(now_ns, replica, block)

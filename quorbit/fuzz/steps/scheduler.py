@@ -25,7 +25,7 @@ from quorbit.fuzz.twins.enumeration import has_schedules
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.node.random_streams import python_random
 from quorbit.node.wire import Envelope, encode
-from quorbit.virtual.simulation import no_collection
+from quorbit.virtual.simulation import gc_disabled
 
 PLANES: Final = ((2, 8), (2, 8), (2, 8), (3, 12), (4, 13), (4, 16))
 """Sizes of planes and committees, for protocols that agree plane by plane: four planes, so that one may be lost."""
@@ -76,7 +76,7 @@ def play_steps(protocol: str, seed: int, begin: int, end: int) -> StepResults:
         ambush = number % 2 == 1
         run = Run(draw_script(rng, protocol, ambush=ambush))
         scheduler = (Ambush if ambush else Scheduler)(run, rng)
-        with no_collection():
+        with gc_disabled():
             trial = run.play(scheduler)
         results.add(StepResults(1, trial.deliveries, Counter(trial.features)))
         if trial.failed:

@@ -14,7 +14,7 @@ from quorbit.consensus.replica import Dag
 from quorbit.consensus.types import BlockId
 from quorbit.fuzz.twins.arena import Arena
 from quorbit.fuzz.twins.schedules import Choices
-from quorbit.measure.one_order import after
+from quorbit.measure.one_order import as_child_of
 
 FEATURES = VIEW_CHANGES, LOCKS, EQUIVOCATIONS, RECOVERIES = "view changes", "locks", "equivocations", "recoveries"
 """What a schedule can show. View changes: an honest replica gave a view up. Locks: in one round, honest replicas had
@@ -110,7 +110,7 @@ class TwinsWatch:
             return
         chain = self.outcome.committed.setdefault(node, [])
         if self._side_by_side:
-            block = after(chain[-1][1] if chain else GENESIS, block)
+            block = as_child_of(chain[-1][1] if chain else GENESIS, block)
         if block.height != len(chain) + 1:
             self.violate(f"commit order: replica {node} committed height {block.height} after height {len(chain)}")
         chain.append((now_ns, block))

@@ -20,7 +20,7 @@ from quorbit.fuzz.twins.targeted import search
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
 from quorbit.node.random_streams import python_random
 from quorbit.node.watchdog import give_up, interrupt, patience_s, wakeable
-from quorbit.virtual.simulation import no_collection
+from quorbit.virtual.simulation import gc_disabled
 
 ROUNDS = 8
 STRETCH = 5 * math.prod(FANS)
@@ -96,7 +96,7 @@ def play_aimed(name: str, seed: int, begin: int, end: int) -> Enumeration:
 
 def _count(outcomes: Iterable[Outcome], begin: int) -> Enumeration:
     seen = Enumeration()
-    with wakeable(), _Patience(patience_s(os.environ)) as patience, no_collection():
+    with wakeable(), _Patience(patience_s(os.environ)) as patience, gc_disabled():
         for number, outcome in enumerate(outcomes, begin):
             patience.renew()
             seen.schedules += 1

@@ -61,7 +61,7 @@ class ArrivalTable:
         self.last_ns.append(max(last_ns, self.last_ns[-1] if row else 0))
         self._highest.append(max(block.height, self._highest[-1] if row else 0))
 
-    def forget_from(self, row: int) -> None:
+    def truncate_from(self, row: int) -> None:
         """Delete the block in `row` and all later blocks."""
         for column in (self.blocks, self.parents, self.came_ns, self.turns, self.joined_ns, self.by, self.last_ns):
             del column[row:]

@@ -14,7 +14,7 @@ from quorbit.virtual.batched_mining.arrival_table import ArrivalTable
 from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
 
 
-class ToSpread(NamedTuple):
+class BlockBatch(NamedTuple):
     """A batch of mined blocks to spread. Each field is int64[blocks]."""
 
     row: IntArray
@@ -24,14 +24,14 @@ class ToSpread(NamedTuple):
     """Time at which each block's mining timer is due. The miner's CPU may delay the block further."""
     at_ns: IntArray
     """When each block leaves its miner."""
-    whole_bytes: IntArray
+    full_bytes: IntArray
     left_out_bytes: IntArray
     """Bytes that the compact form of each block omits."""
     group: IntArray
     """Ascending group numbers. Blocks that spread at overlapping times compete for links, and are in the same group."""
 
 
-class Reached(NamedTuple):
+class BatchArrivals(NamedTuple):
     """The arrival times of a batch of blocks at all miners."""
 
     came_ns: IntArray
@@ -52,7 +52,7 @@ class Spreading(Protocol):
     def sizes(self, envelope: Envelope) -> tuple[int, int]:
         """Return a block's full size, and the number of bytes that its compact form omits."""
 
-    def spread(self, mined: ToSpread) -> Reached:
+    def spread(self, mined: BlockBatch) -> BatchArrivals:
         """Spread a batch of blocks to all miners and return the arrival times."""
 
     def forget(self, rows: BoolArray) -> None:

@@ -43,7 +43,7 @@ def free_ns(cpu: Cpu, known: ArrivalTable, me: ReplicaId, due_ns: int) -> int:
     return max(due_ns, busy_ns)
 
 
-def work(machine: Machine, known: ArrivalTable, mined_blocks: Sequence[MinedBlock], end_ns: int) -> IntArray:
+def charge_cpus(machine: Machine, known: ArrivalTable, mined_blocks: Sequence[MinedBlock], end_ns: int) -> IntArray:
     """Charge each miner's CPU for verifying and signing blocks. Return the completion times, int64[blocks, miners]."""
     done_ns, cpu = np.stack(known.came_ns), machine.setup.config.cpu
     if not cpu.takes_time:

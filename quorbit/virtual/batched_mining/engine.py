@@ -20,13 +20,13 @@ import numpy as np
 
 from quorbit.consensus.messages import GENESIS
 from quorbit.consensus.protocols.longest_chain import LongestChain
-from quorbit.measure.recorder import MOST_HELD, MOST_LANES
+from quorbit.measure.recorder import MAX_BUFFERED, MAX_RECORDED_REPLICAS
 from quorbit.network.arrays import FAR_NS
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.virtual.assemble import Machine
 from quorbit.virtual.batched_mining.arrival_table import ArrivalTable, NeedsEventsError
-from quorbit.virtual.batched_mining.cpu_times import free_ns, work
-from quorbit.virtual.batched_mining.fixed_point import FixedPoint, Tell
+from quorbit.virtual.batched_mining.cpu_times import charge_cpus, free_ns
+from quorbit.virtual.batched_mining.fixed_point import FixedPoint, ReportProgress
 from quorbit.virtual.batched_mining.flood import BatchedFlood
 from quorbit.virtual.batched_mining.gossip import BatchedGossip
 from quorbit.virtual.batched_mining.mined_blocks import MinedBlock, Timers, make_block
@@ -34,9 +34,9 @@ from quorbit.virtual.batched_mining.replay import Replay
 from quorbit.world.features import Feature
 from quorbit.world.run_settings import Setup, protocol_parameters
 
-LAZY_FROM: Final = 2
+MIN_MINERS: Final = 2
 """Minimum number of miners for batched mining."""
-FEW: Final = 5_000
+MIN_ARRIVALS: Final = 5_000
 """Number of block arrivals below which events are faster than batched gossip or flooding."""
 TOO_MANY_MESSAGES: Final = "the run has more messages than the recorder keeps"
 
@@ -62,15 +62,16 @@ def why_mining_needs_events(setup: Setup) -> str | None:
             return f"batched mining does not support consensus.parameters.{field.name}"
     blocks = setup.scenario.duration_s / parameters.block_interval_s
     reasons = {
-        "there is only one miner": n < LAZY_FROM,
-        "events are faster for so few arrivals": (floods or gossips) and blocks * n < FEW,
-        TOO_MANY_MESSAGES: blocks * min(n, MOST_LANES) > 0.8 * MOST_HELD,
-        "batched gossip needs small announcements to all peers on the Internet": gossips and not _announces(setup),
+        "there is only one miner": n < MIN_MINERS,
+        "events are faster for so few arrivals": (floods or gossips) and blocks * n < MIN_ARRIVALS,
+        TOO_MANY_MESSAGES: blocks * min(n, MAX_RECORDED_REPLICAS) > 0.8 * MAX_BUFFERED,
+        "batched gossip needs small announcements to all peers on the Internet": gossips
+        and not _announces_to_all(setup),
     }
     return next((reason for reason, holds in reasons.items() if holds), None)
 
 
-def _announces(setup: Setup) -> bool:
+def _announces_to_all(setup: Setup) -> bool:
     """Return True if gossip announces blocks to all peers, in small messages, over the Internet model."""
     rules, small_bytes = setup.messaging, setup.world.network.idle_below_bytes
     gossip = rules.spreading
@@ -83,7 +84,7 @@ def _announces(setup: Setup) -> bool:
     return gossip.lazy >= peers and max(requests) < small_bytes and not rules.counts_traffic
 
 
-def mine(machine: Machine, tell: Tell) -> None:
+def mine(machine: Machine, report_progress: ReportProgress) -> None:
     """Run batched mining until the end of the run, or until the clock is stopped.
 
     Raises `NeedsEventsError` if only the event engine can reproduce the run. The machine cannot be reused after that.
@@ -95,21 +96,21 @@ def mine(machine: Machine, tell: Tell) -> None:
         flooded = Feature.FLOODING in machine.setup.features
         spreading = BatchedFlood(machine) if flooded else BatchedGossip(machine, len(due))
         guessed = FixedPoint(machine, spreading, due, end_ns)
-        guessed.settle(tell)
+        guessed.settle(report_progress)
         known, mined_blocks, end_ns = guessed.known, guessed.mined_blocks, guessed.end_ns
     else:
-        known, mined_blocks, end_ns = _ask_network(machine, timers, end_ns, tell)
-    if len(mined_blocks) * min(machine.setup.committee.n, MOST_LANES) > MOST_HELD:
+        known, mined_blocks, end_ns = _mine_in_order(machine, timers, end_ns, report_progress)
+    if len(mined_blocks) * min(machine.setup.committee.n, MAX_RECORDED_REPLICAS) > MAX_BUFFERED:
         raise NeedsEventsError(TOO_MANY_MESSAGES)
     if mined_blocks:
-        done_ns = work(machine, known, mined_blocks, end_ns)
+        done_ns = charge_cpus(machine, known, mined_blocks, end_ns)
         parameters = protocol_parameters(machine.setup.scenario, LongestChain)
         Replay(known, done_ns, parameters.confirmations, end_ns).tell(machine.watch, mined_blocks)
     machine.clock.pass_over(end_ns)
 
 
-def _ask_network(
-    machine: Machine, timers: Timers, end_ns: int, tell: Tell
+def _mine_in_order(
+    machine: Machine, timers: Timers, end_ns: int, report_progress: ReportProgress
 ) -> tuple[ArrivalTable, list[MinedBlock], int]:
     """Mine blocks one by one, and get each block's arrival times from the network model. Return the arrival table, the
     mined blocks, and the time at which the run ended."""
@@ -131,5 +132,5 @@ def _ask_network(
         known.add(mined_block.block, tip, came_ns, turns)
         mined_blocks.append(mined_block)
         timers.go_on(now_ns)
-        tell(due_ns, len(mined_blocks))
+        report_progress(due_ns, len(mined_blocks))
     return known, mined_blocks, end_ns

@@ -18,17 +18,17 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.network.arrays import BoolArray
 from quorbit.virtual.assemble import Machine
 from quorbit.virtual.batched_mining.arrival_table import ArrivalTable, NeedsEventsError
-from quorbit.virtual.batched_mining.batch import Spreading, ToSpread
+from quorbit.virtual.batched_mining.batch import BlockBatch, Spreading
 from quorbit.virtual.batched_mining.cpu_times import free_ns
 from quorbit.virtual.batched_mining.mined_blocks import MinedBlock, make_block
 
-Tell = Callable[[int, int], None]
+ReportProgress = Callable[[int, int], None]
 """Progress callback. Its arguments are the virtual time reached in ns, and the number of blocks mined by then."""
-ROOM: Final = 400_000
+MAX_BATCH_ARRIVALS: Final = 400_000
 """Maximum number of arrivals in one batch. Larger batches do not fit the processor's cache."""
-ROUND: Final = 20
+ROUND_COST: Final = 20
 """Cost of one round of batched spreading, as the number of arrivals that the event engine handles in the same time."""
-_GUESSES: Final = 40
+_MAX_ITERATIONS: Final = 40
 """Maximum number of iterations before the run falls back to the event engine."""
 
 
@@ -56,17 +56,17 @@ class FixedPoint:
         self._left = np.zeros((count, 3), np.int64)
         """(send time, full size, bytes omitted by the compact form) with which each block was last spread."""
         self._group = np.full(count, -1)
-        self._right = 0
+        self._settled = 0
         """Number of leading blocks that are settled and need no further iteration."""
         self._reached = 0
         """Row of the latest block that has been spread at least once."""
         self.mined_blocks: list[MinedBlock] = []
         self.known = ArrivalTable(machine.setup.config.delta_ns, end_ns)
 
-    def settle(self, tell: Tell) -> None:
+    def settle(self, report_progress: ReportProgress) -> None:
         """Iterate until no block changes, then record the traffic. Raises `NeedsEventsError` if the iteration does not
         converge."""
-        for _ in range(_GUESSES):
+        for _ in range(_MAX_ITERATIONS):
             self._mine()
             if not self.mined_blocks:
                 return
@@ -75,19 +75,19 @@ class FixedPoint:
                 self._check_timers()
                 self._spreading.account(self.known, self.mined_blocks, self.end_ns)
                 return
-            self._right = int(again.argmax())
-            self._spread(again, tell)
+            self._settled = int(again.argmax())
+            self._spread(again, report_progress)
         raise NeedsEventsError("too many blocks depend on when others arrive")
 
     def _mine(self) -> None:
         """Mine all unsettled blocks again, choosing each parent from the current arrival times."""
-        before, self.mined_blocks = self.mined_blocks, self.mined_blocks[: self._right]
-        if self._right:
-            self.known.forget_from(self._right)
+        before, self.mined_blocks = self.mined_blocks, self.mined_blocks[: self._settled]
+        if self._settled:
+            self.known.truncate_from(self._settled)
         else:
             self.known = ArrivalTable(self._machine.setup.config.delta_ns, self.end_ns)
         cpu = self._machine.setup.config.cpu
-        for row, (at_ns, me, instant) in enumerate(self._timers[self._right :], self._right):
+        for row, (at_ns, me, instant) in enumerate(self._timers[self._settled :], self._settled):
             tip, now_ns = self.known.tip(me, at_ns), free_ns(cpu, self.known, me, at_ns)
             parent = self.known.blocks[tip] if tip >= 0 else GENESIS
             mined_block = before[row] if row < len(before) else None
@@ -101,41 +101,41 @@ class FixedPoint:
         changed."""
         news = [
             (mined_block.sent_ns, *self._spreading.sizes(mined_block.envelope))
-            for mined_block in self.mined_blocks[self._right :]
+            for mined_block in self.mined_blocks[self._settled :]
         ]
-        left = np.concatenate([self._left[: self._right], np.array(news, np.int64).reshape(-1, 3)])
+        left = np.concatenate([self._left[: self._settled], np.array(news, np.int64).reshape(-1, 3)])
         over_ns = np.maximum.accumulate(self._over_ns)
         alone = np.append(True, self._at_ns[1:] > over_ns[:-1])[: len(left)]
         group = np.maximum.accumulate(np.where(alone, np.arange(len(left)), 0))
         changed = (group != self._group) | (left != self._left).any(axis=1)
         lengths_ns = np.array([0, *np.maximum.reduceat(over_ns, np.flatnonzero(alone)) - self._at_ns[alone]])
-        if lengths_ns.max() // self._spreading.least_ns * ROUND > self._came_ns.size:
+        if lengths_ns.max() // self._spreading.least_ns * ROUND_COST > self._came_ns.size:
             raise NeedsEventsError("blocks come so fast that few arrivals can be handled together")
         self._group, self._left = group, left
         return np.isin(group, group[changed])
 
-    def _spread(self, again: BoolArray, tell: Tell) -> None:
-        """Spread the blocks selected by `again`, in batches of about `ROOM` arrivals."""
+    def _spread(self, again: BoolArray, report_progress: ReportProgress) -> None:
+        """Spread the blocks selected by `again`, in batches of about `MAX_BATCH_ARRIVALS` arrivals."""
         self._spreading.forget(again)
         heads = np.unique(self._group[again])
-        parts = -(-int(again.sum()) * self._came_ns.shape[1] // ROOM)
+        parts = -(-int(again.sum()) * self._came_ns.shape[1] // MAX_BATCH_ARRIVALS)
         for some in np.array_split(heads, min(parts, len(heads))):
             rows = np.flatnonzero(again & np.isin(self._group, some))
             if self._machine.clock.stopped and self.end_ns == self._machine.setup.config.duration_ns:
-                self._cut(int(rows[0]))
+                self._truncate(int(rows[0]))
                 return
             group = np.searchsorted(some, self._group[rows])
-            sent_ns, whole_bytes, left_out_bytes = self._left[rows].T
-            mined = ToSpread(rows, self._miner[rows], self._at_ns[rows], sent_ns, whole_bytes, left_out_bytes, group)
+            sent_ns, full_bytes, left_out_bytes = self._left[rows].T
+            mined = BlockBatch(rows, self._miner[rows], self._at_ns[rows], sent_ns, full_bytes, left_out_bytes, group)
             reached = self._spreading.spread(mined)
             self._came_ns[rows], self._turns[rows], self._over_ns[rows] = reached
             self._came_ns[rows, self._miner[rows]] = self._at_ns[rows]
             self._reached = max(self._reached, int(rows[-1]))
-            tell(int(self._at_ns[self._reached]), self._reached + 1)
+            report_progress(int(self._at_ns[self._reached]), self._reached + 1)
 
-    def _cut(self, count: int) -> None:
+    def _truncate(self, count: int) -> None:
         """Truncate an interrupted run to its first `count` blocks."""
-        self.end_ns, self._right, self._reached = int(self._at_ns[count]) - 1, 0, 0
+        self.end_ns, self._settled, self._reached = int(self._at_ns[count]) - 1, 0, 0
         self._spreading.forget(np.arange(len(self._timers)) >= count)
         self._timers = self._timers[:count]
         self._at_ns, self._miner, self._over_ns = self._at_ns[:count], self._miner[:count], self._over_ns[:count]

@@ -10,8 +10,8 @@ from quorbit.network.arrays import FAR_NS, BoolArray
 from quorbit.node.wire import Envelope
 from quorbit.virtual.assemble import Machine
 from quorbit.virtual.batched_mining.arrival_table import ArrivalTable
-from quorbit.virtual.batched_mining.batch import Reached, ToSpread
-from quorbit.virtual.batched_mining.flood_arrays import FIRST_TURN, Crossed, FloodArrays
+from quorbit.virtual.batched_mining.batch import BatchArrivals, BlockBatch
+from quorbit.virtual.batched_mining.flood_arrays import FIRST_TURN, FloodArrays, LinkCrossings
 from quorbit.virtual.batched_mining.flood_counters import FloodCounters
 from quorbit.virtual.batched_mining.link_arrays import LinkArrays
 from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
@@ -28,7 +28,7 @@ class BatchedFlood:
         self._links = LinkArrays(fabric.wiring, machine.setup.config.duration_ns)
         self._senders, self._receivers = (np.array(each) for each in (fabric.wiring.senders, fabric.wiring.receivers))
         self._within_ns = np.array([fabric.wiring.within_ns(me) for me in range(len(machine.hosts))], np.int64)
-        self._crossed: list[Crossed] = []
+        self._crossed: list[LinkCrossings] = []
 
     @property
     def least_ns(self) -> int:
@@ -39,7 +39,7 @@ class BatchedFlood:
         """Return the block's full size and 0 omitted bytes, because flooding does not use compact blocks."""
         return envelope.size_bytes, 0
 
-    def spread(self, mined: ToSpread) -> Reached:
+    def spread(self, mined: BlockBatch) -> BatchArrivals:
         """Flood a batch of blocks and return their arrival times at all miners."""
         flooding = FloodArrays(self._links, self._validation_ns, mined, self._senders[mined.miner])
         crossed = flooding.spread()
@@ -53,7 +53,7 @@ class BatchedFlood:
             came_ns[block, beside], turns[block, beside] = at_ns + self._within_ns[me], FIRST_TURN - 1
             came_ns[block, self._links.cut_off(at_ns, int(self._senders[me]))] = FAR_NS
             turns[block, me] = 0
-        return Reached(came_ns, turns, flooding.over_ns)
+        return BatchArrivals(came_ns, turns, flooding.over_ns)
 
     def forget(self, rows: BoolArray) -> None:
         """Discard the recorded link crossings of the blocks selected by `rows`."""
@@ -61,6 +61,6 @@ class BatchedFlood:
 
     def account(self, known: ArrivalTable, mined_blocks: Sequence[MinedBlock], end_ns: int) -> None:
         """Add all link crossings that began by `end_ns` to the run's traffic counters."""
-        crossed = Crossed.together([some.only(some.now_ns <= end_ns) for some in self._crossed])
-        books = FloodCounters(self._machine, self._links, known, mined_blocks, crossed, end_ns)
-        books.enter()
+        crossed = LinkCrossings.together([some.only(some.now_ns <= end_ns) for some in self._crossed])
+        counters = FloodCounters(self._machine, self._links, known, mined_blocks, crossed, end_ns)
+        counters.enter()

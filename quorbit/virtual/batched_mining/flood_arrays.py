@@ -17,14 +17,14 @@ import numpy.typing as npt
 from quorbit.network.arrays import FAR_NS, NOWHERE, BoolArray, FloatArray, IntArray
 from quorbit.network.delivery.channel import Drop
 from quorbit.virtual.batched_mining.arrival_table import NeedsEventsError
-from quorbit.virtual.batched_mining.batch import ToSpread
+from quorbit.virtual.batched_mining.batch import BlockBatch
 from quorbit.virtual.batched_mining.link_arrays import LinkArrays
 
 FIRST_TURN: Final = 2
 """Tie-breaker of the first copy that crosses a link. Lower values are for the miner itself and miners on its node."""
 
 
-class Crossed(NamedTuple):
+class LinkCrossings(NamedTuple):
     """Columns of block copies that were handed to a link. Dtypes are narrow, because there are millions of copies."""
 
     block: npt.NDArray[np.int32]
@@ -38,21 +38,21 @@ class Crossed(NamedTuple):
     due_ns: IntArray
     """Time at which each copy reaches the far end, even if the link disappears earlier; or `Drop.BUFFER_FULL`."""
 
-    def only(self, some: BoolArray) -> Crossed:
+    def only(self, some: BoolArray) -> LinkCrossings:
         """Return the copies selected by a boolean mask."""
-        return self if some.all() else Crossed._make(column[some] for column in self)
+        return self if some.all() else LinkCrossings._make(column[some] for column in self)
 
     @staticmethod
-    def together(parts: Sequence[Crossed]) -> Crossed:
+    def together(parts: Sequence[LinkCrossings]) -> LinkCrossings:
         """Concatenate several sets of copies."""
-        return Crossed._make(np.concatenate(column) for column in zip(*parts, strict=True))
+        return LinkCrossings._make(np.concatenate(column) for column in zip(*parts, strict=True))
 
 
 class FloodArrays:
     """The state of one batch of blocks during flooding. A *cell* is a (block, node) pair with index block * nodes +
     node."""
 
-    def __init__(self, links: LinkArrays, validation_ns: int, mined: ToSpread, source: IntArray) -> None:
+    def __init__(self, links: LinkArrays, validation_ns: int, mined: BlockBatch, source: IntArray) -> None:
         """Prepare to flood the `mined` blocks. `source` is the node at which each block starts, int64[blocks]."""
         self._links = links
         self._validation_ns = validation_ns
@@ -72,18 +72,18 @@ class FloodArrays:
         lives = (int(mined.group[-1]) + 1) * len(links.links)
         self._free_ns, self._clear_ns = np.zeros(lives), np.zeros(lives, np.int64)
         """`Link.free_ns` and `Link.clear_ns`, for each group of blocks and link lifetime."""
-        self._fastest_ns = int(mined.whole_bytes.min() * links.ns_per_byte.min(initial=0))
+        self._fastest_ns = int(mined.full_bytes.min() * links.ns_per_byte.min(initial=0))
         """A lower bound on the time that any link takes to transmit a block."""
         self._count = FIRST_TURN
-        self._crossed: list[Crossed] = []
+        self._crossed: list[LinkCrossings] = []
         self.over_ns = mined.at_ns.copy()
         """Time at which the last copy of each block has crossed its link."""
 
-    def spread(self) -> Crossed:
+    def spread(self) -> LinkCrossings:
         """Flood all blocks to completion, and return every copy that was handed to a link."""
         while len(cells := self._due()):
-            self._pass_on(cells)
-        return Crossed.together(self._crossed)
+            self._forward(cells)
+        return LinkCrossings.together(self._crossed)
 
     def _due(self) -> IntArray:
         """Return the (block, node) cells of the next round: those whose events cannot cause one another."""
@@ -105,7 +105,7 @@ class FloodArrays:
         self._live = self._live[soonest_ns < FAR_NS]
         return cells
 
-    def _pass_on(self, cells: IntArray) -> None:
+    def _forward(self, cells: IntArray) -> None:
         """Forward the block of each (block, node) cell over all the node's links, except back to its sender."""
         links, now_ns = self._links, self._next_ns[cells]
         self.passed_ns[cells], self._next_ns[cells] = now_ns, FAR_NS
@@ -121,17 +121,17 @@ class FloodArrays:
         crossed = self._cross(block, life, links.delay_ns(step[which], edge), now_ns)
         self._crossed.append(crossed)
         np.maximum.at(self.over_ns, block, crossed.due_ns)
-        self._bring(crossed, np.arange(self._count, self._count + len(block)))
+        self._deliver(crossed, np.arange(self._count, self._count + len(block)))
         self._count += len(block)
 
-    def _cross(self, block: IntArray, life: IntArray, delay_ns: IntArray, now_ns: IntArray) -> Crossed:
+    def _cross(self, block: IntArray, life: IntArray, delay_ns: IntArray, now_ns: IntArray) -> LinkCrossings:
         """Queue and transmit copies on their links in FIFO order, as the event engine does, and return their
         timings."""
-        links, size_bytes = self._links, self._mined.whole_bytes[block]
+        links, size_bytes = self._links, self._mined.full_bytes[block]
         takes_ns = size_bytes * links.ns_per_byte[life]
         wait_ns, due_ns, free_ns = np.zeros_like(now_ns), np.empty_like(now_ns), np.empty(len(now_ns))
         server = self._mined.group[block] * len(links.links) + life
-        for some in _in_turn(server):
+        for some in _split_into_rounds(server):
             at_ns, by = now_ns[some], server[some]
             start_ns = np.maximum(self._free_ns[by], at_ns)
             sent_ns = start_ns + takes_ns[some]
@@ -143,9 +143,9 @@ class FloodArrays:
             free_ns[some], due_ns[some] = sent_ns, np.where(full, int(Drop.BUFFER_FULL), there_ns)
             sends = ~full
             self._free_ns[by[sends]], self._clear_ns[by[sends]] = sent_ns[sends], there_ns[sends]
-        return Crossed(block.astype(np.int32), life.astype(np.int32), now_ns, wait_ns, free_ns, due_ns)
+        return LinkCrossings(block.astype(np.int32), life.astype(np.int32), now_ns, wait_ns, free_ns, due_ns)
 
-    def _bring(self, crossed: Crossed, turns: IntArray) -> None:
+    def _deliver(self, crossed: LinkCrossings, turns: IntArray) -> None:
         """Deliver copies to the far ends of their links. Only the earliest copy of a block at each node has
         an effect."""
         come = (crossed.due_ns >= 0) & (crossed.due_ns < self._links.ends_ns[crossed.life])
@@ -161,7 +161,7 @@ class FloodArrays:
         self.turns[goals[first]] = turns[sooner[first]]
 
 
-def _in_turn(server: IntArray) -> list[IntArray]:
+def _split_into_rounds(server: IntArray) -> list[IntArray]:
     """Split jobs into rounds: round k has the index of each server's k-th job. `server` gives each job's server, in
     arrival order."""
     order = np.argsort(server, kind="stable")

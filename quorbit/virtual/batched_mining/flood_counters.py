@@ -12,7 +12,7 @@ from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.fabric import Fabric
 from quorbit.virtual.assemble import Machine
 from quorbit.virtual.batched_mining.arrival_table import ArrivalTable
-from quorbit.virtual.batched_mining.flood_arrays import Crossed
+from quorbit.virtual.batched_mining.flood_arrays import LinkCrossings
 from quorbit.virtual.batched_mining.link_arrays import LinkArrays
 from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
 
@@ -26,7 +26,7 @@ class FloodCounters:
         links: LinkArrays,
         known: ArrivalTable,
         mined_blocks: Sequence[MinedBlock],
-        crossed: Crossed,
+        crossed: LinkCrossings,
         end_ns: int,
     ) -> None:
         """Classify each copy as dropped, lost or delivered. `crossed` has the copies that were handed to a link by
@@ -37,7 +37,7 @@ class FloodCounters:
         self._fabric: Fabric = fabric
         self._links = links
         self._known = known
-        self._letters = mined_blocks
+        self._mined_blocks = mined_blocks
         self._crossed = crossed
         self._end_ns = end_ns
         self._size_bytes = np.array([mined_block.envelope.size_bytes for mined_block in mined_blocks], np.int64)[
@@ -54,17 +54,17 @@ class FloodCounters:
 
     def enter(self) -> None:
         """Update the run's counters of copies, replicas, delays and links."""
-        self._enter_copies()
-        self._enter_members()
-        self._enter_delays()
-        self._enter_links()
+        self._count_copies()
+        self._count_replica_bytes()
+        self._count_delays()
+        self._count_link_traffic()
 
-    def _enter_copies(self) -> None:
+    def _count_copies(self) -> None:
         """Count delivered, dropped and in-flight copies. A miner that is unreachable at sending counts as a `no_route`
         drop."""
         account, clock, links = self._fabric.account, self._machine.clock, self._links
         drops = Counter({Drop.BUFFER_FULL: int(self._full.sum()), Drop.LINK_LOST: int(self._lost.sum())})
-        for row, mined_block in enumerate(self._letters):
+        for row, mined_block in enumerate(self._mined_blocks):
             me = mined_block.envelope.sender
             node = self._fabric.wiring.senders[me]
             egress_bytes = mined_block.envelope.size_bytes * links.degree(int(self._known.came_ns[row][me]), node)
@@ -78,7 +78,7 @@ class FloodCounters:
         clock.delivered += delivered
         self._fabric.aside = len(self._come) + drops[Drop.NO_ROUTE] - drops.total() - delivered
 
-    def _enter_members(self) -> None:
+    def _count_replica_bytes(self) -> None:
         """Count the bytes that each replica sent and received. A node's relayed traffic is charged to its first
         replica."""
         links, crossed, meter = self._links, self._crossed, self._machine.messaging.meter
@@ -86,13 +86,13 @@ class FloodCounters:
         first = np.full(links.nodes, NOWHERE)
         first[receivers[::-1]] = np.arange(len(receivers))[::-1]
         tail, head = links.tail[crossed.life], links.head[crossed.life]
-        miner = np.array([mined_block.envelope.sender for mined_block in self._letters], np.int64)[crossed.block]
+        miner = np.array([mined_block.envelope.sender for mined_block in self._mined_blocks], np.int64)[crossed.block]
         sender = np.where(tail == senders[miner], miner, first[tail])
         sent, heard = sender != NOWHERE, self._come & (first[head] != NOWHERE)
         meter.send_many(sender[sent], self._size_bytes[sent], crossed.now_ns[sent])
         meter.came_together += _sums(first[head[heard]], self._size_bytes[heard], len(receivers))
 
-    def _enter_delays(self) -> None:
+    def _count_delays(self) -> None:
         """Add up the propagation, queueing, processing and transmission delays of all delivered copies."""
         delays, come, crossed = self._fabric.account.delays, self._come, self._crossed
         delays.propagation_ns += int(self._propagated_ns[come].sum())
@@ -101,7 +101,7 @@ class FloodCounters:
         delays.transmission_ns += int((self._sent_ns - crossed.now_ns - crossed.wait_ns)[come].sum())
         delays.longest_queueing_ns = max(delays.longest_queueing_ns, int(self._waited_ns[come].max(initial=0)))
 
-    def _enter_links(self) -> None:
+    def _count_link_traffic(self) -> None:
         """Set each link's counters of messages, bytes, waits and drops, and cut the links that ended during the run."""
         known = self._fabric.wiring.links
         places = {link: place for place, link in enumerate(known)}

@@ -14,8 +14,8 @@ from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.node.wire import Envelope
 from quorbit.virtual.assemble import Machine
 from quorbit.virtual.batched_mining.arrival_table import ArrivalTable, NeedsEventsError
-from quorbit.virtual.batched_mining.batch import Reached, ToSpread
-from quorbit.virtual.batched_mining.gossip_arrays import HEADER, REQUESTED, TOLD, Dispatched, GossipArrays, Numbers
+from quorbit.virtual.batched_mining.batch import BatchArrivals, BlockBatch
+from quorbit.virtual.batched_mining.gossip_arrays import HEADER, REQUESTED, TOLD, GossipArrays, GossipMessages, Numbers
 from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
 
 
@@ -36,7 +36,7 @@ class BatchedGossip:
         self._told_ns = np.full((count, len(machine.hosts)), FAR_NS)
         """Time at which each miner announces each block to its peers, int64[blocks, miners]."""
         self._left_out_bytes = np.zeros(count, np.int64)
-        self._sent: list[Dispatched] = []
+        self._sent: list[GossipMessages] = []
 
     @property
     def least_ns(self) -> int:
@@ -48,7 +48,7 @@ class BatchedGossip:
         compact, size_bytes = self._machine.messaging.compact, envelope.size_bytes
         return size_bytes, 0 if compact is None else compact.sizes(envelope, size_bytes)[1]
 
-    def spread(self, mined: ToSpread) -> Reached:
+    def spread(self, mined: BlockBatch) -> BatchArrivals:
         """Gossip a batch of blocks and return their arrival times at all miners."""
         wave = self._waves.spread(mined)
         self._left_out_bytes[mined.row] = mined.left_out_bytes
@@ -74,7 +74,7 @@ class BatchedGossip:
             me, size_bytes = mined_block.envelope.sender, mined_block.envelope.size_bytes
             egress_bytes = self._gossip.egress_bytes(me, directions.targets(me, None), size_bytes)
             messaging.bus.per_proposal.append(egress_bytes)
-        sent = Dispatched.together([some.only(some.now_ns <= end_ns) for some in self._sent])
+        sent = GossipMessages.together([some.only(some.now_ns <= end_ns) for some in self._sent])
         told_ns = self._told_ns[: len(mined_blocks)]
         tells = told_ns <= end_ns
         # A miner's announcement of its own block counts as sent once the miner has handled its timer.
@@ -96,7 +96,7 @@ class BatchedGossip:
         account.requests += int((sent.after == TOLD).sum())
         account.bodies += int((sent.after == REQUESTED).sum())
         copies = int(told.sum()) + len(sent.block)
-        clock.aside = int((sent.due_ns > end_ns).sum()) + self._flying_news(tells, end_ns)
+        clock.aside = int((sent.due_ns > end_ns).sum()) + self._count_announcements_in_flight(tells, end_ns)
         clock.delivered = copies - clock.aside
         transport.copies += copies
 
@@ -110,7 +110,7 @@ class BatchedGossip:
             if mined_block.proposed_ns > came_ns[mined_block.envelope.sender]:
                 raise NeedsEventsError("a miner tells of two blocks in the same instant")
 
-    def _flying_news(self, tells: BoolArray, end_ns: int) -> int:
+    def _count_announcements_in_flight(self, tells: BoolArray, end_ns: int) -> int:
         """Count the announcements in flight at `end_ns`, excluding those that were already redundant when they were
         sent."""
         flying, news_bytes = 0, self._waves.rules.announcement_bytes

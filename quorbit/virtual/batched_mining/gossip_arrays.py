@@ -16,12 +16,12 @@ import numpy as np
 import numpy.typing as npt
 
 from quorbit.network.arrays import FAR_NS, BoolArray, IntArray
-from quorbit.network.delivery.internet import Internet, in_turn
+from quorbit.network.delivery.internet import Internet, serve_fifo
 from quorbit.network.spreading.compact import Compact
 from quorbit.network.spreading.dissemination import Peers
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.node.cpu import Cpu
-from quorbit.virtual.batched_mining.batch import Reached, ToSpread
+from quorbit.virtual.batched_mining.batch import BatchArrivals, BlockBatch
 
 Numbers = npt.NDArray[np.signedinteger]
 TOLD, REQUESTED, HEADER, ASKED, BODY, HAS = range(6)
@@ -29,7 +29,7 @@ TOLD, REQUESTED, HEADER, ASKED, BODY, HAS = range(6)
 arrives, the request for missing transactions reaches the peer, the block is complete, and nothing is pending."""
 
 
-class Dispatched(NamedTuple):
+class GossipMessages(NamedTuple):
     """Columns of gossip requests and replies (no announcements). Dtypes are narrow, because there are millions of
     messages."""
 
@@ -44,19 +44,19 @@ class Dispatched(NamedTuple):
     after: Numbers
     """The step of fetching a block in which each message was sent."""
 
-    def only(self, some: BoolArray) -> Dispatched:
+    def only(self, some: BoolArray) -> GossipMessages:
         """Return the messages selected by a boolean mask."""
-        return self if some.all() else Dispatched(*[column[some] for column in self])
+        return self if some.all() else GossipMessages(*[column[some] for column in self])
 
-    def narrow(self) -> Dispatched:
+    def narrow(self) -> GossipMessages:
         """Return these messages with each column in its smallest sufficient dtype."""
         kinds = (np.int32, np.int32, np.int32, np.int64, np.int64, np.int64, np.int8, np.int8)
-        return Dispatched(*[column.astype(kind, copy=False) for column, kind in zip(self, kinds, strict=True)])
+        return GossipMessages(*[column.astype(kind, copy=False) for column, kind in zip(self, kinds, strict=True)])
 
     @staticmethod
-    def together(parts: Sequence[Dispatched]) -> Dispatched:
+    def together(parts: Sequence[GossipMessages]) -> GossipMessages:
         """Concatenate several sets of messages."""
-        return Dispatched(*[np.concatenate(column) for column in zip(*parts, strict=True)])
+        return GossipMessages(*[np.concatenate(column) for column in zip(*parts, strict=True)])
 
 
 class GossipArrays:
@@ -88,7 +88,7 @@ class GossipArrays:
         self.takes_compact = np.array([each is not None for each in takes], np.bool_)
         self.question_bytes = np.array([0 if each is None else each.request_bytes for each in takes], np.int64)
 
-    def spread(self, mined: ToSpread) -> GossipBatch:
+    def spread(self, mined: BlockBatch) -> GossipBatch:
         """Gossip a batch of blocks to completion and return its final state."""
         wave = GossipBatch(self, mined)
         while len(cells := wave.due()):
@@ -100,41 +100,41 @@ class GossipBatch:
     """The state of one batch of blocks during gossip. A *cell* is a (block, miner) pair with index block * miners +
     miner."""
 
-    def __init__(self, ways: GossipArrays, mined: ToSpread) -> None:
-        self._ways = ways
+    def __init__(self, gossip: GossipArrays, mined: BlockBatch) -> None:
+        self._gossip = gossip
         self._mined = mined
-        blocks, self._n = len(mined.miner), len(ways.degree)
+        blocks, self._n = len(mined.miner), len(gossip.degree)
         self.came_ns = np.full((blocks, self._n), FAR_NS)
         """Arrival time of each block at each miner, int64[blocks, miners]."""
         self.told_ns = np.full((blocks, self._n), FAR_NS)
         """Time at which each miner has verified each block and announces it, int64[blocks, miners]."""
         self.turns = np.zeros((blocks, self._n), np.int64)
         """Send time of the latest message of each cell. Among simultaneous arrivals, the first sent comes first."""
-        self._sent: list[Dispatched] = []
+        self._sent: list[GossipMessages] = []
         self._phase = np.zeros(blocks * self._n, np.int8)
         self._next_ns = np.full(blocks * self._n, FAR_NS)
         self._heard_ns = np.full(blocks * self._n, FAR_NS)
         """Earliest known arrival time of an announcement, by cell."""
-        self._whom = np.full(blocks * self._n, -1)
+        self._asked_peer = np.full(blocks * self._n, -1)
         self._live = np.arange(blocks)
         """Indices of the blocks that are still spreading."""
         self._free_ns = np.zeros((int(mined.group[-1]) + 1) * self._n, np.int64)
         """Time at which each uplink becomes free, for each group and miner."""
-        self._idle_ns = np.zeros_like(self._free_ns if ways.cpu.takes_time else self._free_ns[:0])
+        self._idle_ns = np.zeros_like(self._free_ns if gossip.cpu.takes_time else self._free_ns[:0])
         """Time at which each CPU becomes idle, for each group and miner."""
         cells = np.arange(blocks) * self._n + mined.miner
         # A miner's own block has no validation delay.
-        self._phase[cells], self._next_ns[cells] = BODY, mined.mined_ns - ways.validation_ns
+        self._phase[cells], self._next_ns[cells] = BODY, mined.mined_ns - gossip.validation_ns
 
     @property
-    def reached(self) -> Reached:
+    def reached(self) -> BatchArrivals:
         """The arrival times of this batch's blocks at all miners."""
-        return Reached(self.came_ns, self.turns, self.told_ns.max(axis=1))
+        return BatchArrivals(self.came_ns, self.turns, self.told_ns.max(axis=1))
 
     @property
-    def sent(self) -> Dispatched:
+    def sent(self) -> GossipMessages:
         """All requests and replies sent so far; announcements are not included."""
-        return Dispatched.together(self._sent)
+        return GossipMessages.together(self._sent)
 
     def due(self) -> IntArray:
         """Return the (block, miner) cells of the next round: those whose events cannot cause one another."""
@@ -146,7 +146,7 @@ class GossipBatch:
         np.minimum.at(until_ns, group, soonest_ns)
         # A request causes another only after two messages, a reply and an announcement. If CPUs take time, the reply's
         # arrival is an event too, so the lookahead is one message.
-        ahead_ns = self._ways.internet.least_ns * (1 if self._ways.cpu.takes_time else 2)
+        ahead_ns = self._gossip.internet.least_ns * (1 if self._gossip.cpu.takes_time else 2)
         until_ns[until_ns < FAR_NS] += ahead_ns
         some, member = np.divmod(np.flatnonzero(next_ns < until_ns[group][:, None]), self._n)
         cells = self._live[some] * self._n + member
@@ -161,55 +161,61 @@ class GossipBatch:
             asked = ~complete
             self._answer(cells[asked], now_ns[asked], phase[asked] == ASKED)
         if complete.any():
-            self._take(cells[complete], now_ns[complete])
+            self._accept(cells[complete], now_ns[complete])
 
     def _lack(self, cells: IntArray, now_ns: IntArray) -> BoolArray:
         """Return, for each cell, whether the miner lacks transactions of the compact block that it received."""
-        compact = self._ways.compact
+        compact = self._gossip.compact
         assert compact is not None, "whole blocks have no header"
         block, member = np.divmod(cells, self._n)
-        return compact.lack(self._whom[cells], member, self._mined.left_out_bytes[block], now_ns)
+        return compact.lack(self._asked_peer[cells], member, self._mined.left_out_bytes[block], now_ns)
 
-    def _ask_again(self, cells: IntArray, now_ns: IntArray) -> None:
+    def _request_missing(self, cells: IntArray, now_ns: IntArray) -> None:
         """Send requests for missing transactions to the peers that sent the compact blocks."""
         block, member = np.divmod(cells, self._n)
-        sizes, whom = self._ways.question_bytes[member], self._whom[cells]
-        due_ns = self._ways.internet.small_due_ns(member, whom, sizes, now_ns)
+        sizes, whom = self._gossip.question_bytes[member], self._asked_peer[cells]
+        due_ns = self._gossip.internet.small_due_ns(member, whom, sizes, now_ns)
         causes, after = np.full(len(cells), ASKED), np.full(len(cells), HEADER)
-        self._send(cells, Dispatched(block, member, whom, now_ns, due_ns, sizes, causes, after))
+        self._send(cells, GossipMessages(block, member, whom, now_ns, due_ns, sizes, causes, after))
 
-    def _send(self, cells: IntArray, sent: Dispatched) -> None:
+    def _send(self, cells: IntArray, sent: GossipMessages) -> None:
         self._next_ns[cells], self._phase[cells] = sent.due_ns, sent.causes
         self.turns.ravel()[cells] = sent.now_ns
         self._sent.append(sent.narrow())
 
     def _answer(self, cells: IntArray, now_ns: IntArray, again: BoolArray) -> None:
         """Answer the requests that have arrived: send the block, or its missing transactions where `again` is true."""
-        ways, mined = self._ways, self._mined
+        gossip, mined = self._gossip, self._mined
         # An uplink serves in order of arrival.
         order = np.lexsort((self.turns.ravel()[cells], now_ns))
         cells, now_ns, again = cells[order], now_ns[order], again[order]
         block, member = np.divmod(cells, self._n)
-        source, size_bytes, left_out_bytes = self._whom[cells], mined.whole_bytes[block], mined.left_out_bytes[block]
+        source, size_bytes, left_out_bytes = (
+            self._asked_peer[cells],
+            mined.full_bytes[block],
+            mined.left_out_bytes[block],
+        )
         self._note_requests(cells[~again], now_ns[~again])
-        compactly = ways.takes_compact[source] & ways.takes_compact[member] & (left_out_bytes > 0)
+        compactly = gossip.takes_compact[source] & gossip.takes_compact[member] & (left_out_bytes > 0)
         size_bytes = np.where(compactly, size_bytes - left_out_bytes, size_bytes)
-        if ways.compact is not None and again.any():
-            size_bytes[again] = ways.compact.lacked_bytes(
+        if gossip.compact is not None and again.any():
+            size_bytes[again] = gossip.compact.lacked_bytes(
                 member[again], source[again], left_out_bytes[again], now_ns[again]
             )
         uplink = mined.group[block] * self._n + source
-        due_ns = ways.internet.due_ns(source, member, size_bytes, now_ns, uplink, self._free_ns)
+        due_ns = gossip.internet.due_ns(source, member, size_bytes, now_ns, uplink, self._free_ns)
         causes, after = np.where(compactly & ~again, HEADER, BODY), np.where(again, ASKED, REQUESTED)
-        self._send(cells, Dispatched(block, source, member, now_ns, due_ns, size_bytes, causes, after))
+        self._send(cells, GossipMessages(block, source, member, now_ns, due_ns, size_bytes, causes, after))
         self._look_ahead(cells, due_ns, causes == HEADER)
 
     def _note_requests(self, cells: IntArray, due_ns: IntArray) -> None:
         """Record block requests on their arrival. Before that, an earlier announcement could still replace them."""
         block, member = np.divmod(cells, self._n)
-        sizes = np.full(len(cells), self._ways.rules.request_bytes)
+        sizes = np.full(len(cells), self._gossip.rules.request_bytes)
         causes, after = np.full(len(cells), REQUESTED), np.full(len(cells), TOLD)
-        sent = Dispatched(block, member, self._whom[cells], self._heard_ns[cells], due_ns, sizes, causes, after)
+        sent = GossipMessages(
+            block, member, self._asked_peer[cells], self._heard_ns[cells], due_ns, sizes, causes, after
+        )
         self._sent.append(sent.narrow())
 
     def _look_ahead(self, cells: IntArray, due_ns: IntArray, compactly: BoolArray) -> None:
@@ -222,15 +228,15 @@ class GossipBatch:
             header, came_ns = cells[compactly], due_ns[compactly]
             lacking = self._lack(header, came_ns)
             self._phase[header] = BODY
-            self._ask_again(header[lacking], came_ns[lacking])
-        if not self._ways.cpu.takes_time:
+            self._request_missing(header[lacking], came_ns[lacking])
+        if not self._gossip.cpu.takes_time:
             complete = self._phase[cells] == BODY
-            self._take(cells[complete], due_ns[complete])
+            self._accept(cells[complete], due_ns[complete])
 
-    def _take(self, cells: IntArray, now_ns: IntArray) -> None:
+    def _accept(self, cells: IntArray, now_ns: IntArray) -> None:
         """Accept complete blocks: charge each miner's CPU for verifying (or signing) the block, then announce it to the
         peers."""
-        cpu, came_ns = self._ways.cpu, now_ns + self._ways.validation_ns
+        cpu, came_ns = self._gossip.cpu, now_ns + self._gossip.validation_ns
         self._next_ns[cells], self._phase[cells] = FAR_NS, HAS
         self.came_ns.ravel()[cells] = came_ns
         if cpu.takes_time:
@@ -238,34 +244,36 @@ class GossipBatch:
             cells, came_ns = cells[order], came_ns[order]
             block, member = np.divmod(cells, self._n)
             takes_ns = np.where(member == self._mined.miner[block], cpu.sign_ns, cpu.verify_ns)
-            came_ns = in_turn(self._mined.group[block] * self._n + member, came_ns, takes_ns, self._idle_ns)
+            came_ns = serve_fifo(self._mined.group[block] * self._n + member, came_ns, takes_ns, self._idle_ns)
         self.told_ns.ravel()[cells] = came_ns
         self._announce(cells, came_ns)
 
     def _announce(self, cells: IntArray, now_ns: IntArray) -> None:
         """Announce the block of each cell to the miner's peers. Each peer requests it from the earliest announcer."""
-        ways, n = self._ways, self._n
+        gossip, n = self._gossip, self._n
         # Among simultaneous announcements the first sent wins, so it is written last.
         order = np.argsort(-now_ns, kind="stable")
         cells, now_ns = cells[order], now_ns[order]
         member = cells % n
-        goals = ((cells - member)[:, None] + ways.peers[member]).ravel()
+        goals = ((cells - member)[:, None] + gossip.peers[member]).ravel()
         heeded = np.flatnonzero(self._phase[goals] == TOLD)
-        goals, teller = goals[heeded], heeded // ways.peers.shape[1]
+        goals, teller = goals[heeded], heeded // gossip.peers.shape[1]
         source, sent_ns = member[teller], now_ns[teller]
         # Skip the many announcements that would be too late even at their minimum latency.
-        in_time = ways.internet.soonest_ns(source, goals % n, sent_ns) < self._heard_ns[goals]
+        in_time = gossip.internet.soonest_ns(source, goals % n, sent_ns) < self._heard_ns[goals]
         goals, source, sent_ns = goals[in_time], source[in_time], sent_ns[in_time]
-        sizes = np.full(len(goals), ways.rules.announcement_bytes)
-        due_ns = ways.internet.small_due_ns(source, goals % n, sizes, sent_ns)
+        sizes = np.full(len(goals), gossip.rules.announcement_bytes)
+        due_ns = gossip.internet.small_due_ns(source, goals % n, sizes, sent_ns)
         sooner = np.flatnonzero(due_ns < self._heard_ns[goals])
         np.minimum.at(self._heard_ns, goals[sooner], due_ns[sooner])
         first = sooner[self._heard_ns[goals[sooner]] == due_ns[sooner]]
-        self._whom[goals[first]] = source[first]
+        self._asked_peer[goals[first]] = source[first]
         self._request(goals[first])
 
     def _request(self, cells: IntArray) -> None:
         """Schedule each cell's block request, sent when its first announcement arrives."""
-        heard_ns, sizes = self._heard_ns[cells], np.full(len(cells), self._ways.rules.request_bytes)
-        self._next_ns[cells] = self._ways.internet.small_due_ns(cells % self._n, self._whom[cells], sizes, heard_ns)
+        heard_ns, sizes = self._heard_ns[cells], np.full(len(cells), self._gossip.rules.request_bytes)
+        self._next_ns[cells] = self._gossip.internet.small_due_ns(
+            cells % self._n, self._asked_peer[cells], sizes, heard_ns
+        )
         self.turns.ravel()[cells] = heard_ns

@@ -17,9 +17,9 @@ from quorbit.network.delivery.link_table import LinkTable
 from quorbit.network.routes.routing import Graph, ShortestPaths
 from quorbit.virtual.batched_mining.arrival_table import NeedsEventsError
 
-_ROOM: Final = 8_000_000
+_DELAY_CACHE_SIZE: Final = 8_000_000
 """Maximum number of link delays in the cache."""
-_MOST_EDGES: Final = 50_000_000
+_MAX_EDGES: Final = 50_000_000
 """Maximum number of stored edges, summed over all successive link graphs."""
 
 
@@ -35,29 +35,29 @@ class LinkArrays:
         self._wiring = wiring
         self.steps_ns = np.array([0, *plan.changes_ns(until_ns), FAR_NS], np.int64)
         """Start time of each step, followed by the end of the last step."""
-        self._ways: list[ShortestPaths] = []
+        self._paths: list[ShortestPaths] = []
         """The shortest paths of each distinct link graph."""
         self.links: list[Link] = []
         """The `Link` object of each link lifetime."""
-        self._whole: dict[int, bool] = {}
+        self._connected: dict[int, bool] = {}
         """Cache of whether all replicas can reach each other, by graph number."""
-        self._find()
+        self._scan_plan()
         self.nodes = len(plan.node_names)
-        self._first = np.stack([ways.graph.first_edge for ways in self._ways])
+        self._first = np.stack([ways.graph.first_edge for ways in self._paths])
         self.tail = np.array([link.tail for link in self.links], np.int64)
         self.head = np.array([link.head for link in self.links], np.int64)
         self.ns_per_byte: FloatArray = np.array([link.ns_per_byte for link in self.links], np.float64)
         self.buffer_ns = np.array([link.buffer_ns for link in self.links], np.int64)
         self.others_ns = np.array([link.others_ns for link in self.links], np.int64)
         width = max(1, int(self._first[:, -1].max()))
-        self._delay_ns = np.empty((max(1, min(len(self.steps_ns), _ROOM // width)), width), np.int64)
+        self._delay_ns = np.empty((max(1, min(len(self.steps_ns), _DELAY_CACHE_SIZE // width)), width), np.int64)
         self._measured = 0
         """Number of steps whose delays are cached in `_delay_ns`."""
         self._row = np.full(len(self.steps_ns), -1)
         """Each step's row in `_delay_ns`; -1 if it is not cached."""
         self._least_ns = np.zeros(len(self.steps_ns), np.int64)
 
-    def _find(self) -> None:
+    def _scan_plan(self) -> None:
         """Walk through the link plan, and record every distinct graph and every link lifetime."""
         alive: dict[Link, int] = {}
         lives: list[npt.NDArray[np.int32]] = []
@@ -66,7 +66,7 @@ class LinkArrays:
         ways = None
         for at_ns in self.steps_ns[:-1].tolist():
             mesh = self._plan.mesh(at_ns)
-            if mesh.ways is not ways and (ways is None or not _same(mesh.graph, ways.graph)):
+            if mesh.ways is not ways and (ways is None or not _have_same_edges(mesh.graph, ways.graph)):
                 for link in self._wiring.change(at_ns):
                     ends_ns[alive.pop(link)] = at_ns
                 for link in self._wiring.present:
@@ -74,9 +74,9 @@ class LinkArrays:
                         alive[link] = len(self.links)
                         self.links.append(link)
                         ends_ns.append(FAR_NS)
-                self._ways.append(mesh.ways)
+                self._paths.append(mesh.ways)
                 lives.append(np.array([alive[link] for link in self._wiring.present], np.int32))
-                if sum(map(len, lives)) > _MOST_EDGES:
+                if sum(map(len, lives)) > _MAX_EDGES:
                     raise NeedsEventsError("links come and go so often that there is no room for all of them")
             ways = mesh.ways
             graphs.append(len(lives) - 1)
@@ -139,11 +139,11 @@ class LinkArrays:
         """Return the replicas that have no route from `node` at `at_ns`."""
         graph = int(self.graph_at[np.searchsorted(self.steps_ns, at_ns, side="right") - 1])
         wiring = self._wiring
-        if graph not in self._whole:
+        if graph not in self._connected:
             ends = np.array(wiring.senders), np.array(wiring.receivers)
-            self._whole[graph] = self._ways[graph].detour_ns(*ends) is not None
-        return [] if self._whole[graph] else self._ways[graph].cut_off(node, wiring.senders, wiring.receivers)
+            self._connected[graph] = self._paths[graph].detour_ns(*ends) is not None
+        return [] if self._connected[graph] else self._paths[graph].cut_off(node, wiring.senders, wiring.receivers)
 
 
-def _same(one: Graph, other: Graph) -> bool:
+def _have_same_edges(one: Graph, other: Graph) -> bool:
     return np.array_equal(one.tail, other.tail) and np.array_equal(one.head, other.head)

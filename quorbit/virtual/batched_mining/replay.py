@@ -16,14 +16,14 @@ import numpy.typing as npt
 from quorbit.checks.observers import Watch
 from quorbit.consensus.protocols.longest_chain import PRUNE_EVERY
 from quorbit.consensus.types import ReplicaId
-from quorbit.measure.digest import of_blocks
+from quorbit.measure.digest import pack_block_events
 from quorbit.measure.ledger import NOT_YET
 from quorbit.measure.recorder import ListeningRecorder
 from quorbit.network.arrays import FAR_NS, IntArray
 from quorbit.virtual.batched_mining.arrival_table import ArrivalTable, NeedsEventsError
 from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
 
-_TOGETHER: Final = 50_000
+_DIGEST_CHUNK: Final = 50_000
 """Number of arrivals that are added to the digest in one chunk."""
 _FORGOTTEN: Final = "a block comes that extends a branch which others have forgotten"
 
@@ -162,7 +162,7 @@ class Replay:
 
     def tell(self, watch: Watch, mined_blocks: Sequence[MinedBlock]) -> None:
         """Report the reconstructed run to the digest, the ledger, the checks and the recorder."""
-        self._tell_in_order(watch, mined_blocks)
+        self._report_in_order(watch, mined_blocks)
         committed_ns = np.full_like(self.held_ns, FAR_NS)
         commits = self._commits
         at_ns = self.held_ns[self._row[commits.by], commits.replica]
@@ -170,21 +170,21 @@ class Replay:
         held_ns = self.held_ns.copy()
         for row, mined_block in enumerate(mined_blocks):  # a proposer has a block before it has signed it
             held_ns[row, mined_block.envelope.sender] = mined_block.proposed_ns
-        watch.ledger.know_all(*(np.where(each < FAR_NS, each, NOT_YET) for each in (held_ns, committed_ns)))
-        self._show_checks(watch)
+        watch.ledger.set_all_times(*(np.where(each < FAR_NS, each, NOT_YET) for each in (held_ns, committed_ns)))
+        self._report_to_checks(watch)
         if isinstance(watch.recorder, ListeningRecorder):
             for came_ns, mined_block in zip(self._known.came_ns, mined_blocks, strict=True):
                 watch.recorder.received_by_all(
                     mined_block.envelope, np.where(came_ns <= self._end_ns, came_ns, NOT_YET)
                 )
 
-    def _tell_in_order(self, watch: Watch, mined_blocks: Sequence[MinedBlock]) -> None:
+    def _report_in_order(self, watch: Watch, mined_blocks: Sequence[MinedBlock]) -> None:
         observers = watch.observers()
         own = [int(self._place[row, mined_block.envelope.sender]) for row, mined_block in enumerate(mined_blocks)]
         mined = iter([*zip(own, mined_blocks, strict=True), (FAR_NS, None)])
         next_place, mined_block = next(mined)
-        for begin in range(0, len(self._row), _TOGETHER):
-            end = min(begin + _TOGETHER, len(self._row))
+        for begin in range(0, len(self._row), _DIGEST_CHUNK):
+            end = min(begin + _DIGEST_CHUNK, len(self._row))
             records, first = self._records(begin, end)
             written = 0
             while next_place < end and mined_block is not None:
@@ -209,9 +209,9 @@ class Replay:
         places = first[by] + 2 + np.arange(len(by)) - np.searchsorted(by, by)
         events[places], blocks[places] = b"c", commits.row[some]
         at_ns = self.held_ns[row, replica]
-        return of_blocks(events, at_ns[which], replica[which], self._ids[blocks]), first
+        return pack_block_events(events, at_ns[which], replica[which], self._ids[blocks]), first
 
-    def _show_checks(self, watch: Watch) -> None:
+    def _report_to_checks(self, watch: Watch) -> None:
         """Report adoptions and commits to the checks, for one replica of each distinct history and for every replica
         that reversed a commit."""
         _, ones = np.unique(self._adopted, axis=1, return_index=True)

@@ -39,7 +39,7 @@ from quorbit.virtual.batched_votes.cpu import BatchedCpu
 from quorbit.virtual.batched_votes.poll import LOST, STEP_NS, Moment, Poll, Slot
 from quorbit.world.features import Feature
 
-_KEPT: Final = 128
+_POLLS_KEPT: Final = 128
 """Number of recent polls whose voters are kept. No replica still waits for a quorum in an older poll."""
 _ANY: Final = BlockId(b"any")
 """Wildcard block id, used when a poll counts the votes for all blocks together."""
@@ -69,12 +69,12 @@ class Ballots:
         self.bringing = False
         """True while a batched vote is being delivered to a host."""
         self._faulty = faulty
-        self._apart = np.isin(np.arange(n), list(apart | faulty))
+        self._unbatched = np.isin(np.arange(n), list(apart | faulty))
         self._tallies: list[CountedTally] = []
         self._quorums: list[int] = []
         self._stakes: Sequence[int] | None = None
         """Each replica's voting weight, as given to tallies and ballots; None if each has one vote."""
-        self._alike = True
+        self._same_stakes = True
         """False if tallies were given different stakes. Every vote is then delivered as an event."""
         self._counted: Callable[[Vote], bool] | None = None
         """Predicate for the votes that are batched regardless of their block; None if each block has its own poll."""
@@ -98,7 +98,7 @@ class Ballots:
     def tally(self, me: int) -> MakeTally:
         """Return replica `me`'s factory for tallies (see `Seat.tally`), batched unless the replica crashes or is
         Byzantine."""
-        return Tally if self._apart[me] else partial(self._tally, me)
+        return Tally if self._unbatched[me] else partial(self._tally, me)
 
     def _tally(self, me: int, quorum: int, stakes: Sequence[int] | None = None) -> Tally:
         self._count_by(stakes)
@@ -110,7 +110,7 @@ class Ballots:
     def ballots(self, me: int) -> MakeBallots:
         """Return replica `me`'s factory for ballots (see `Seat.ballots`), batched unless the replica crashes or is
         Byzantine."""
-        return brought_one_by_one if self._apart[me] else partial(self._make_ballots, me)
+        return brought_one_by_one if self._unbatched[me] else partial(self._make_ballots, me)
 
     def _make_ballots(
         self, me: int, quorum: int, counted: Callable[[Vote], bool], stakes: Sequence[int] | None = None
@@ -131,7 +131,7 @@ class Ballots:
     def _count_by(self, stakes: Sequence[int] | None) -> None:
         if not self._quorums:
             self._stakes = stakes
-        self._alike = self._alike and (stakes is self._stakes or stakes == self._stakes)
+        self._same_stakes = self._same_stakes and (stakes is self._stakes or stakes == self._stakes)
 
     @property
     def used(self) -> bool:
@@ -143,7 +143,7 @@ class Ballots:
 
     def processor(self, me: int) -> Processor:
         """Create replica `me`'s CPU model, which accounts for batched votes if necessary."""
-        if self._apart[me] or not self.cpu.takes_time:
+        if self._unbatched[me] or not self.cpu.takes_time:
             return Processor(self.cpu)
         self._processors.append(BatchedCpu(self, me))
         return self._processors[-1]
@@ -156,7 +156,7 @@ class Ballots:
         if type(envelope) is not Envelope or envelope.to is not None:
             return False
         vote = envelope.message
-        if type(vote) is not Vote or not self._quorums or not self._alike or envelope.sender in self._faulty:
+        if type(vote) is not Vote or not self._quorums or not self._same_stakes or envelope.sender in self._faulty:
             return False
         if self._counted is not None and not self._counted(vote):
             return False
@@ -171,7 +171,7 @@ class Ballots:
             poll.alone.add(envelope.sender)
             return False
         place = self.clock.reserve(len(self.members))
-        apart = self._apart[targets]
+        apart = self._unbatched[targets]
         if apart.any():
             for receiver, at_ns in zip(targets[apart].tolist(), due_ns[apart].tolist(), strict=True):
                 self.clock.at_place(at_ns, place + receiver, actions[receiver], envelope, delivers=True)
@@ -217,7 +217,7 @@ class Ballots:
             if behind and len(self.open) <= most:
                 continue
             for processor in behind:
-                processor.part_with(poll)
+                processor.copy_signatures_from(poll)
             for sender in poll.number:
                 del self._signed[poll.signatures[sender]]
             self._counted_in.clear()
@@ -225,7 +225,7 @@ class Ballots:
             self.clock.delivered += poll.copies
             poll.end(keep=self._counted is not None)
             self.open.remove(poll)
-        if len(self._polls) > _KEPT:
+        if len(self._polls) > _POLLS_KEPT:
             oldest = next(iter(self._polls))
             if self._polls[oldest].over:
                 del self._polls[oldest]
@@ -237,7 +237,7 @@ class Ballots:
         completes its quorum."""
         poll.note(receiver, sender)
         if votes >= poll.quorum[receiver]:
-            self._pass(poll, receiver, votes)
+            self._advance_quorum(poll, receiver, votes)
         if poll.ahead[receiver] >= poll.quorum[receiver]:
             self._wake(poll, (receiver,))
 
@@ -252,7 +252,7 @@ class Ballots:
     def _wake(self, poll: Poll, receivers: Iterable[int]) -> None:
         """Schedule delivery of the quorum-completing vote to each receiver for which that vote is already known."""
         for receiver in map(int, () if poll.over else receivers):
-            number = poll.completing(receiver)
+            number = poll.find_completing_vote(receiver)
             if number is None:
                 continue
             after_ns, place = int(poll.due_ns[receiver, number]), poll.places[number] + receiver
@@ -264,12 +264,12 @@ class Ballots:
     def _bring(self, copy: tuple[Poll, int, int], due_ns: int) -> None:
         poll, number, receiver = copy
         while poll.waking[receiver] == number:  # by stake, one vote may complete several quorums
-            self._pass(poll, receiver, int(poll.quorum[receiver]))
+            self._advance_quorum(poll, receiver, int(poll.quorum[receiver]))
         self.bringing = True
         self._actions[receiver](poll.envelopes[number], due_ns)
         self.bringing = False
 
-    def _pass(self, poll: Poll, receiver: int, votes: int) -> None:
+    def _advance_quorum(self, poll: Poll, receiver: int, votes: int) -> None:
         """Make `receiver` wait for the smallest quorum that exceeds `votes`."""
         following = bisect_right(self._quorums, votes)
         more = following < len(self._quorums)
@@ -387,7 +387,7 @@ class CountedBallot(Ballot):
             return super().add(sender, vote)
         now, number = self._ballots.now, poll.number.get(sender)
         itself = number is not None and not poll.over and poll.places[number] + self.me == now[1]
-        self._take_in(poll, (now[0], now[1] - 1))
+        self._load_batched(poll, (now[0], now[1] - 1))
         count = super().add(sender, vote)
         if not itself and count:
             self._ballots.recount(poll, self.me, sender, sum(self.count.values()))
@@ -400,10 +400,10 @@ class CountedBallot(Ballot):
         """Return all votes received so far by sender, including batched votes."""
         poll = self._ballots.poll(self.slot)
         if poll is not None:
-            self._take_in(poll, self._ballots.now)
+            self._load_batched(poll, self._ballots.now)
         return self.votes
 
-    def _take_in(self, poll: Poll, by: Moment) -> None:
+    def _load_batched(self, poll: Poll, by: Moment) -> None:
         for vote, sender in compress(zip(poll.all_votes(), poll.number, strict=True), poll.come(self.me, by)):
             super().add(sender, vote)
 

@@ -57,7 +57,7 @@ class BatchedCpu(Processor):
         self._catch_up()
         counted = self._ballots.counted_in(envelope) if self._verifies and not self._ballots.bringing else ()
         for poll, numbers in counted:
-            self._recall(poll, numbers)
+            self._load_into_cache(poll, numbers)
         self._until = self._ballots.now
         now_ns = super().check(envelope, due_ns, max(now_ns, self.busy_until_ns))
         for poll, numbers in counted:
@@ -84,14 +84,14 @@ class BatchedCpu(Processor):
         """Return True if some of the poll's votes are not verified yet, or may still be in the signature cache."""
         return (self._since_before if self._verifies else self._until)[0] <= poll.last_ns
 
-    def part_with(self, poll: Poll) -> None:
+    def copy_signatures_from(self, poll: Poll) -> None:
         """Copy the still-cached signatures of a poll that is about to close into this CPU's own signature cache."""
         self._catch_up()
         if self._verifies:
-            self._recall(poll, np.arange(len(poll.places)))
+            self._load_into_cache(poll, np.arange(len(poll.places)))
             self._early.pop(poll, None)
 
-    def _recall(self, poll: Poll, numbers: IntArray) -> None:
+    def _load_into_cache(self, poll: Poll, numbers: IntArray) -> None:
         """Copy the signatures of the numbered votes into `_seen` or `_seen_before`, if they count as cached."""
         come = poll.come(self._me, self._until)
         if early := self._early.get(poll):

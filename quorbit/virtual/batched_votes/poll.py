@@ -152,7 +152,7 @@ class Poll:
             return int(np.count_nonzero(come))
         return int(self._stakes[self.senders[: len(come)][come]].sum())
 
-    def completing(self, receiver: int) -> int | None:
+    def find_completing_vote(self, receiver: int) -> int | None:
         """Return the number of the vote that completes `receiver`'s quorum in the current step, or None if no known
         vote does."""
         row, brought = self.due_ns[receiver, : len(self.places)], self.brought.get(receiver, ())
