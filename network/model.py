@@ -20,13 +20,13 @@ from quorbit.network.arrays import UNREACHABLE, FloatArray, IntArray
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delay_map import DelayMap, MatrixDelays, Outage, boundaries_ns
 from quorbit.network.delivery.channel import Channel
+from quorbit.network.delivery.channel_stack import ChannelConfig
 from quorbit.network.delivery.delay_models import MODELS, Draws
-from quorbit.network.delivery.fabric import Fabric
 from quorbit.network.delivery.forwarding import Count, Direct, Forwarding, HopByHop
 from quorbit.network.delivery.in_flight import ignore_drop
 from quorbit.network.delivery.internet import InternetRules
 from quorbit.network.delivery.meter import Meter
-from quorbit.network.delivery.stack import ChannelConfig
+from quorbit.network.delivery.queued_links import Fabric
 from quorbit.network.delivery.store_and_forward import StoreAndForward, StoreAndForwardRules
 from quorbit.network.delivery.traffic import window_ns
 from quorbit.network.routes.contact_graph import ContactDelays

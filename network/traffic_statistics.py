@@ -10,8 +10,8 @@ import numpy as np
 
 from quorbit.network.arrays import IntArray
 from quorbit.network.delay_map import DelayMap
-from quorbit.network.delivery.fabric import Fabric
 from quorbit.network.delivery.in_flight import Delays
+from quorbit.network.delivery.queued_links import Fabric
 from quorbit.network.delivery.relay_buffers import Waiting
 from quorbit.network.delivery.store_and_forward import StoreAndForward
 from quorbit.network.delivery.traffic import NO_LOADS, Loads, Traffic

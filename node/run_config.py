@@ -26,7 +26,7 @@ from quorbit.consensus.replica import Dag, Payloads, ProtocolFacts, Replica, Sea
 from quorbit.consensus.tally import MakeBallots, MakeTally, Tally, brought_one_by_one
 from quorbit.consensus.types import Committee, Leaders, ReplicaId
 from quorbit.network.arrays import NEVER_NS, IntArray
-from quorbit.network.delivery.stack import ChannelConfig
+from quorbit.network.delivery.channel_stack import ChannelConfig
 from quorbit.node.cpu import Cpu
 from quorbit.node.mempool import FullBlocks, Gaps, Mempool, PartitionedMempool
 from quorbit.node.protocol_menu import protocol_of

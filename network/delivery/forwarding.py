@@ -19,7 +19,7 @@ from quorbit.network.delivery.channel import Channel
 from quorbit.network.delivery.meter import Meter
 
 if TYPE_CHECKING:
-    from quorbit.network.delivery.fabric import Fabric  # brings scipy, and a scenario is read without it
+    from quorbit.network.delivery.queued_links import Fabric  # brings scipy, and a scenario is read without it
 
 UNDER_WAY: Final = -100
 """Placeholder for the arrival time of a copy whose fate is not yet known, such as one that travels hop by hop."""

@@ -41,7 +41,7 @@ class RoutingNodes:
     An edge's delay is the minimum time to cross it: propagation, `processing_ns`, the station's access delay on ground
     links, and `isl_wait_ns` (queueing behind background traffic) on ISLs. Routes minimise this sum, so no message is
     faster than the delay map says. Random jitter is added per message on delivery (`delivery.channel.RouteJitter`,
-    `delivery.fabric`).
+    `delivery.queued_links`).
 
     If ISL rates differ, `isl_wait_ns` is int64[satellites], and a link uses the longer wait of its two ends.
     """

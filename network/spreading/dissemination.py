@@ -20,8 +20,8 @@ from quorbit.network.delivery.forwarding import Forwarding, entered
 from quorbit.network.delivery.meter import Meter
 
 if TYPE_CHECKING:
-    from quorbit.network.delivery.fabric import Fabric
     from quorbit.network.delivery.in_flight import Link
+    from quorbit.network.delivery.queued_links import Fabric
 
 Receiver = Callable[..., int | None]
 """Callback `receive(parcel, due_ns)` for a message that reaches a replica.

@@ -19,9 +19,9 @@ import numpy as np
 from quorbit.network.arrays import AFTER_ANY_RUN_NS, IntArray
 from quorbit.network.clock import Actions, Cargo, KeptAction, VirtualClock
 from quorbit.network.delivery.channel import Drop
-from quorbit.network.delivery.fabric import Fabric
 from quorbit.network.delivery.forwarding import UNDER_WAY, Forwarding
 from quorbit.network.delivery.meter import Meter
+from quorbit.network.delivery.queued_links import Fabric
 from quorbit.network.transport.congestion import Flight
 from quorbit.network.transport.connection import LONGEST_TIMEOUT_NS, Connection, Path
 from quorbit.network.transport.connections import Connections

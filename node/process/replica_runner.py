@@ -14,7 +14,7 @@ from quorbit.consensus.types import ReplicaId, View
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import Directions
 from quorbit.network.delivery.channel import Channel
-from quorbit.network.delivery.stack import channels
+from quorbit.network.delivery.channel_stack import channels
 from quorbit.network.mqtt.realtime import RealTimeClock
 from quorbit.network.transport.connections import Connections
 from quorbit.node.connection_lanes import lane_of

@@ -21,9 +21,9 @@ from quorbit.checks.proposers import proposer_rule
 from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import Dag, Lottery
 from quorbit.consensus.types import Committee, ReplicaId
+from quorbit.measure.dag_as_chain import DagAsChain
 from quorbit.measure.digest import Digest
 from quorbit.measure.ledger import Ledger
-from quorbit.measure.one_order import DagAsChain
 from quorbit.measure.recorder import ListeningRecorder, Recorder
 from quorbit.node.batches import BatchedLanes
 from quorbit.node.keys import Notary

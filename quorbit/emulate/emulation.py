@@ -32,8 +32,8 @@ from quorbit.emulate.running_emulations import claimed, delete_earlier
 from quorbit.network.clock import VirtualClock
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.traffic_statistics import NetworkUsage, RouteCounter, fabric_usage
+from quorbit.result.build_result import fault_report
 from quorbit.result.columns import links_table, loads_table
-from quorbit.result.fold import fault_report
 from quorbit.result.model import LatenessPercentiles
 from quorbit.scenario.quantities import seconds
 from quorbit.virtual.simulation import gc_disabled

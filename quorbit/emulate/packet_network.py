@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 from quorbit.emulate.packet_forwarder import InOrder
 from quorbit.network.clock import VirtualClock
+from quorbit.network.delivery.channel_stack import channels
 from quorbit.network.delivery.faults import NetworkFault, RandomFault, with_duplicates
 from quorbit.network.delivery.forwarding import Direct, Forwarding
-from quorbit.network.delivery.stack import channels
 from quorbit.network.model import DeliveryParts
 from quorbit.network.routes.timetable import EVERYBODY, Timetable
 from quorbit.node.random_streams import numpy_random, python_random
@@ -18,7 +18,7 @@ from quorbit.world.network_objects import build_delay_map
 from quorbit.world.run_settings import conditions_of
 
 if TYPE_CHECKING:
-    from quorbit.network.delivery.fabric import Fabric
+    from quorbit.network.delivery.queued_links import Fabric
     from quorbit.world.build import World
 
 

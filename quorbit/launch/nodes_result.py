@@ -16,7 +16,7 @@ from quorbit.launch import LaunchError
 from quorbit.launch.collect import ReportAssembler, replay, undelivered, with_stops
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import Directions
-from quorbit.network.delivery.stack import channels
+from quorbit.network.delivery.channel_stack import channels
 from quorbit.network.traffic_statistics import RouteCounter
 from quorbit.node.keys import Ed25519, Modelled, Notary, SignatureScheme
 from quorbit.node.process.framing import UNDECODABLE
@@ -27,7 +27,7 @@ from quorbit.node.protocol_menu import load_protocol
 from quorbit.node.random_streams import seed_bytes
 from quorbit.node.trace import Observer, Trace
 from quorbit.node.wire import Envelope
-from quorbit.result.fold import EngineReport, build_result
+from quorbit.result.build_result import EngineReport, build_result
 from quorbit.world.episodes import merge_intervals
 from quorbit.world.fault_effects import fault_effects
 from quorbit.world.run_settings import Setup

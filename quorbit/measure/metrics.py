@@ -16,6 +16,7 @@ import numpy.typing as npt
 
 from quorbit.consensus.messages import Block
 from quorbit.measure.downtime import Downtime
+from quorbit.measure.fairness import GINI, ChainQuality, PlaneShare, ShareRatios, chain_quality, fairness, plane_share
 from quorbit.measure.ledger import NOT_YET, Ledger
 from quorbit.measure.pauses import pauses_ns
 from quorbit.measure.report_part import (
@@ -33,7 +34,6 @@ from quorbit.measure.report_part import (
     Unit,
 )
 from quorbit.measure.reversals import MinerRevenue, ReversalRate
-from quorbit.measure.shares import GINI, ChainQuality, PlaneShare, ShareRatios, chain_quality, fairness, plane_share
 from quorbit.measure.statistics import MS, Rate, Summary, proportion, reached_at, summary
 from quorbit.network.arrays import NEVER_NS, BoolArray, FloatArray, IntArray
 from quorbit.node.mempool import FullBlocks, Pool

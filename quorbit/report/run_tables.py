@@ -36,7 +36,7 @@ from quorbit.time_units import MILLISECONDS, SECONDS, TimeUnit, column_unit, uni
 if TYPE_CHECKING:
     from quorbit.bounds.prediction import ScenarioBound
     from quorbit.measure.censorship import Censorship
-    from quorbit.measure.computing import ComputeMetrics
+    from quorbit.measure.cpu_load import ComputeMetrics
     from quorbit.measure.downtime import Downtime
     from quorbit.measure.metrics import ConsensusMetrics
     from quorbit.measure.network_load import NetworkMetrics

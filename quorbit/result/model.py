@@ -13,7 +13,7 @@ import msgspec
 
 from quorbit.bounds.compare import BoundComparison
 from quorbit.checks.invariants import Violation
-from quorbit.measure.computing import ComputeMetrics
+from quorbit.measure.cpu_load import ComputeMetrics
 from quorbit.measure.metrics import ConsensusMetrics, PropagationMetrics
 from quorbit.measure.network_load import NetworkMetrics
 from quorbit.measure.recorder import KeptMessages
@@ -21,7 +21,7 @@ from quorbit.measure.recovery import FaultRecovery
 from quorbit.measure.report_part import LESS, MORE, NEITHER, OR_INF, Beside, ReportPart, Unit, plain
 from quorbit.measure.throughput import WorkloadMetrics
 from quorbit.result.columns import COLUMNS
-from quorbit.result.earlier_results import MIGRATIONS
+from quorbit.result.migrations import MIGRATIONS
 from quorbit.result.stored_run import RunFiles, TabledReport, decode_attributes
 from quorbit.scenario import Scenario
 from quorbit.stored_format import StoredFormat

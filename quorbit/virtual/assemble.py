@@ -12,8 +12,8 @@ from quorbit.checks.observers import Watch, watch_run
 from quorbit.consensus.replica import Replica
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.clock import VirtualClock
+from quorbit.network.delivery.channel_stack import channels
 from quorbit.network.delivery.faults import NetworkFault
-from quorbit.network.delivery.stack import channels
 from quorbit.node.contract import Contract
 from quorbit.node.host import Host
 from quorbit.node.keys import Ed25519, Modelled, Notary

@@ -11,11 +11,11 @@ from quorbit.network.arrays import IntArray
 from quorbit.network.bus import VirtualBus
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel import Channel
+from quorbit.network.delivery.channel_stack import ChannelStack
 from quorbit.network.delivery.faults import with_duplicates
 from quorbit.network.delivery.forwarding import Count, Direct, Forwarding
 from quorbit.network.delivery.in_flight import ignore_drop
 from quorbit.network.delivery.meter import Meter
-from quorbit.network.delivery.stack import ChannelStack
 from quorbit.network.model import Delivery, DeliveryParts, NetworkModel
 from quorbit.network.spreading.compact import Compact
 from quorbit.network.spreading.dissemination import Dissemination, Medium

@@ -21,7 +21,7 @@ from quorbit.network.clock import TimeStandsStillError
 from quorbit.network.spreading.gossip import Gossip
 from quorbit.network.traffic_statistics import NetworkUsage
 from quorbit.node.watchdog import HANDLER_TIMEOUT_S, watched
-from quorbit.result.fold import EngineReport, build_result
+from quorbit.result.build_result import EngineReport, build_result
 from quorbit.result.model import Result
 from quorbit.virtual.assemble import Machine, assemble, why_votes_need_events
 from quorbit.virtual.batched_mining.arrival_table import NeedsEventsError

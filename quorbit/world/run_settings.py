@@ -14,8 +14,8 @@ from quorbit.consensus.pacemaker import epoch_ns
 from quorbit.consensus.replica import Lockstep, ProtocolFacts, Replica
 from quorbit.consensus.types import Committee, Planes, ReplicaId
 from quorbit.network.arrays import NO_PLANE
+from quorbit.network.delivery.channel_stack import ChannelConfig
 from quorbit.network.delivery.faults import NETWORK_FAULTS, FaultSpec, Strike
-from quorbit.network.delivery.stack import ChannelConfig
 from quorbit.network.transport.connections import TransportConfig
 from quorbit.node.cpu import Cpu
 from quorbit.node.protocol_menu import load_protocol

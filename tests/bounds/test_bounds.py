@@ -806,7 +806,7 @@ def test_with_fewer_votes_nothing_is_faster(
     sound = run_matrix(protocol, delay_ns, 2.0, fault=[fault]).to_dict()["bound"]
     assert sound["ok"] is True
     assert sum(sound["unchecked"].values()) < 0.2 * sound["blocks"]
-    monkeypatch.setattr("quorbit.network.delivery.stack.Propagation", HastyLight)
+    monkeypatch.setattr("quorbit.network.delivery.channel_stack.Propagation", HastyLight)
     assert run_matrix(protocol, delay_ns, 2.0, fault=[fault]).to_dict()["bound"]["ok"] is False
 
 
@@ -934,7 +934,7 @@ def test_a_quorum_too_small_is_faster_than_possible(protocol: str) -> None:
 @pytest.mark.parametrize("protocol", ALL_KINDS)
 def test_delays_too_short_are_faster_than_possible(protocol: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """A microsecond a message is enough: the check allows one nanosecond a hop."""
-    monkeypatch.setattr("quorbit.network.delivery.stack.Propagation", HastyLight)
+    monkeypatch.setattr("quorbit.network.delivery.channel_stack.Propagation", HastyLight)
     bound = run_matrix(protocol, constant(4, 10), 1.0, consensus={"delta_ms": 20}).to_dict()["bound"]
     count = bound["check"].split()[1]
     assert bound["ratio_min"] < 1

@@ -38,7 +38,7 @@ from quorbit.fuzz.twins.play import Play
 from quorbit.fuzz.twins.schedules import FANS, Round, Space, set_partitions
 from quorbit.fuzz.twins.targeted import Aim, search
 from quorbit.fuzz.twins.to_scenario import schedule_tables
-from quorbit.measure.one_order import as_child_of
+from quorbit.measure.dag_as_chain import as_child_of
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
 from quorbit.node.trace import Observer
 from quorbit.protocol import GENESIS, Block, Committee, Dag, ReplicaId

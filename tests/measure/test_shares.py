@@ -7,7 +7,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from quorbit.measure.shares import MAX_GROUPS, PlaneShare, chain_quality, fairness, plane_share
+from quorbit.measure.fairness import MAX_GROUPS, PlaneShare, chain_quality, fairness, plane_share
 from quorbit.result.schema import definitions
 from quorbit.scenario.places import group_of, place_of, plane_of
 

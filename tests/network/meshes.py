@@ -14,9 +14,9 @@ import numpy as np
 from quorbit.network.arrays import IntArray
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel import Channel
-from quorbit.network.delivery.fabric import Fabric
 from quorbit.network.delivery.forwarding import HopByHop
 from quorbit.network.delivery.in_flight import Link
+from quorbit.network.delivery.queued_links import Fabric
 from quorbit.network.routes.mesh import LinkClass, Mesh
 from quorbit.network.routes.routing import Graph, ShortestPaths
 from quorbit.network.spreading.dissemination import Medium

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorbit.network.arrays import UNREACHABLE
-from quorbit.network.delivery.fabric import Fabric
+from quorbit.network.delivery.queued_links import Fabric
 from tests.network.meshes import END_NS, HandMade, Net, both_ways, line
 
 SHORT = both_ways((0, 1, 1000, 1.0), (1, 2, 1000, 1.0))

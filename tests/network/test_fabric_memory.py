@@ -7,8 +7,8 @@ import tracemalloc
 
 import pytest
 
-from quorbit.network.delivery.fabric import Fabric
 from quorbit.network.delivery.in_flight import MessageInFlight, Packets
+from quorbit.network.delivery.queued_links import Fabric
 from tests.network.meshes import HandMade, Net, line
 
 WAVE_NS = 10_000_000

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorbit.network.delivery.fabric import Fabric
+from quorbit.network.delivery.queued_links import Fabric
 from tests.network.meshes import HandMade, Net, line
 
 STEP_NS = 10_000

@@ -12,6 +12,7 @@ import pytest
 from quorbit.network.arrays import UNREACHABLE, BoolArray
 from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.delivery.channel import Channel, Loss, Propagation, RandomDelay, RouteJitter, Transmission
+from quorbit.network.delivery.channel_stack import ChannelConfig, channels
 from quorbit.network.delivery.delay_models import Draws
 from quorbit.network.delivery.faults import (
     FaultSpec,
@@ -24,7 +25,6 @@ from quorbit.network.delivery.faults import (
     Window,
 )
 from quorbit.network.delivery.internet import Internet, InternetRules, Regions
-from quorbit.network.delivery.stack import ChannelConfig, channels
 
 N = 5
 DELAY_NS = np.arange(N * N).reshape(N, N) * 1_000_003 % 7_000_000 + 1

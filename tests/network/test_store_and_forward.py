@@ -10,9 +10,9 @@ import pytest
 from quorbit.network.arrays import FAR_NS
 from quorbit.network.delay_map import Outage
 from quorbit.network.delivery.channel import Drop
+from quorbit.network.delivery.channel_stack import ChannelConfig, ChannelStack, channels
 from quorbit.network.delivery.faults import FaultSpec, Strike
 from quorbit.network.delivery.relay_buffers import RelayBuffer, Stay
-from quorbit.network.delivery.stack import ChannelConfig, ChannelStack, channels
 from quorbit.network.delivery.store_and_forward import StoreAndForwardRules
 from quorbit.network.routes.contacts import Contact
 from quorbit.network.routes.timetable import Timetable

@@ -14,9 +14,9 @@ from quorbit.network.bus import VirtualBus
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.delivery.channel import Channel, Drop, Entrance, Propagation
-from quorbit.network.delivery.fabric import Fabric
 from quorbit.network.delivery.faults import FaultyChannel, Losing, Partition, Slow, Window
 from quorbit.network.delivery.forwarding import UNDER_WAY, Direct, HopByHop
+from quorbit.network.delivery.queued_links import Fabric
 from quorbit.network.routes.mesh import PrivateLinks
 from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constellation import Constellation

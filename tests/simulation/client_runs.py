@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from quorbit.measure.one_order import as_child_of
+from quorbit.measure.dag_as_chain import as_child_of
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.node.trace import Observer
 from quorbit.protocol import GENESIS, Block, Dag

@@ -10,9 +10,9 @@ import pytest
 
 from quorbit.launch.supported_on_nodes import check_for_nodes
 from quorbit.network.arrays import UNREACHABLE, IntArray
-from quorbit.network.delivery.fabric import Fabric
 from quorbit.network.delivery.forwarding import Direct
 from quorbit.network.delivery.in_flight import MessageInFlight
+from quorbit.network.delivery.queued_links import Fabric
 from quorbit.network.spreading.dissemination import FloodedMessage
 from quorbit.network.spreading.gossip import Rumour
 from quorbit.network.spreading.shreds import Shredded

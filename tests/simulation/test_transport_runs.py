@@ -7,8 +7,8 @@ from quorbit import load_scenario, make_scenario, simulate
 from quorbit.checks.transport_warnings import NO_TRANSPORT
 from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.delivery.channel import Drop
+from quorbit.network.delivery.channel_stack import ChannelConfig, channels
 from quorbit.network.delivery.faults import FaultSpec, Strike
-from quorbit.network.delivery.stack import ChannelConfig, channels
 from quorbit.network.routes.timetable import Timetable
 from quorbit.network.transport.connections import TransportConfig
 from quorbit.network.transport.rules import TransportRules

@@ -18,7 +18,7 @@ from quorbit.protocol import Broadcast, Effect, Reason, Replica, ReplicaId, Seat
 from quorbit.result.model import Result
 from quorbit.scenario import ScenarioError, make_scenario
 from quorbit.virtual import assemble
-from quorbit.virtual.batched_votes.poll import Poll
+from quorbit.virtual.batched_votes.vote_table import Poll
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from tests.cases import quickly, validated

@@ -28,7 +28,7 @@ from quorbit.consensus.replica import NOTHING, Dag, Lottery, Recovered, Seat, St
 from quorbit.consensus.types import BlockId, Committee, ReplicaId, View
 from quorbit.fuzz.draw import Tables, committee_of
 from quorbit.fuzz.steps.script import Script
-from quorbit.measure.one_order import as_child_of
+from quorbit.measure.dag_as_chain import as_child_of
 from quorbit.network.arrays import IntArray
 from quorbit.node.contract import Contract
 from quorbit.node.cpu import Cpu

@@ -14,7 +14,7 @@ from quorbit.consensus.replica import Dag
 from quorbit.consensus.types import BlockId
 from quorbit.fuzz.twins.arena import Arena
 from quorbit.fuzz.twins.schedules import Choices
-from quorbit.measure.one_order import as_child_of
+from quorbit.measure.dag_as_chain import as_child_of
 
 FEATURES = VIEW_CHANGES, LOCKS, EQUIVOCATIONS, RECOVERIES = "view changes", "locks", "equivocations", "recoveries"
 """What a schedule can show. View changes: an honest replica gave a view up. Locks: in one round, honest replicas had

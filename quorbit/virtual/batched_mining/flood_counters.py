@@ -9,7 +9,7 @@ import numpy as np
 
 from quorbit.network.arrays import NOWHERE, IntArray
 from quorbit.network.delivery.channel import Drop
-from quorbit.network.delivery.fabric import Fabric
+from quorbit.network.delivery.queued_links import Fabric
 from quorbit.virtual.assemble import Machine
 from quorbit.virtual.batched_mining.arrival_table import ArrivalTable
 from quorbit.virtual.batched_mining.flood_arrays import LinkCrossings

@@ -11,7 +11,7 @@ import numpy as np
 from quorbit.network.arrays import IntArray
 from quorbit.node.cpu import Cpu, Processor, Work
 from quorbit.node.wire import Envelope
-from quorbit.virtual.batched_votes.poll import Moment, Poll
+from quorbit.virtual.batched_votes.vote_table import Moment, Poll
 
 
 class CountedVotes(Protocol):

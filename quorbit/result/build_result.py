@@ -29,7 +29,7 @@ from quorbit.checks.invariants import (
 from quorbit.checks.observers import Watch, setup_warnings
 from quorbit.consensus.replica import Lottery
 from quorbit.measure.censorship import censorship
-from quorbit.measure.computing import compute_metrics
+from quorbit.measure.cpu_load import compute_metrics
 from quorbit.measure.downtime import downtime
 from quorbit.measure.ledger import NOT_YET, Ledger
 from quorbit.measure.metrics import BlockMetrics, ConsensusMetrics, PropagationMetrics
