@@ -1,5 +1,5 @@
-"""`quorbit fuzz`: a protocol, or Quorbit itself, against everything that can be drawn, and a small scenario of what
-broke it."""
+"""`quorbit fuzz`: tests a protocol, or Quorbit itself, with random scenarios, and saves a shrunk copy of the first
+failure."""
 
 import math
 import sys
@@ -93,7 +93,7 @@ def fuzz(
 
 
 def _check_length(minutes: float | None, counts: Mapping[str, int | None]) -> None:
-    """Refuse a campaign that would last for weeks, unless `minutes` says when it ends."""
+    """Reject counts so large that the campaign would last for weeks, unless `minutes` limits its duration."""
     if minutes is not None:
         if math.isnan(minutes):
             raise typer.BadParameter("nan: must be a number", param_hint="--minutes")
@@ -113,7 +113,7 @@ def _fuzz_protocol(
     out: Path,
     as_json: bool,
 ) -> int:
-    """Enumerate, draw, run, report; shrink the first failure and write it down."""
+    """Fuzz a protocol, print the results, save the shrunk first failure in `out`, and return the exit code."""
     from quorbit.commands.fuzz_findings import campaign_table, first_failure, protocol_report
     from quorbit.fuzz.campaign import STEPS_PER_SCENARIO, run_campaign
     from quorbit.fuzz.twins.enumeration import has_schedules
@@ -151,8 +151,10 @@ def _fuzz_protocol(
 def _fuzz_engine(
     protocol: str | None, seed: int, runs: int | None, minutes: float | None, out: Path, as_json: bool
 ) -> int:
-    """Draw, run twice, compare, report; shrink the first failure and write it down. Without a protocol the menu's own
-    take turns."""
+    """Fuzz Quorbit itself, print the results, save the shrunk first failure in `out`, and return the exit code.
+
+    If `protocol` is None, each scenario uses a random built-in protocol.
+    """
     from quorbit.commands.fuzz_findings import campaign_table, engine_report, written_failure
     from quorbit.fuzz.engine import DETERMINISM, HASH_SEEDS, run_engine_campaign
     from quorbit.node.protocol_menu import PROTOCOLS
@@ -182,7 +184,7 @@ def _fuzz_engine(
 
 
 def _ended(campaign: "Campaign") -> int:
-    """The exit code of a campaign that found nothing, and what Ctrl-C has left of it."""
+    """Return the exit code of a campaign without failures, and print a note if Ctrl-C interrupted it."""
     if not campaign.interrupted:
         return DONE
     print("stopped by Ctrl-C; what was tried until then is in the table", file=sys.stderr)
@@ -190,7 +192,8 @@ def _ended(campaign: "Campaign") -> int:
 
 
 def _fit(protocol: str) -> "type[Replica]":
-    """The protocol, if it can be fuzzed."""
+    """Load the class of `protocol`. Raises `typer.BadParameter` if it is unknown or has a parameter without a
+    default."""
     from quorbit.node.protocol_menu import load_protocol
 
     try:
@@ -206,7 +209,7 @@ def _fit(protocol: str) -> "type[Replica]":
 
 @contextmanager
 def _watched(runs: int | None, minutes: float | None) -> "Iterator[Callable[[Campaign], None] | None]":
-    """What a campaign tells how far it has come, so that a terminal shows it."""
+    """Show a progress line, and yield the callback that updates it. Yield None if stderr is not a terminal."""
     if not sys.stderr.isatty():
         yield None
         return
@@ -220,7 +223,7 @@ def _watched(runs: int | None, minutes: float | None) -> "Iterator[Callable[[Cam
 
 
 def how_far(campaign: "Campaign", runs: int | None, minutes: float | None, passed_s: float) -> str:
-    """`5,200 Twins schedules   12 / 150 scenarios   96 blocks   1.2 min`."""
+    """Format a campaign's progress line, such as `5,200 Twins schedules   12 / 150 scenarios   96 blocks   1.2 min`."""
     schedules = campaign.twins.schedules + campaign.aimed.schedules if campaign.twins.schedules else 0
     parts = [
         *([f"{campaign.steps.schedules:,} step schedules"] if campaign.steps.schedules else []),

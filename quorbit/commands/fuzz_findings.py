@@ -1,4 +1,4 @@
-"""What `quorbit fuzz` has tried and found: a table for people, JSON, and the small scenario of a failure."""
+"""The output of `quorbit fuzz`: tables for the terminal, the JSON report, and the file with a shrunk failure."""
 
 import re
 import sys
@@ -29,11 +29,12 @@ if TYPE_CHECKING:
 
 
 _SHORT_LIST: Final = re.compile(r"\[\n\s+((?:[^\[\]{}]|\[[^\[\]{}\n]*\])*?),?\n\s*\]")
-"""A list over several lines, in which there are no others but on one line."""
+"""Matches a multi-line TOML list whose nested lists, if any, each fit on one line."""
 
 
 class Failure(TypedDict):
-    """A failure that was found: its number in the campaign, what failed, and the small scenario that shows it."""
+    """A failure that the fuzzer found: its number in the campaign, the failed checks, and the file that
+    reproduces it."""
 
     number: int
     checks: list[str]
@@ -42,7 +43,8 @@ class Failure(TypedDict):
 
 
 def first_failure(campaign: Campaign, out: Path) -> Failure | None:
-    """The first failure, made small and written down; None if there was none."""
+    """Shrink the campaign's first failure, write it to the folder `out`, and return its description; None if nothing
+    failed."""
     kinds: dict[str, tuple[str, str, Mapping[int, Outcome | Trial | Stop]]] = {
         "twins": ("twins", "Twins schedule", campaign.twins.failures),
         "aimed": (f"{campaign.seed}-aimed", "aimed schedule", campaign.aimed.failures),
@@ -86,7 +88,7 @@ def _script_failure(campaign: Campaign, out: Path) -> Failure:
 
 
 def written_failure(campaign: Campaign, file: Path, number: int, tables: Tables, trial: Trial) -> Failure:
-    """Write a scenario that fails to a file; what to say of it."""
+    """Write the failing scenario `tables` to `file`, and return the description of the failure."""
     file.parent.mkdir(parents=True, exist_ok=True)
     write_atomically(file, _scenario_text(campaign, tables, trial))
     return {
@@ -109,7 +111,7 @@ def _scenario_text(campaign: Campaign, tables: Tables, trial: Trial) -> str:
 
 
 def protocol_report(campaign: Campaign) -> dict[str, object]:
-    """What a campaign against a protocol has tried, fit for JSON."""
+    """Return the counts of a protocol's campaign as a dictionary for JSON output."""
     return {
         "protocol": campaign.protocol,
         **engine_report(campaign),
@@ -126,7 +128,7 @@ def protocol_report(campaign: Campaign) -> dict[str, object]:
 
 
 def engine_report(campaign: Campaign) -> dict[str, object]:
-    """What a campaign against Quorbit itself has tried, fit for JSON."""
+    """Return the counts of an engine campaign as a dictionary for JSON output."""
     return {
         "seed": campaign.seed,
         "scenarios": campaign.runs,
@@ -146,8 +148,10 @@ def _of_schedules(played: Enumeration, rounds: int) -> dict[str, object]:
 
 
 def campaign_table(campaign: Campaign, features: Sequence[str] = FEATURES) -> "Group":
-    """The answer if nothing failed, and the amounts that were tried: a quiet campaign must not pass for a thorough
-    one."""
+    """Build the terminal summary of a campaign.
+
+    It lists how much each strategy tried, so that a short campaign without failures is not mistaken for a thorough one.
+    """
     from rich.console import Group
     from rich.text import Text
 

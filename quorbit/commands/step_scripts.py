@@ -1,4 +1,4 @@
-"""The scripts that `quorbit fuzz` writes, as `quorbit run` and `quorbit trace` play them."""
+"""Replays the step scripts that `quorbit fuzz` writes, for `quorbit run` and `quorbit trace`."""
 
 import sys
 from pathlib import Path
@@ -17,7 +17,7 @@ SUFFIX: Final = ".steps.toml"
 
 
 def is_script(file: Path) -> bool:
-    """Return whether a file is named as a script of steps is."""
+    """Return True if the name of `file` ends with `.steps.toml`, the suffix of step scripts."""
     return file.name.endswith(SUFFIX)
 
 
@@ -37,7 +37,10 @@ def run_script(file: Path, out: Path | None, as_json: bool, **unused: object) ->
 
 
 def play_script(file: Path, **unused: object) -> "tuple[Excerpt, Trial]":
-    """Play the script in a file. `unused` are the command's options that do not apply to scripts, and are refused."""
+    """Play the step script in `file`, and return its event log and trial.
+
+    `unused` holds the command's options that do not apply to scripts. Setting one of them is an error.
+    """
     from quorbit.fuzz.steps.cluster import check_script
     from quorbit.fuzz.steps.replay import describe
     from quorbit.fuzz.steps.script import read_script

@@ -1,1 +1,1 @@
-"""Fuzzing: many small scenarios against the checks, and a failure made small enough to read."""
+"""Fuzzing: runs many small random scenarios and schedules against the checks, and shrinks the first one that fails."""

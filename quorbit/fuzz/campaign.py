@@ -1,4 +1,4 @@
-"""A campaign: scenario after scenario, on all cores, until there are enough, time is up, or one fails."""
+"""A fuzzing campaign: runs all strategies on all cores until it reaches its count or time limit, or finds a failure."""
 
 from __future__ import annotations
 
@@ -29,21 +29,22 @@ from quorbit.node.protocol_menu import load_protocol
 from quorbit.scenario import ScenarioError
 
 TURN = {"steps": 180, "drawn": 40, "aimed": 12, "twins": 3, "search": 1}
-"""Proportions in which the strategies' tasks are mixed; every strategy has a task at the start. Step schedules get
-about 60 % of the time, because they find the most."""
+"""The proportions in which the tasks of the strategies are interleaved. Every strategy has a task at the start. Step
+schedules get about 60 % of the time, because they find the most bugs."""
 STEPS_STRETCH = 10
-"""Number of step schedules that one process plays at a time."""
+"""Number of step schedules in one task of a worker process."""
 STEPS_PER_SCENARIO = 20
-"""Number of step schedules for each scenario, unless the user gives one."""
+"""Default number of step schedules to play per scenario."""
 SHRINKING_DELIVERIES = 200_000
-"""Deliveries that shrinking a scenario may take in all: a limit that does not depend on the machine."""
+"""Limit on the total message deliveries spent on shrinking a scenario. Unlike a time limit, it is the same on every
+machine."""
 SEARCH_STRETCH = 50
-"""Number of runs of the search that one process plays at a time, each of which may learn from those before."""
+"""Number of runs of the liveness search in one task. Each run may build on the earlier runs of its task."""
 
 
 @dataclass
 class Campaign:
-    """The account of a campaign: all that it has seen so far."""
+    """The counts and failures that a fuzzing campaign has collected so far."""
 
     protocol: str
     seed: int
@@ -55,22 +56,22 @@ class Campaign:
     failures: dict[int, Trial] = field(default_factory=dict)
     """The trials that failed, by the scenario's number."""
     steps: StepResults = field(default_factory=StepResults)
-    """The step schedules."""
+    """The results of the step schedules."""
     twins: Enumeration = field(default_factory=Enumeration)
-    """The Twins schedules, which are enumerated and not drawn."""
+    """The results of the enumerated Twins schedules."""
     aimed: Enumeration = field(default_factory=Enumeration)
-    """The schedules that are aimed at the moments where a safety rule matters."""
+    """The results of the Twins schedules that are aimed at safety rules."""
     search: Search = field(default_factory=Search)
-    """The search for habits with which one replica stops others."""
+    """The results of the search for Byzantine behaviour that stalls honest replicas."""
     interrupted: bool = False
-    """True if Ctrl-C ended it before its time."""
+    """True if Ctrl-C ended the campaign early."""
     first_task: int | None = None
-    """The number of the first task in which something failed: the same, however many cores there are."""
+    """The number of the first task that found a failure. It does not depend on the number of cores."""
     first_kind: str = ""
-    """What that task played: a key of `TURN`."""
+    """The strategy of the first task that found a failure: a key of `TURN`."""
 
     def add(self, number: int, trial: Trial) -> None:
-        """Count one scenario."""
+        """Add the `trial` of scenario `number` to the counts, and keep it if it failed."""
         self.runs += 1
         self.deliveries += trial.deliveries
         self.blocks += trial.blocks
@@ -80,7 +81,7 @@ class Campaign:
             self.failures[number] = trial
 
     def take(self, number: int, task: Task, result: object) -> None:
-        """Count what came of a task."""
+        """Record the `result` of task `number`, and note the task if it is the earliest with a failure."""
         before = self._count_failures()
         task.take(result)
         if self._count_failures() > before and (self.first_task is None or number < self.first_task):
@@ -97,7 +98,7 @@ class Campaign:
 
 
 class Task(NamedTuple):
-    """Another process calls `do(*arguments)`, and this one hands what that returns to `take`."""
+    """A unit of work: a worker process calls `do(*arguments)`, and the main process passes the result to `take`."""
 
     kind: str
     take: Callable[..., None]
@@ -116,12 +117,15 @@ def run_campaign(
     processes: int | None = None,
     progress: Callable[[Campaign], None] | None = None,
 ) -> Campaign:
-    """Run `steps` step schedules, `runs` scenarios, `schedules` Twins schedules and as many aimed ones, for at most
-    `seconds`; None sets no limit. The strategies take turns, so that all have been tried when the campaign is stopped.
-    With Twins schedules and no limit of `runs` there is also the slow search for habits that stop a protocol.
+    """Fuzz `protocol` in worker processes, and return the counts and failures.
 
-    After a failure nothing new begins. Ctrl-C ends it early, with what was seen so far. Raises `ProtocolError` if a
-    protocol ends the process that it runs in.
+    The campaign plays `steps` step schedules, `runs` scenarios, and `schedules` each of enumerated and aimed Twins
+    schedules, for at most `seconds`. None means no limit. The strategies are interleaved, so that an early stop has
+    tried all of them. If `schedules` is positive and `runs` is None, the slow liveness search of `fuzz.search` runs
+    too.
+
+    No new task starts after a failure. Ctrl-C returns the results so far. Raises `ProtocolError` if the protocol ends a
+    worker process.
     """
     campaign = Campaign(protocol, seed)
     deadline_s = None if seconds is None else time.monotonic() + seconds
@@ -197,22 +201,22 @@ def _searched(campaign: Campaign) -> Iterator[Task]:
 
 
 def shrunk(campaign: Campaign, number: int) -> tuple[Tables, Trial]:
-    """A smaller scenario that fails as scenario `number` did, and what came of it."""
+    """Shrink the failed scenario `number` of a campaign, and return the smaller scenario with its trial."""
     tables = draw_for_campaign(campaign.protocol, campaign.seed, number)
     facts = load_protocol(campaign.protocol).facts
     return _shrunk(tables, set(campaign.failures[number].failed), lambda candidate: is_bearable(candidate, facts))
 
 
 def shrunk_search(campaign: Campaign, number: int) -> tuple[Tables, Trial]:
-    """A smaller scenario in which replicas are stopped as in run `number` of the search, and what came of it."""
+    """Shrink the scenario that stalled in run `number` of the liveness search, and return it with its trial."""
     stop, facts = campaign.search.failures[number], load_protocol(campaign.protocol).facts
     return _shrunk(stop.tables, set(stop.trial.failed), lambda candidate: is_bearable(candidate, facts))
 
 
 def shrunk_schedule(protocol: str, outcome: Outcome) -> tuple[Tables, Trial]:
-    """A smaller scenario that fails as a schedule did, and what came of it.
+    """Convert a failed Twins schedule to a scenario, shrink that, and return it with its trial.
 
-    If no check fails where hosts run it, there is nothing to make smaller.
+    If the scenario fails no check in the full simulator, it is returned unshrunk.
     """
     arena = Arena(load_protocol(protocol), space_of(load_protocol(protocol)))
     tables = schedule_tables(arena, protocol, outcome)
@@ -220,7 +224,8 @@ def shrunk_schedule(protocol: str, outcome: Outcome) -> tuple[Tables, Trial]:
 
 
 def _shrunk(tables: Tables, wanted: set[str], may_be: Callable[[Tables], bool]) -> tuple[Tables, Trial]:
-    """The smallest of the scenarios that `may_be` and still fail one of the checks that are wanted."""
+    """Return the smallest scenario found that passes the filter `may_be` and fails a check in `wanted`, with
+    its trial."""
     deliveries = 0
 
     def fails(candidate: Tables) -> bool:
@@ -241,6 +246,6 @@ def _attempt_drawn(protocol: str, seed: int, number: int) -> Trial:
 
 
 def _prepare(path: list[str]) -> None:
-    """Begin as every worker does, and find protocols where the process that started the campaign finds them."""
+    """Initialise a worker process with the parent's `sys.path`, so that it can import the user's protocols."""
     begin_worker()
     sys.path[:] = path

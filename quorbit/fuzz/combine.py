@@ -1,8 +1,7 @@
-"""Scenarios for the engine itself: whatever a scenario file can say, combined freely.
+"""Random scenarios for fuzzing Quorbit itself (`quorbit fuzz --engine`), which combine all scenario features.
 
-Committee, adversaries and the first faults are those of a protocol's campaign (see `draw`). The rest comes from the
-scenario's own schema: a key that is added there, or a thing that is added to a menu, is drawn from then on. What does
-not go together is what the checks of scenarios refuse, key by key; it is taken out again.
+The committee, the adversaries and the first faults come from `draw`. The other keys are drawn from the scenario schema,
+so a new key or menu entry is fuzzed automatically. Keys that scenario validation rejects are then removed.
 """
 
 from __future__ import annotations
@@ -30,20 +29,21 @@ from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.world.build import World, build_world
 
 DiceOf = Callable[[str], random.Random]
-"""Dice for each thing that is drawn, so that a new one changes nothing else in the scenarios of a campaign."""
+"""Returns a separate random generator for each name, so that drawing a new key leaves all other draws unchanged."""
 
 IN_ORBIT = 0.6
 """The share of scenarios with satellites."""
 LENGTHS = (20, 60)
-"""The least and the greatest length of a run, in multiples of the protocol campaign's Δ. Miners take longer."""
+"""The minimum and maximum duration of a run, in multiples of the Δ that `draw` chose. Mining runs are `MINING` times as
+long."""
 MINING = 5
 TRANSPORTS = ("tcp", "tcp", "quic", *[None] * 7)
-"""The transport of a scenario is one of these; None leaves it to the schema, like any other key."""
+"""The choices for a scenario's transport. With None, the transport is drawn from the schema like any other key."""
 SETTLED = ("seed", "duration_s", "consensus", "client", "fault", "expect", "mqtt")
-"""Keys of a scenario that are drawn otherwise than from the schema, or not at all."""
+"""Top-level scenario keys that are not filled from the schema: other code draws them, or they are left out."""
 SHARES = (0.05, 0.2, 0.5)
-"""Shares of the keys that a scenario sets. Some set few, because a feature may hide what another one breaks (Groce et
-al., "Swarm Testing", ISSTA 2012)."""
+"""The choices for the fraction of keys that a scenario sets. Some scenarios set few keys, because one feature may hide
+the bug of another (Groce et al., "Swarm Testing", ISSTA 2012)."""
 RANGES = {
     "_us": (1, 2_000),
     "_ms": (2, 60),
@@ -57,19 +57,19 @@ RANGES = {
     "_mbps": (0.5, 1_000),
     "_gbps": (0.001, 100),
 }
-"""The least and the greatest value drawn for a key by the unit in its name, which is its end or stands before "per"."""
+"""The range of values drawn for a numeric key, by the unit in its name. The unit ends the name or precedes "per"."""
 PLAIN = (1, 8)
 SHARE = (0.01, 0.3)
 UNLIMITED = 0.1
-"""The share of numbers that are infinite, where a scenario may say so."""
+"""The probability that a floating-point key is drawn as infinity."""
 ATTEMPTS = 30
 
 
 def combine(protocols: Sequence[str], seed: int, number: int) -> Tables:
-    """Scenario `number` of the engine's campaign with this seed, under one of these protocols.
+    """Draw scenario `number` of the engine campaign with this `seed`, using one of `protocols`.
 
-    Within its assumptions are at most f Byzantine replicas and a Δ that covers a broadcast when nothing queues.
-    Nothing is promised about progress.
+    The scenario has at most f Byzantine replicas, and its Δ covers a broadcast without queueing. It does not expect
+    progress.
     """
 
     def dice_of(name: str) -> random.Random:
@@ -78,7 +78,7 @@ def combine(protocols: Sequence[str], seed: int, number: int) -> Tables:
     protocol = dice_of("protocol").choice(protocols)
     tables = draw(protocol, seed, number, IN_ORBIT)
     tables["title"] = f"fuzz --engine, seed {seed}, scenario {number}"
-    # Faults that begin later are taken out with all else that does not go together.
+    # `_mend` later removes the faults that begin after this new end.
     deltas = dice_of("duration").uniform(*LENGTHS) * (MINING if is_lottery(protocol) else 1)
     tables["duration_s"] = round(deltas * min(tables["consensus"]["delta_ms"], ORBITS_MS) / 1e3, 3)
     del tables["workload"], tables["compute"], tables["expect"]
@@ -98,11 +98,11 @@ def combine(protocols: Sequence[str], seed: int, number: int) -> Tables:
     return {"workload": {}, "compute": {}, **tables, "expect": {}}
 
 
-# What the schema cannot know: places, and those who are there
+# Shells, stations, clients and faults, which cannot be drawn from the schema alone
 
 
 def _add_places(dice: random.Random, tables: Tables) -> None:
-    """Now and then a second shell, stations, members on fibre, and operators."""
+    """Randomly add a second shell, ground stations, replicas on fibre and operators to a scenario with one shell."""
     first = tables["shell"][0]
     if dice.random() < 0.4:
         links_to = [first["name"]] if dice.random() < 0.7 else []
@@ -128,8 +128,11 @@ def _station(name: str) -> Tables:
 
 
 def _choose_network(dice: random.Random, network: Tables) -> None:
-    """Another model of the same kind, laboratory or geometry, of those that need no file; and often another way to
-    spread broadcasts."""
+    """Draw a delay model for the `network` table, and often a dissemination method too.
+
+    A laboratory model is replaced by a laboratory model, and a geometric one by a geometric one. Models that need a
+    file are never drawn.
+    """
     laboratory = MODELS[network.get("model", "latency")].laboratory
     model = dice.choice([each for each in MODELS.values() if each.laboratory == laboratory and each.file is None])
     network["model"] = model.name
@@ -157,7 +160,7 @@ def _add_clients(dice: random.Random, tables: Tables) -> None:
 
 
 def _add_faults(dice_of: DiceOf, tables: Tables) -> None:
-    """Now and then each kind of fault that harms messages or places, at whatever a scenario can name."""
+    """Add each kind of network fault with probability 1/4, with a random target and time window."""
     endpoints = _endpoints(tables)
     for kind in FAULTS.values():
         dice = dice_of(f"fault/{kind.name}")
@@ -174,7 +177,7 @@ def _add_faults(dice_of: DiceOf, tables: Tables) -> None:
 
 
 def _add_censor(dice: random.Random, tables: Tables) -> None:
-    """Now and then, let a replica that is Byzantine already leave a client out."""
+    """Randomly make a replica that is already Byzantine censor one client's transactions."""
     byzantine = [fault["target"] for fault in tables["fault"] if fault["kind"] == "byzantine"]
     if byzantine and "client" in tables and dice.random() < 0.5:
         victims = dice.choice(tables["client"])["at"]
@@ -183,7 +186,8 @@ def _add_censor(dice: random.Random, tables: Tables) -> None:
 
 
 def _follow_orbit(dice: random.Random, tables: Tables) -> None:
-    """Now and then, let one of the faults also strike while satellites are in the dark, or in strong radiation."""
+    """Randomly add a copy of one fault that applies during an orbital condition, such as an eclipse or the radiation
+    belt."""
     if "shell" not in tables or not tables["fault"] or dice.random() > 0.5:
         return
     fault = {**dice.choice(tables["fault"]), "during": dice.choice(sorted(CONDITIONS))}
@@ -196,7 +200,7 @@ def _follow_orbit(dice: random.Random, tables: Tables) -> None:
 
 
 def _endpoints(tables: Tables) -> list[str]:
-    """Some endpoints of the scenario, two or more, in no order that matters."""
+    """Return the names of at least two endpoints that exist in the scenario."""
     shells = [shell["name"] for shell in tables.get("shell", ())]
     stations = [station["name"] for station in tables.get("ground_station", ())]
     found = [f"sat/{shell}/{plane:02d}/{index:02d}" for shell in shells for plane in (0, 1) for index in (0, 1)]
@@ -205,7 +209,7 @@ def _endpoints(tables: Tables) -> list[str]:
 
 
 def _groups(tables: Tables) -> Iterator[str]:
-    """Targets that are several endpoints at once."""
+    """Yield the scenario's fault targets that name several endpoints: all, a shell, a plane or an operator."""
     yield "all"
     for shell in tables.get("shell", ()):
         yield from (f"shell/{shell['name']}", f"plane/{shell['name']}/0")
@@ -214,7 +218,7 @@ def _groups(tables: Tables) -> Iterator[str]:
             yield f"operator/{place['operator']}"
 
 
-# All the rest, from the schema
+# All other keys, drawn from the schema
 
 
 @cache
@@ -223,20 +227,21 @@ def _schema() -> JsonSchema:
 
 
 def _resolved(schema: JsonSchema) -> JsonSchema:
-    """The schema itself, or the table that it refers to."""
+    """Return the definition that `schema` refers to with `$ref`, or `schema` itself if it is not a reference."""
     found: JsonSchema = _schema()["$defs"][schema["$ref"].rpartition("/")[2]] if "$ref" in schema else schema
     return found
 
 
 def _set_keys(dice_of: DiceOf, share: float, tables: Tables) -> None:
-    """Give a share of the keys that the scenario leaves out a value, in every table that it has or may have."""
+    """Give each unset key of the scenario a random value with probability `share`, including the protocol's
+    parameters."""
     by_stake = load_protocol(tables["consensus"]["protocol"]).facts.by_stake
     for key, schema in _schema()["properties"].items():
         if key in SETTLED:
             continue
         for number, item in enumerate(tables.get(key, ()) if schema.get("type") == "array" else ()):
             known = _item_schema(schema["items"], item)
-            if by_stake:  # `draw` gives stakes, so that the faulty ones have few enough
+            if by_stake:  # `draw` sets the stakes, which keeps the faulty replicas within the bound
                 known = {"properties": {name: each for name, each in known["properties"].items() if name != "weight"}}
             _fill(dice_of, share, item, known, f"{key}/{number}")
         if "$ref" in schema:
@@ -248,7 +253,7 @@ def _set_keys(dice_of: DiceOf, share: float, tables: Tables) -> None:
 
 
 def _item_schema(items: JsonSchema, item: Tables) -> JsonSchema:
-    """The schema of one table in a list: shells have one for each pattern."""
+    """Return the schema of `item`, one table of a list. For a shell, the schema depends on its `pattern`."""
     kinds = [_resolved(kind) for kind in items.get("oneOf", [items])]
     return next(kind for kind in kinds if len(kinds) == 1 or kind["properties"]["pattern"]["const"] == item["pattern"])
 
@@ -264,7 +269,7 @@ def _fill(dice_of: DiceOf, share: float, table: Tables, schema: JsonSchema, path
 
 
 def _value(dice: random.Random, key: str, schema: JsonSchema) -> object:
-    """A value for a key; None for texts, lists and files, which mean something only beside others."""
+    """Draw a value for `key` from its schema. Return None for strings, lists and files, which depend on other keys."""
     if "enum" in schema:
         return dice.choice(schema["enum"])
     for alternative in schema.get("anyOf", ()):
@@ -277,7 +282,7 @@ def _value(dice: random.Random, key: str, schema: JsonSchema) -> object:
 
 
 def _number(dice: random.Random, key: str, schema: JsonSchema) -> float:
-    """A number within what the schema allows, of a size that suits its unit: as often small as large."""
+    """Draw a number for `key`, log-uniformly from the range that suits its unit and within the schema's limits."""
     if schema["type"] == "integer" and "minimum" not in schema and not schema.get("default"):
         return dice.randint(-1, 1)
     low: float
@@ -292,11 +297,14 @@ def _number(dice: random.Random, key: str, schema: JsonSchema) -> float:
     return math.inf if dice.random() < UNLIMITED else float(f"{value:.3g}")
 
 
-# What does not go together
+# Repairing invalid combinations
 
 
 def _mend(dice: random.Random, tables: Tables) -> World:
-    """Take out what the checks of scenarios refuse, and add what they miss; returns the world that is left."""
+    """Make the scenario valid by removing rejected keys and drawing missing ones, and return its world.
+
+    Raises `ScenarioError` if the scenario is still invalid after `ATTEMPTS` repairs.
+    """
     for attempt in range(ATTEMPTS):
         try:
             return build_world(make_scenario(tables))
@@ -304,19 +312,22 @@ def _mend(dice: random.Random, tables: Tables) -> World:
             wrong = error
             if not error.keys:
                 break
-            # Half a fault is none, and later ones go first, so that the numbers of the others still hold.
+            # Faults and clients are removed entirely, the last first, so that the other indices stay valid.
             wholes = ("fault", "client")
             for path in reversed(dict.fromkeys(path[:2] if path[0] in wholes else path for path in error.keys)):
-                with suppress(KeyError):  # its table has been taken out as a whole
+                with suppress(KeyError):  # the key's table was already removed
                     _mend_key(dice, tables, path, late=attempt % 8 > 5)
     raise wrong
 
 
 def _mend_key(dice: random.Random, tables: Tables, path: KeyPath, *, late: bool) -> None:
-    """Remove a key that is refused, or draw one that is left out. In `late` attempts that one gets its default: the
-    refused value may come from a preset, which only an explicit value overrides."""
+    """Remove the rejected key at `path`, or draw a value for it if it is unset.
+
+    If `late` is true, an unset key gets its default instead. The rejected value may come from a preset, which only an
+    explicit value overrides.
+    """
     if (path[0], path[-1]) == ("committee", "on"):
-        # The committee stays whole, as its size says how many may be faulty: what it lacks are links to the ground.
+        # Keep the committee, since its size sets the fault bound. The cause is a lack of ground links.
         for shell in tables["shell"]:
             shell.pop("ground_links", None)
         return
@@ -332,7 +343,7 @@ def _mend_key(dice: random.Random, tables: Tables, path: KeyPath, *, late: bool)
 
 
 def _broadcast_ms(world: World) -> float:
-    """The longest time in ms that a broadcast takes at the start, when nothing queues, and half as much again."""
+    """Return 1.5 times the longest duration of a broadcast at time 0 without queueing, in ms."""
     start, network = world.plan.at(0), world.scenario.network
     slowest_ms = float(start.delay_ns.max(initial=0, where=start.reachable)) / 1e6
     return 1.5 * math.ceil(slowest_ms * delays_needed(network.dissemination, network.compact.enabled))

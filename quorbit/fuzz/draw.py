@@ -1,6 +1,6 @@
-"""Random scenarios: a committee, a network, trouble until it heals, and adversaries that never number more than f.
+"""Random scenarios for fuzzing a protocol: a committee, a network, temporary faults and at most f faulty replicas.
 
-Every draw is a scenario file's tables, so whatever fails can be written down and run by anybody.
+A scenario is drawn as the tables of a scenario file, so a failing one can be saved and run again.
 """
 
 from __future__ import annotations
@@ -25,40 +25,46 @@ from quorbit.scenario.places import LABORATORY
 Tables = dict[str, Any]
 
 SIZES = {2: (3, 3, 4, 5, 5, 7), 3: (4, 4, 5, 6, 7, 7, 10), 5: (6, 6, 7, 11, 12)}
-"""Committees, by resilience: small ones show most, and run fastest."""
+"""Committee sizes to draw from, by the protocol's resilience. Small committees expose the most bugs and run fastest."""
 PLANES = ((4, 16), (4, 16), (4, 28), (3, 12), (5, 20), (4, 18))
-"""Sizes of planes and committees, for protocols that agree plane by plane."""
+"""Pairs of plane size and committee size, for protocols that agree plane by plane."""
 TIMEOUTS = (3, 15)
-"""The least and the greatest number of view timeouts that trouble lasts."""
+"""The minimum and maximum duration of the period with temporary faults, in view timeouts."""
 RECOVERY = 40
-"""View timeouts that it may take until everybody commits again, on top of three times the trouble: timers double."""
+"""The minimum time that replicas get to commit again after the network heals, in view timeouts. They get three times
+the duration of the faults if that is longer, because timeouts double."""
 ALONE = 0.25
-"""The share of scenarios that a kind of fault with dice of its own joins."""
+"""The probability that a scenario has a given kind of fault, for kinds that are drawn from their own random stream."""
 ALONE_BYZANTINE = 0.15
-"""The same for a behaviour, among scenarios with Byzantine replicas."""
+"""The probability of adding a given `drawn_alone` behaviour to a replica that is already Byzantine."""
 TUNED = 0.3
-"""The share of scenarios in which parameters of the protocol have other values than by default."""
+"""The fraction of scenarios in which the protocol's parameters are drawn at random instead of left at their
+defaults."""
 PROMISES = ("family", "free_jumps")
-"""Parameters that turn a protocol into one with other promises: they stay as they are."""
+"""Protocol parameters that are never drawn, because they change the protocol's guarantees."""
 STAKED = 0.15
-"""The share of scenarios in which replicas have different stakes, unless the faulty ones then have too many votes."""
+"""The fraction of scenarios for which unequal stakes are drawn. Stakes that break the fault bound are discarded."""
 ELECTED = 0.25
-"""The share of scenarios in which recent voters lead, if the protocol can do that."""
+"""The fraction of scenarios in which leaders are chosen from recent voters, if the protocol supports that."""
 STATIONS = {"quito": (-0.2, -78.5), "nairobi": (-1.3, 36.8), "tokyo": (35.7, 139.7), "lisbon": (38.7, -9.1)}
 SURE_LINKS = {"isl_max_range_km": 8000, "isl_grazing_altitude_km": 0}
-"""Keys of the network with which the shells drawn here are connected."""
+"""Network settings under which every shell that this module draws is connected."""
 SLEEPERS = 25
-"""One scenario in so many has a long sleep. These take many times as long as others."""
+"""Every `SLEEPERS`-th scenario has a replica that is down for a long time. Such scenarios are much slower to run."""
 FLAPPING = 5
-"""One scenario in so many has a replica that crashes while it catches up."""
+"""Every `FLAPPING`-th scenario has a replica that crashes while it catches up."""
 SLEEP = (150, 400)
-"""The shortest and the longest sleep, in multiples of Δ."""
+"""The minimum and maximum downtime in the scenarios of `draw_sleeper`, in multiples of Δ."""
 ORBITS_MS = 150.0
-"""One-way delay in ms that no route of the shells drawn here exceeds. Δ allows for as many as a broadcast may take."""
+"""An upper bound on the one-way delay of any route in the drawn shells, in ms. Δ is this times the number of one-way
+delays that a broadcast takes."""
 
 
 def draw(protocol: str, seed: int, number: int, in_orbit: float = 0.25) -> Tables:
-    """Scenario `number` of the campaign with this seed; a share of them are `in_orbit`, the others in laboratories."""
+    """Draw scenario `number` of the campaign with this `seed`.
+
+    With probability `in_orbit` the scenario has satellites; otherwise it has a laboratory network.
+    """
     facts = load_protocol(protocol).facts
     dice = python_random(seed, f"fuzz/{protocol}/{number}")
     lottery = isinstance(facts.shape, Lottery)
@@ -77,7 +83,7 @@ def draw(protocol: str, seed: int, number: int, in_orbit: float = 0.25) -> Table
         consensus["leaders"] = "recent_voters"
     patience_s = delta_ms / 1e3 * (facts.timeout_deltas or 4)
     if lottery:
-        # Deep enough, and slow enough against the network, that no honest chain is undone.
+        # With this many confirmations and blocks this rare, no confirmed honest block is reversed.
         consensus["parameters"] = {"block_interval_s": round(delta_ms / 20, 3), "confirmations": 20}
         patience_s = delta_ms / 1e3
     heal_s = round(patience_s * dice.uniform(*TIMEOUTS), 3)
@@ -115,9 +121,10 @@ def draw(protocol: str, seed: int, number: int, in_orbit: float = 0.25) -> Table
 
 
 def draw_sleeper(protocol: str, seed: int, number: int) -> Tables:
-    """Draw a scenario in which one satellite sleeps for long, while thin links carry a steady load.
+    """Draw a scenario in which one satellite is down for a long time, while slow links carry a steady load.
 
-    Blocks are so small that a copy for every replica crosses one link in Δ/2: only catching up can overload it.
+    Blocks are small enough that the copies for all replicas cross one link in Δ/2, so only catching up can overload a
+    link.
     """
     facts, rng = load_protocol(protocol).facts, python_random(seed, f"fuzz/{protocol}/{number}/sleeper")
     n = max(facts.resilience + 1, facts.shape.chain + 2 if isinstance(facts.shape, Chained) else 0)
@@ -171,7 +178,8 @@ def draw_flapping(protocol: str, seed: int, number: int) -> Tables:
 
 
 def draw_for_campaign(protocol: str, seed: int, number: int) -> Tables:
-    """Draw scenario `number` of a campaign against a protocol: mostly with `draw`, at intervals about catching up."""
+    """Draw scenario `number` of a protocol's campaign. Most come from `draw`; at fixed intervals, one tests catching
+    up."""
     if not isinstance(load_protocol(protocol).facts.shape, Lottery):
         if number % SLEEPERS == 4:
             return draw_sleeper(protocol, seed, number)
@@ -181,7 +189,7 @@ def draw_for_campaign(protocol: str, seed: int, number: int) -> Tables:
 
 
 def size(tables: Tables) -> int:
-    """Number of replicas of a scenario."""
+    """Return the number of replicas in a scenario."""
     return len(_weights(tables))
 
 
@@ -212,7 +220,7 @@ def _planes(n: int, size: int) -> Planes:
 
 
 def given_up(tables: Tables) -> frozenset[int]:
-    """The replicas that are Byzantine at some time or down for good."""
+    """Return the replicas of a scenario that are Byzantine at any time or crash permanently."""
     return frozenset(
         int(name.removeprefix("replica/"))
         for fault in tables["fault"]
@@ -222,7 +230,8 @@ def given_up(tables: Tables) -> frozenset[int]:
 
 
 def is_bearable(tables: Tables, facts: ProtocolFacts) -> bool:
-    """True if a protocol must bear this scenario: it has no more faulty replicas than the protocol promises to bear."""
+    """Return True if the scenario stays within the protocol's fault bound, and expects progress only where the protocol
+    guarantees it."""
     faulty = given_up(tables)
     if facts.crashes_only and any(fault["kind"] == "byzantine" for fault in tables["fault"]):
         return False
@@ -231,19 +240,21 @@ def is_bearable(tables: Tables, facts: ProtocolFacts) -> bool:
 
 
 def _are_few(faulty: Collection[int], committee: Committee, facts: ProtocolFacts) -> bool:
-    """True if a protocol promises to go on without these replicas."""
+    """Return True if the replicas in `faulty` are within the protocol's fault bound."""
     replicas = [ReplicaId(replica) for replica in faulty]
     return committee.bears(replicas) if facts.by_plane else committee.votes(replicas) <= _bearable(committee, facts)
 
 
 def _bearable(committee: Committee, facts: ProtocolFacts) -> int:
-    """The number of votes whose replicas may be faulty for good; of protocols that bear crashes only, down for good."""
+    """Return the total votes of permanently faulty replicas that the protocol tolerates."""
     return committee.spare if facts.crashes_only else committee.f
 
 
 def _staked(dice: random.Random, place: Tables, facts: ProtocolFacts, faulty: Sequence[int]) -> list[Tables]:
-    """The committee, now and then with other votes for some of it, if the faulty ones are still few enough by them, and
-    no replica is a quorum by itself."""
+    """Return the committee's tables, with random stakes in a fraction `STAKED` of the calls.
+
+    The stakes are discarded if `faulty` would exceed the fault bound, or one replica alone would be a quorum.
+    """
     groups: list[Tables] = place["committee"]
     if dice.random() >= STAKED:
         return groups
@@ -256,7 +267,8 @@ def _staked(dice: random.Random, place: Tables, facts: ProtocolFacts, faulty: Se
 
 
 def _laboratory(dice: random.Random, n: int) -> tuple[Tables, float]:
-    """A laboratory network, and a Δ that no delay exceeds, though some reach it, or come close."""
+    """Draw a laboratory network of `n` replicas. Return its tables and a Δ in ms that is at least the longest delay,
+    and sometimes equals it."""
     low_ms = dice.randint(1, 30)
     high_ms = low_ms + dice.randint(1, 60)
     model = dice.choice(["fixed", "fixed", "uniform", "uniform", "pairs", "pairs", "pairs"])
@@ -271,7 +283,8 @@ def _laboratory(dice: random.Random, n: int) -> tuple[Tables, float]:
 
 
 def _orbit(dice: random.Random, n: int) -> tuple[Tables, float]:
-    """A small shell, with its satellites as members, or cities that it relays as some of them."""
+    """Draw a small shell with `n` replicas on satellites and ground stations. Return its tables and its delay bound in
+    ms."""
     shell: Tables = {
         "name": "s1",
         "pattern": dice.choice(["walker_delta", "walker_star"]),
@@ -297,7 +310,8 @@ def _orbit(dice: random.Random, n: int) -> tuple[Tables, float]:
 
 
 def _load(dice: random.Random) -> Tables:
-    """Delays alone or links that carry load, and how broadcasts spread over them."""
+    """Draw network keys for links with limited rates and a dissemination method, or return none to model only
+    delays."""
     if dice.random() < 0.6:
         return {}
     way = dice.choice(list(DISSEMINATIONS.values()))
@@ -315,15 +329,19 @@ def _load(dice: random.Random) -> Tables:
 
 
 def _faulty(dice: random.Random, facts: ProtocolFacts, n: int) -> list[int]:
-    """Up to f replicas that are faulty for good. They sit side by side, as chains need live leaders in a row."""
+    """Draw up to f permanently faulty replicas. They are adjacent, because chained protocols need consecutive honest
+    leaders."""
     count = dice.randint(0, _bearable(Committee.of(n, resilience=facts.resilience), facts))
     first = dice.randrange(n)
     return sorted((first + i) % n for i in range(count))
 
 
 def _faulty_by_plane(dice: random.Random, planes: Planes) -> list[int]:
-    """Replicas that are faulty for good: any in as many planes as may be lost, and in the others few, which have no
-    votes."""
+    """Draw permanently faulty replicas for a protocol that agrees plane by plane.
+
+    Up to f planes may have any faulty replicas. In each other plane fewer than a third are faulty, and never its
+    representative.
+    """
     lost = dice.sample(planes, dice.randint(0, Committee.of(len(planes)).f))
     faulty: list[int] = []
     for plane in planes:
@@ -333,9 +351,10 @@ def _faulty_by_plane(dice: random.Random, planes: Planes) -> list[int]:
 
 
 def must_recover(tables: Tables, facts: ProtocolFacts, faulty: Collection[int]) -> bool:
-    """A chain of k needs k leaders in a row that are not faulty, and one more to collect the last votes.
+    """Return True if the protocol guarantees progress in this scenario although the replicas in `faulty` stay faulty.
 
-    Where recent voters lead, a faulty one may be drawn any number of times.
+    A commit rule of k chained blocks needs k+1 consecutive honest leaders; the last one collects the votes. If leaders
+    are chosen from recent voters, a faulty replica may be chosen any number of times.
     """
     if not isinstance(facts.shape, Chained):
         return True
@@ -349,12 +368,14 @@ def must_recover(tables: Tables, facts: ProtocolFacts, faulty: Collection[int]) 
 def _kinds(
     dice: random.Random, dice_of: Callable[[str], random.Random], lottery: bool
 ) -> Iterator[tuple[random.Random, type[FaultKind]]]:
-    """Up to four of the kinds that share dice, then each of the others now and then, with the dice it has of its own.
+    """Yield the kinds of temporary fault for a scenario, each with the random generator from which to draw its details.
 
-    A longest chain cannot bear to be divided for long.
+    Up to four kinds share one generator. Each other kind has its own, and is included with probability `ALONE`. If
+    `lottery` is true, kinds that partition the network are left out, because a longest chain does not tolerate long
+    partitions.
     """
     kinds = [kind for kind in FAULTS.values() if not (lottery and kind.divides)]
-    # A crash comes last, as it has from the beginning: campaigns are to repeat what they drew.
+    # Crashes sort last. This order must stay, so that a seed keeps drawing the same scenarios.
     shared = sorted((kind for kind in kinds if kind.drawn == "with the others"), key=lambda kind: kind.harms)
     for _ in range(dice.randint(0, 4)):
         yield dice, dice.choice(shared)
@@ -367,7 +388,7 @@ def _kinds(
 def _trouble(
     dice: random.Random, kind: type[FaultKind], n: int, heal_s: float, delta_ms: float, lottery: bool
 ) -> Tables:
-    """A fault of the network or of a node that is over when the network heals."""
+    """Draw a network fault or crash of this `kind` that ends by `heal_s`."""
     begin_s = round(dice.uniform(0, heal_s * 0.9), 3)
     end_s = round(min(heal_s, begin_s + dice.expovariate(4 / heal_s) + 0.001), 3)
     members = dice.sample(range(n), 1 if kind.harms == "replicas" else dice.randint(1, n // 2))
@@ -380,15 +401,15 @@ def _trouble(
 
 
 def _adversary(dice: random.Random, facts: ProtocolFacts, replica: int, n: int, heal_s: float) -> list[Tables]:
-    """One or two behaviours for the whole run or a part of it, or a crash for good."""
+    """Draw the faults of one permanently faulty replica: one or two Byzantine behaviours, or a permanent crash."""
     target = [f"replica/{replica}"]
     if facts.crashes_only or dice.random() < 0.15:
         return [{"kind": "crash", "target": target, "window_s": [round(dice.uniform(0, heal_s), 3)]}]
     shared = {name: each for name, each in BEHAVIOURS.items() if not each.drawn_alone and not each.only_aimed}
-    # There are no clients here; the engine's campaign has some.
+    # Behaviours that target clients are left to the engine campaign, whose scenarios have clients.
     menu = [name for name, each in shared.items() if each.suits in _suits(facts) and each.aims_at == "replicas"]
     faults = []
-    # A flood drowns whatever else is done, and takes long.
+    # A flood is used alone, because it hides other behaviours and is slow to simulate.
     chosen = dice.sample(menu, dice.choice([1, 1, 2]))
     for behaviour in chosen if "flood" not in chosen else ["flood"]:
         begin_s = 0.0 if dice.random() < 0.7 else round(dice.uniform(0, heal_s), 3)
@@ -404,7 +425,7 @@ def _adversary(dice: random.Random, facts: ProtocolFacts, replica: int, n: int, 
 def _alone(
     dice_of: Callable[[str], random.Random], faults: Sequence[Tables], faulty: Sequence[int]
 ) -> Iterator[Tables]:
-    """Now and then, each of the behaviours with dice of its own, for a replica that is Byzantine already."""
+    """Randomly yield an extra fault for each `drawn_alone` behaviour, on a replica that is already Byzantine."""
     for behaviour in (name for name, each in BEHAVIOURS.items() if each.drawn_alone):
         dice = dice_of(behaviour)
         target = [f"replica/{dice.choice(faulty)}"]
@@ -447,5 +468,5 @@ def _known_parameters() -> frozenset[tuple[str, str]]:
 
 
 def _suits(facts: ProtocolFacts) -> tuple[str, ...]:
-    # Secret miners break a longest chain now and then, with any share: that is no failure.
+    # Private mining sometimes reverses a longest chain at any share of the mining power, which is not a bug.
     return ("all",) if isinstance(facts.shape, Lottery) else ("all", "leaders")

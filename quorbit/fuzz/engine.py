@@ -1,6 +1,6 @@
-"""Quorbit against itself: every scenario runs twice, in processes that hash text in different ways.
+"""Fuzzing of Quorbit itself: every scenario runs twice, in processes with different `PYTHONHASHSEED` values.
 
-A run that depends on the order of a set, or on what its process did before, gives another digest.
+The two digests differ if a run depends on the iteration order of a set, or on earlier runs in its process.
 """
 
 from __future__ import annotations
@@ -23,19 +23,19 @@ from quorbit.scenario import ScenarioError, make_scenario
 
 HASH_SEEDS = ("1", "2")
 DETERMINISM = "determinism"
-"""The check that both runs of a scenario are the same."""
+"""The name of the check that both runs of a scenario give the same result."""
 PATIENCE = 200
-"""Number of smaller scenarios that are tried at most: each of them runs twice."""
+"""The maximum number of candidates tried while shrinking. Each candidate runs twice."""
 
 
 class Pair:
-    """Two processes that run the same scenarios and hash text in different ways."""
+    """Two worker processes with different hash seeds, which run the same scenarios."""
 
     def __init__(self) -> None:
         self._workers = [HashWorker(seed) for seed in HASH_SEEDS]
 
     def submit(self, tables: Tables) -> Callable[[], Trial]:
-        """Begin to run a scenario both ways; call what is returned to wait for the outcome."""
+        """Start a scenario in both processes. Return a function that waits for both and returns the compared trial."""
         one, other = (worker.submit(tables) for worker in self._workers)
         return lambda: _compared(one.result(), other.result())
 
@@ -46,7 +46,7 @@ class Pair:
 
 
 def _compared(one: Trial, other: Trial) -> Trial:
-    """The outcome of both runs, which fails if they differ."""
+    """Return the trial `one`, with a failed determinism check added if it differs from `other`."""
     if (one.failed, one.digest, one.deliveries) == (other.failed, other.digest, other.deliveries):
         return one
     told = " and ".join(
@@ -64,10 +64,10 @@ def run_engine_campaign(
     seconds: float | None = None,
     progress: Callable[[Campaign], None] | None = None,
 ) -> tuple[Campaign, tuple[Tables, Trial] | None]:
-    """Scenarios 0, 1, … of the engine's campaign with this seed, up to `runs` of them or for so many seconds, under
-    these protocols; and the first that failed, made small, with what came of it.
+    """Fuzz Quorbit itself with random scenarios of `protocols`, until one fails or `runs` or `seconds` is reached.
 
-    Ctrl-C ends it early, with what was seen so far.
+    Returns the campaign's counts, and the shrunk failing scenario with its trial, or None if none failed. Ctrl-C
+    returns the results so far.
     """
     campaign = Campaign("the engine", seed)
     deadline_s = None if seconds is None else time.monotonic() + seconds
@@ -92,7 +92,7 @@ def run_engine_campaign(
 def _played(
     pairs: Sequence[Pair], protocols: Sequence[str], seed: int, numbers: Iterator[int]
 ) -> Iterator[tuple[int, Tables, Trial]]:
-    """Every scenario with its outcome, in order; the next ones are under way by then."""
+    """Yield the number, tables and trial of each scenario in order, while the next scenarios already run."""
     under_way: deque[tuple[int, Tables, Callable[[], Trial]]] = deque()
     for number in numbers:
         tables = combine(protocols, seed, number)
@@ -119,7 +119,7 @@ def _shrunk(pair: Pair, tables: Tables, trial: Trial) -> tuple[Tables, Trial]:
 
 
 def combined(tables: Tables) -> frozenset[str]:
-    """What a scenario chose from the menus, as its file says it."""
+    """Return the features that a scenario uses, as strings such as `network.model = "links"`."""
     network = tables["network"]
     chosen = [
         ("consensus.protocol", tables["consensus"]["protocol"]),

@@ -1,7 +1,7 @@
-"""A process that runs scenarios for another one, and hashes text with a seed of its own.
+"""A worker process that runs scenarios under a given `PYTHONHASHSEED`.
 
-Python draws the order of sets of text anew for each process, unless `PYTHONHASHSEED` says how. The two speak in pickles
-over pipes; the worker ends when its input does.
+That variable fixes the iteration order of sets of strings, which otherwise differs between processes. The parent and
+the worker exchange pickles over pipes. The worker exits when its input is closed.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ GONE = Trial(("error: process",), ("error: the process that ran it has ended, or
 
 
 class HashWorker:
-    """A worker, seen from the process that started it. It takes one scenario at a time."""
+    """The parent's handle on a worker process with a fixed hash seed, which runs one scenario at a time."""
 
     def __init__(self, hash_seed: str) -> None:
         self._hash_seed = hash_seed
@@ -28,11 +28,11 @@ class HashWorker:
         self._process = self._start()
 
     def submit(self, tables: Tables) -> Future[Trial]:
-        """Run a scenario once those before it are over."""
+        """Queue a scenario for the worker, and return the future of its trial."""
         return self._thread.submit(self._run, tables)
 
     def close(self) -> None:
-        """End the process, whatever it is at."""
+        """Kill the worker process, even if it is running a scenario."""
         self._thread.shutdown(wait=False, cancel_futures=True)
         self._process.kill()
         self._process.communicate()
@@ -41,7 +41,7 @@ class HashWorker:
         here = {
             "PYTHONHASHSEED": self._hash_seed,
             "PYTHONPATH": os.pathsep.join(filter(None, sys.path)),
-            "PYTHONSAFEPATH": "1",  # the path above is all of it
+            "PYTHONSAFEPATH": "1",  # add nothing to PYTHONPATH
         }
         command = [sys.executable, "-c", f"from {__name__} import main; main()"]
         with shield_children_from_ctrl_c():
@@ -62,10 +62,10 @@ class HashWorker:
 
 
 def main() -> None:
-    """Run scenario after scenario. Ctrl-C is for the process that started this one."""
+    """Read scenarios from standard input and write their trials to standard output. Ctrl-C is left to the parent."""
     leave_ctrl_c_to_parent()
     answers = os.fdopen(os.dup(1), "wb")
-    os.dup2(2, 1)  # whatever a protocol prints must not get between the answers
+    os.dup2(2, 1)  # a protocol's prints go to stderr, so that they cannot corrupt the pickles
     while True:
         try:
             tables = pickle.load(sys.stdin.buffer)

@@ -1,9 +1,9 @@
-"""A search for habits with which one replica stops a protocol, or keeps another one out of it.
+"""The liveness search: looks for behaviour with which one Byzantine replica stalls some or all honest replicas.
 
-An assembler (`consensus.byzantine.message_assembler`) has one or two habits for a whole short run. Whatever lets the
-others commit least is varied, and compared with a silent replica in the same place: a protocol that is as slow as with
-a dead leader has not been harmed. All delays are below Δ and nothing is lost, so that whoever commits nothing for long
-has been stopped.
+In each short run, the Byzantine replica follows a few habits: rules for the messages that it builds and sends (see
+`consensus.byzantine.message_assembler`). The runs with the fewest commits are mutated further. Each run is compared
+with one in which that replica is silent, because a slowdown that a crash would also cause is not a finding. All delays
+are below Δ and no message is lost, so a replica that commits nothing for long has stalled.
 """
 
 from __future__ import annotations
@@ -37,23 +37,24 @@ from quorbit.world.build import build_world
 
 DELTA_MS = 50.0
 NEAR_MS = 2.0
-"""The delay between the Byzantine replica and each other: it is the first to know, and to tell."""
+"""The delay between the Byzantine replica and every honest one. It is short, so that the attacker always acts first."""
 FAR_MS = ((3, 43), (18, 43), (36, 43))
-"""Intervals from which what the others' delays have on top is drawn, for each pair of them."""
+"""The ranges from which the extra delay between each pair of honest replicas is drawn."""
 SHORT, LONG = 10, 60
-"""The length of a run in view timeouts, and that of one which is to show that somebody has been stopped."""
+"""The durations of a search run and of the run that confirms a stall, in view timeouts."""
 SILENCE = 2
-"""View timeouts at the end of a short run without a commit somewhere after which it is worth a long one."""
+"""A short run is repeated as a long one if an honest replica committed nothing after its first `SILENCE` view
+timeouts."""
 DEAREST = 12_000
-"""Deliveries after which a run is not worth its time."""
+"""The number of message deliveries after which a short run is abandoned as too expensive."""
 POOL, BEST = 12, 6
-"""Number of runs that are remembered, and of those that are varied."""
+"""The number of best runs that are kept, and the number of those from which the next run is mutated."""
 NEW = 0.3
-"""The share of runs that vary no other."""
+"""The fraction of runs that are drawn afresh instead of mutated from an earlier run."""
 
 
 class Stop(NamedTuple):
-    """A scenario in which somebody was stopped, and what came of it."""
+    """A scenario in which an honest replica stalled, and its trial."""
 
     tables: Tables
     trial: Trial
@@ -66,18 +67,19 @@ class Stop(NamedTuple):
 
 @dataclass
 class Search:
-    """The account of a search."""
+    """The counts and failures of the liveness search."""
 
     runs: int = 0
     slowest: float = 1.0
-    """The least that honest replicas committed, as a share of what they do beside a silent one."""
+    """The lowest commit count of honest replicas in any run, relative to the same run with a silent Byzantine
+    replica."""
     worst: Tables | None = None
-    """The run in which that was."""
+    """The scenario of the run that set `slowest`."""
     failures: dict[int, Stop] = field(default_factory=dict)
-    """By the number of the run that led there."""
+    """The confirmed stalls, by run number."""
 
     def add(self, other: Search) -> None:
-        """Merge the counts of another stretch."""
+        """Merge the results of another batch of runs into these."""
         self.runs += other.runs
         if other.slowest < self.slowest:
             self.slowest, self.worst = other.slowest, other.worst
@@ -85,7 +87,7 @@ class Search:
 
 
 class Pace(Observer):
-    """Counts the commits of each replica, and notes its last one."""
+    """An observer that counts each replica's commits and records the time of its last one."""
 
     def __init__(self, n: int) -> None:
         self.commits, self.last_ns = [0] * n, [0] * n
@@ -96,18 +98,20 @@ class Pace(Observer):
 
 
 class Played(NamedTuple):
-    """What a short run has shown."""
+    """The measurements of one short run of the liveness search."""
 
     commits: float
-    """The mean of the honest replicas."""
+    """The mean number of commits per honest replica."""
     silent_for: float
-    """View timeouts for which some honest replica has committed nothing."""
+    """The longest time since an honest replica's last commit at the end of the run, in view timeouts."""
     deliveries: int
 
 
 def play_search(name: str, seed: int, begin: int, end: int) -> Search:
-    """Runs `begin` to `end` - 1 of the search with this seed, up to the first that stops somebody. Each stretch begins
-    anew."""
+    """Play runs `begin` to `end` - 1 of the liveness search with this `seed`, and stop at the first confirmed stall.
+
+    Each call starts with an empty pool of runs to mutate.
+    """
     protocol, dice, seen = load_protocol(name), python_random(seed, f"fuzz/{name}/search/{begin}"), Search()
     pool: list[tuple[float, Tables]] = []
     beside_silence = cache(lambda text: _play(json.loads(text), protocol))
@@ -125,14 +129,15 @@ def play_search(name: str, seed: int, begin: int, end: int) -> Search:
             share = played.commits / max(1.0, silent.commits)
             if share < seen.slowest:
                 seen.slowest, seen.worst = share, tables
-            # Without a price on messages it would end with floods.
+            # Penalise deliveries, or the search would converge on flooding.
             pool.append((share + played.deliveries / (2 * DEAREST), tables))
             pool = sorted(pool, key=lambda each: each[0])[:POOL]
     return seen
 
 
 def _new(dice: random.Random, name: str, protocol: type[Replica]) -> Tables:
-    """A committee that is as small as can bear one Byzantine replica, and that one with any habits."""
+    """Draw a scenario with the smallest committee that tolerates one Byzantine replica, and give that replica random
+    habits."""
     n = protocol.facts.resilience + 1
     evil = dice.randrange(n)
     tables: Tables = {
@@ -159,7 +164,7 @@ def _new(dice: random.Random, name: str, protocol: type[Replica]) -> Tables:
 
 
 def _varied(dice: random.Random, protocol: type[Replica], tables: Tables) -> Tables:
-    """The same with another habit, another detail of one, or other delays."""
+    """Return a copy of a scenario with one random change to the Byzantine replica's habits or to a link's delay."""
     varied = deepcopy(tables)
     habits = [*map(Habit.read, varied["fault"][0]["habits"])]
     number, other = dice.randrange(len(habits)), Habit.drawn(dice, protocol.messages)
@@ -185,7 +190,8 @@ def _silenced(tables: Tables) -> Tables:
 
 
 def _longer(tables: Tables) -> Tables:
-    """The same for long enough to be sure that nobody will go on. It must have gone on after a quarter of that."""
+    """Return the scenario extended to `LONG` view timeouts, with the expectation that replicas commit after its first
+    quarter."""
     duration_s = tables["duration_s"] / SHORT * LONG
     return tables | {"duration_s": duration_s, "expect": {"progress_after_s": duration_s / 4}}
 
@@ -195,7 +201,7 @@ def _patience_s(protocol: type[Replica]) -> float:
 
 
 def _play(tables: Tables, protocol: type[Replica]) -> Played:
-    """Run a scenario without making a result of it, which would take as long again."""
+    """Run a scenario and measure its commits. No full result is built, which would double the cost."""
     scenario = make_scenario(tables)
     n, end_ns = scenario.committee[0].count or 0, round(scenario.duration_s * 1e9)
     pace = Pace(n)
@@ -206,7 +212,7 @@ def _play(tables: Tables, protocol: type[Replica]) -> Played:
                 pass
     except (KeyboardInterrupt, MemoryError):
         raise
-    except Exception:  # whatever a protocol raises stops it, and a longer run will tell of it
+    except Exception:  # an exception counts as a stall; the longer run then reports it
         return Played(0, math.inf, 0)
     honest = [each for each in range(n) if f"replica/{each}" not in tables["fault"][0]["target"]]
     silent_ns = machine.clock.now_ns - min(pace.last_ns[each] for each in honest)

@@ -15,18 +15,18 @@ from quorbit.fuzz.draw import Tables, size
 _NAMES = ("target", "victims")
 Item = TypeVar("Item")
 _LEFT_ALONE = ("title", "seed", "duration_s", "consensus", "committee", "fault", "expect")
-"""Keys that a scenario needs, or that have ways of their own to become smaller."""
+"""Top-level keys that `_without_keys` keeps, because they are required or are shrunk by other rules."""
 PATIENCE = 300
-"""Number of smaller scenarios that are tried at most."""
+"""The default limit on the number of candidates tried while shrinking."""
 
 
 def shrink(
     tables: Tables, fails: Callable[[Tables], bool], patience: int = PATIENCE, *, keys_too: bool = False
 ) -> Tables:
-    """The smallest failing scenario that was found. `fails` says whether a scenario still shows the same failure.
+    """Return the smallest scenario found for which `fails` is still true.
 
-    With `keys_too` it also leaves out keys that a scenario can do without. Greedy: whatever can be left out is, until
-    nothing can; then a scenario is as small as it gets one step at a time.
+    The search is greedy: it takes the first simplification that still fails, until none does or the limit on candidates
+    is reached. With `keys_too`, it also tries to remove optional keys.
     """
     tried = 0
     smaller = True
@@ -43,7 +43,8 @@ def shrink(
 
 
 def _smaller(tables: Tables) -> Iterator[Tables]:
-    """Scenarios with one thing less, the largest things first."""
+    """Yield variants of a scenario with one simplification each, such as a fault or replica removed, the
+    largest first."""
     for index in range(len(tables["fault"])):
         copy = deepcopy(tables)
         del copy["fault"][index]
@@ -63,7 +64,8 @@ def _smaller(tables: Tables) -> Iterator[Tables]:
 
 
 def _without_keys(tables: Tables) -> Iterator[Tables]:
-    """Scenarios that leave one thing out, whole tables and lists first; many of them are none."""
+    """Yield variants of a scenario with one key, table or list item removed, outermost first. Many of them
+    are invalid."""
     paths: deque[tuple[Any, ...]] = deque((key,) for key in tables if key not in _LEFT_ALONE)
     paths.extend(("consensus", key) for key in tables["consensus"] if key == "parameters")
     while paths:
@@ -83,7 +85,8 @@ def _without_keys(tables: Tables) -> Iterator[Tables]:
 
 
 def _without_one(tables: Tables) -> Iterator[Tables]:
-    """One replica less: the last one that no fault names, and those after it take a lower number."""
+    """Yield the scenario without the last replica that no fault names, if there is one. Later replicas are
+    renumbered."""
     named = {name for fault in tables["fault"] for key in _NAMES for name in fault.get(key, ())}
     spare = [i for i in range(size(tables)) if f"replica/{i}" not in named]
     if not spare:
@@ -99,7 +102,8 @@ def _without_one(tables: Tables) -> Iterator[Tables]:
 
 
 def _lesser(fault: Tables) -> Iterator[Tables]:
-    """Weaker forms of a fault: one replica, habit or round less, one round without a partition, or half the time."""
+    """Yield weaker variants of `fault`: with one replica, habit, round or partition removed, or with half its time
+    window."""
     for names in (*_NAMES, "habits"):
         listed = fault.get(names, ())
         if len(listed) > 1:
@@ -127,7 +131,7 @@ def _without(listed: Sequence[Item], number: int, *instead: Item) -> list[Item]:
 
 
 def _plain(tables: Tables) -> Tables:
-    """A copy with the same committee on a laboratory network, where all delays and all stakes are equal."""
+    """Return a copy of a scenario with as many replicas on a laboratory network, with equal delays and equal stakes."""
     copy = deepcopy(tables)
     for key in ("shell", "ground_station"):
         copy.pop(key, None)

@@ -1,4 +1,4 @@
-"""A trial: one scenario run to see if a check fails, with a record of what the protocol went through."""
+"""A trial: one run of a fuzzed scenario, with the checks that failed and the kinds of event that occurred."""
 
 from __future__ import annotations
 
@@ -20,15 +20,18 @@ from quorbit.scenario.quantities import seconds
 from quorbit.virtual.simulation import simulate
 
 IDLE = "something happened"
-"""The check whose failure means little here: a fault drawn at random may have nothing to do, unless it is `certain`."""
+"""The name of the check that every fault had an effect. A random fault may have none, so a failure of this check counts
+only for kinds of fault that are `certain`."""
 FEATURES = ("view changes", "locks", "equivocations", "restarts", "partitions", "fetches", "adversaries", "orbits")
 
 
 class RunFeatures(Observer):
-    """Observer that notes which of the interesting events happened in a run."""
+    """An observer that records whether a run had view changes, locks, equivocations and restarts, and whether it
+    recovered."""
 
     def __init__(self, heal_ns: int | None, everybody: frozenset[int]) -> None:
-        """`everybody` must commit something after `heal_ns`, unless that is None."""
+        """Wait for each replica in `everybody` to commit after the time `heal_ns`. If `heal_ns` is None, no commit
+        counts."""
         self._heal_ns = heal_ns
         self._stuck = set(everybody)
         self.view_changes = False
@@ -64,18 +67,18 @@ class RunFeatures(Observer):
             self._stuck.discard(replica)
 
     def all_went_on(self) -> bool:
-        """True once every awaited replica has committed after the network healed."""
+        """Return True once every awaited replica has committed after the network healed."""
         return not self._stuck
 
 
 @dataclass(frozen=True)
 class Trial:
-    """Outcome of one scenario."""
+    """The outcome of one fuzzed scenario or step schedule."""
 
     failed: tuple[str, ...]
-    """Names of the checks that failed; an exception of the protocol counts as one."""
+    """The names of the checks that failed. An exception in the protocol counts as a failed check."""
     sentences: tuple[str, ...]
-    """The first violation of each."""
+    """The description of the first violation of each failed check."""
     features: frozenset[str] = field(default_factory=frozenset)
     behaviours: frozenset[str] = field(default_factory=frozenset)
     deliveries: int = 0
@@ -84,9 +87,9 @@ class Trial:
 
 
 def attempt(tables: Tables, protocol: type[Replica] | None = None) -> Trial:
-    """Run a scenario's tables; `protocol` stands in for the one they name.
+    """Run the scenario in `tables` and return its trial. If `protocol` is given, it replaces the scenario's protocol.
 
-    Raises `ScenarioError` where they make no scenario.
+    Raises `ScenarioError` if the scenario is invalid.
     """
     scenario = make_scenario(tables)
     story = RunFeatures(*_awaited(tables))
@@ -96,15 +99,15 @@ def attempt(tables: Tables, protocol: type[Replica] | None = None) -> Trial:
         )
     except (KeyboardInterrupt, MemoryError):
         raise
-    except Exception as error:  # whatever a protocol raises is what is looked for
+    except Exception as error:  # any exception of a protocol is a finding
         return Trial((f"error: {type(error).__name__}",), (f"{type(error).__name__}: {error}",))
     return _judged(tables, result, story)
 
 
 def _awaited(tables: Tables) -> tuple[int | None, frozenset[int]]:
-    """The time in ns at which the network heals, and the replicas that must commit afterwards.
+    """Return the time in ns at which the network heals, and the replicas that must commit afterwards.
 
-    These are all but the Byzantine ones and those that are down for good.
+    Byzantine and permanently crashed replicas are exempt. If the scenario expects no progress, the time is None.
     """
     heal_s = tables["expect"].get("progress_after_s")
     if heal_s is None:
@@ -144,8 +147,8 @@ def _judged(tables: Tables, result: Result, story: RunFeatures) -> Trial:
 
 
 def _idle(result: Result) -> bool:
-    """True if a fault did nothing that does something whatever happens, unless another of its kind was there first."""
-    # The orbit or chance may well strike nobody.
+    """Return True if a fault that should always have an effect had none, and is the only such fault of its kind."""
+    # A fault that depends on the orbit or on randomness may affect no replica.
     certain = [fault for fault in result.faults if FAULTS[fault.kind].certain and fault.struck_s is None]
     alone = [fault for fault in certain if sum(fault.kind == other.kind for other in certain) == 1]
     return any(not fault.effect.count for fault in alone)
