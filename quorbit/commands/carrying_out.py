@@ -96,8 +96,8 @@ def make_study(plan: "Plan", carrying: Carrying) -> int:
         stopped = True
     jobs = [job for group in groups for job in group]
     if not whole():  # Ctrl-C came during the first repetition
-        found = f"{len(rows.of(jobs))} of {len(sweep.variants)} runs of the first repetition are made"
-        print(f"stopped before there was anything to compare: {found}; the same command goes on", file=sys.stderr)
+        found = f"{len(rows.of(jobs))} of {len(sweep.variants)} runs of the first repetition are done"
+        print(f"stopped before there was anything to compare: {found}; the same command resumes", file=sys.stderr)
         return INTERRUPTED
     with uninterrupted():  # a second Ctrl-C must not lose the results
         findings = plan.analyse(whole(), command_line("quorbit", *sys.argv[1:]))

@@ -18,7 +18,7 @@ def export(
         Path,
         typer.Argument(
             metavar="FILE",
-            help="File to write: .xlsx, .csv, .czml, .graphml or .trace.json; with .gz after that it is compressed.",
+            help="File to write: .xlsx, .csv, .czml, .graphml or .trace.json. Append .gz to compress it.",
         ),
     ],
 ) -> int:

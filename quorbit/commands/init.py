@@ -21,7 +21,7 @@ FILES = {
 
 
 def init(
-    folder: Annotated[Path, typer.Argument(metavar="DIR", help="Folder to write to. It is made if it does not exist.")],
+    folder: Annotated[Path, typer.Argument(metavar="DIR", help="Folder to write to. It is created if necessary.")],
 ) -> int:
     """Write a starter protocol, its scenario and its test."""
     there = [str(folder / name) for name in FILES if os.path.lexists(folder / name)]

@@ -63,16 +63,16 @@ ScenarioFile = Annotated[
 Seed = Annotated[int | None, typer.Option(metavar="N", min=0, help="Use this seed instead of the scenario's.")]
 Sets = Annotated[
     list[str] | None,
-    typer.Option("--set", metavar="KEY=VALUE …", help="Give a key another value, e.g. shell.0.altitude_km=600."),
+    typer.Option("--set", metavar="KEY=VALUE …", help="Override a scenario key, e.g. shell.0.altitude_km=600."),
 ]
 StudyMetrics = Annotated[
-    str | None, typer.Option("--metric", metavar="KEY,…", help="For a study: metrics to show. [default: its own]")
+    str | None, typer.Option("--metric", metavar="KEY,…", help="For a study: metrics to show. [default: as run]")
 ]
 RunFolder = Annotated[
     Path, typer.Argument(metavar="RUN", help="A run's folder.", autocompletion=runs_beginning, show_default=True)
 ]
 ArtefactsFolder = Annotated[
-    Path | None, typer.Option(metavar="DIR", help="Folder for the artefacts. [default: runs/SCENARIO-seedN-HASH]")
+    Path | None, typer.Option(metavar="DIR", help="Output folder. [default: runs/SCENARIO-seedN-HASH]")
 ]
 Show = Annotated[bool, typer.Option("--open", help="Open the page in the browser.")]
 AsJson = Annotated[bool, typer.Option("--json", help="Print JSON instead of a table.")]

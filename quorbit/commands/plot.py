@@ -38,7 +38,7 @@ def plot(
         list[str] | None,
         typer.Argument(
             metavar="[RUN] [FIGURE]",
-            help="A run's folder [default: runs/latest], and a figure. Without a figure, those of the run are listed.",
+            help="A run's folder [default: runs/latest], and a figure's name. Omit the name to list the figures.",
             autocompletion=runs_beginning,
         ),
     ] = None,
@@ -48,7 +48,7 @@ def plot(
     ] = None,
     width: Annotated[
         str | None,
-        typer.Option(metavar="column|page|MM", help="Width of the figure in the paper. [default: as it suits]"),
+        typer.Option(metavar="column|page|MM", help="Width of the figure. [default: depends on the figure]"),
     ] = None,
     block: Annotated[
         str | None,
@@ -127,14 +127,14 @@ def _save(figure: "Figure", file: Path) -> None:
     with sentence_if_unwritable(file, "--out"):
         missing = save_figure(figure, file)
     if missing:
-        warn([f"no font here has {missing}: there are boxes instead; an .svg keeps them as text"])
+        warn([f"no installed font has {missing}, so boxes are drawn; an .svg keeps them as text"])
     print_line(file)
 
 
 def _run_and_figure(words: Sequence[str], figures: Collection[str]) -> tuple[Path, str | None]:
     """Parse `[RUN] [FIGURE]` into a folder and a figure name. A single word is a figure if one has that name."""
     if len(words) > 2:
-        raise typer.BadParameter(f"{words[2]}: one run and one figure are enough", param_hint="FIGURE")
+        raise typer.BadParameter(f"{words[2]}: give at most one run and one figure", param_hint="FIGURE")
     *before, last = words or [str(LATEST_RUN)]
     if last in figures:
         return Path(before[0]) if before else LATEST_RUN, last

@@ -62,7 +62,7 @@ class ProgressLine:
     def __call__(self, progress: "Progress") -> None:
         """Show the progress of a simulation."""
         if progress.over:
-            self.begin("working out the results")
+            self.begin("computing the results")
         else:
             self.text = lambda: progress_text(progress)
 
@@ -113,7 +113,7 @@ class Forecast:
         self._said = True
         more, them = f"{missing:,} more run{'s' * (missing > 1)}", "them" if missing > 1 else "it"
         minutes = format_duration(60 * round(left_s / 60))
-        self._line.tell(f"{more}, about {minutes}; Ctrl-C stops {them}, and the same command goes on")
+        self._line.tell(f"{more}, about {minutes}; Ctrl-C stops {them}, and the same command resumes")
 
 
 def progress_text(progress: "Progress") -> str:

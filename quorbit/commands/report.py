@@ -41,7 +41,7 @@ def _study_page(study: "Findings", folder: Path) -> str:
     from quorbit.study.study_page import study_page
 
     if is_of_other_runs(folder, study):
-        warn([f"{folder / TABLE_FILE}: has not the runs that this study compares; quorbit sweep writes both anew"])
+        warn([f"{folder / TABLE_FILE}: does not match this study; quorbit sweep rewrites both files"])
     return study_page(study)
 
 

@@ -60,7 +60,7 @@ def run(
     ] = None,
     time_scale: Annotated[
         float | None,
-        typer.Option(metavar="X", help="With --bus mqtt: number of wall seconds that an emulated second takes."),
+        typer.Option(metavar="X", help="With --bus mqtt: wall-clock seconds per emulated second."),
     ] = None,
     password_file: Annotated[
         Path | None, typer.Option(metavar="FILE", help="With --bus mqtt: file with the broker's password.")
@@ -71,7 +71,7 @@ def run(
     ] = None,
     out: ArtefactsFolder = None,
     live: Annotated[
-        bool, typer.Option("--live", help="Show the globe in the browser while it runs, and write the report.")
+        bool, typer.Option("--live", help="Show the globe in a browser during the run, and write the report.")
     ] = False,
     verbose: Annotated[bool, typer.Option("--verbose", "-v", help="Print all measurements and checks.")] = False,
     as_json: AsJson = False,

@@ -22,7 +22,7 @@ RunProtocol = Annotated[
     bool,
     typer.Option(
         "--run-protocol",
-        help="Execute the run's own protocol, for the parts of the page that were not stored with an older run.",
+        help="Run the protocol code stored with an older run, to compute the parts of the page that it lacks.",
     ),
 ]
 
@@ -146,7 +146,7 @@ def read_study_in(folder: Path) -> "Findings | None":
         raise typer.BadParameter(str(error), param_hint="STUDY") from error
     others = (folder / name for name in ("result.json", "emulation.json"))
     if study is None and (folder / "runs.jsonl").is_file() and not any(file.is_file() for file in others):
-        why = f"{folder}: has runs of a study that were not compared yet; the same quorbit sweep goes on"
+        why = f"{folder}: has runs of a study that is unfinished; the same quorbit sweep resumes it"
         raise typer.BadParameter(why, param_hint="STUDY")
     return study
 

@@ -36,16 +36,14 @@ MetricKey = Annotated[
     str | None,
     typer.Option(
         metavar="KEY,…",
-        help="Metrics to show; the first decides. [default: finality, or the stale rate of longest chains]",
+        help="Metrics to show; the first ranks the variants. [default: finality, or the stale rate of longest chains]",
     ),
 ]
 Over = Annotated[str | None, typer.Option(metavar="WHAT,…", help="Vary only some of start, places, leader, chance.")]
 Workers = Annotated[
-    int | None, typer.Option(metavar="N", min=1, help="Number of runs at the same time. [default: one for each core]")
+    int | None, typer.Option(metavar="N", min=1, help="Number of parallel runs. [default: one per core]")
 ]
-Scheduler = Annotated[
-    str | None, typer.Option(metavar="URL", help="Run on a Dask cluster, e.g. tcp://host:8786, instead of here.")
-]
+Scheduler = Annotated[str | None, typer.Option(metavar="URL", help="Run on a Dask cluster, e.g. tcp://host:8786.")]
 StudyFolder = Annotated[
     Path | None, typer.Option("--out", metavar="DIR", help="Folder for the runs. [default: studies/NAME]")
 ]
@@ -62,7 +60,7 @@ def sweep(
         typer.Option(metavar="KEY=A,B,… …", help="Values of a key to compare; 10..50:10 is a range."),
     ] = None,
     saturate: Annotated[
-        bool, typer.Option("--saturate", help="Raise the load to the knee, and draw latency against throughput.")
+        bool, typer.Option("--saturate", help="Find the maximum load, and draw latency against throughput.")
     ] = False,
     repeat: Repeat = None,
     until: Until = None,
@@ -88,7 +86,7 @@ def compare(
         bool,
         typer.Option(
             "--worlds",
-            help="Compare one committee in three places: cities over fibre, cities over satellites, and in orbit.",
+            help="Compare one committee on three networks: over fibre, relayed by satellites, and in orbit.",
         ),
     ] = False,
     repeat: Repeat = None,

@@ -72,7 +72,7 @@ def sentences_for_mistakes(command: Callable[Arguments, int]) -> Callable[Argume
         except TimeStandsStillError as error:
             print(error, file=sys.stderr)
         except MemoryError:
-            print("this takes more memory than there is; ask for less, or for another machine", file=sys.stderr)
+            print("out of memory; make the scenario smaller, or use a machine with more memory", file=sys.stderr)
         except ScenarioError as error:
             for problem in error.problems:
                 print(problem, file=sys.stderr)

@@ -41,10 +41,10 @@ def trace(
         ),
     ] = LATEST_RUN,
     block: Annotated[
-        str | None, typer.Option(metavar="B", help="Show one block, by its height or the first digits of its name.")
+        str | None, typer.Option(metavar="B", help="Show one block, by its height or the first digits of its hash.")
     ] = None,
     replica: Annotated[
-        list[int] | None, typer.Option(metavar="N …", min=0, help="Show what these replicas say, do and hear.")
+        list[int] | None, typer.Option(metavar="N …", min=0, help="Show the events and messages of these replicas.")
     ] = None,
     between: Annotated[
         list[float] | None,
@@ -56,7 +56,7 @@ def trace(
     ] = None,
     around: Annotated[
         str | None,
-        typer.Option(metavar="failure", help="Show what led to the first violation. [default for a run that failed]"),
+        typer.Option(metavar="failure", help="Show the events before the first violation. [default for a failed run]"),
     ] = None,
     as_json: AsJson = False,
 ) -> int:

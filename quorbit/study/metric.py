@@ -41,7 +41,7 @@ class Metric:
             near = sorted((each for each in known if self.key in each), key=lambda each: not each.endswith(USUAL))
             near = near or get_close_matches(self.key, known, 1)
             hint = f"did you mean {near[0]}?" if near else "quorbit schema result lists them"
-            raise ValueError(f"{self.key}: is no number of a result; {hint}")
+            raise ValueError(f"{self.key}: is not a metric; {hint}")
 
     @cached_property
     def _definition(self) -> Definition:

@@ -104,7 +104,7 @@ def read_row(line: bytes, file: Path) -> Row | None:
     try:
         return msgspec.convert(ROW.current({**found}, file), Row)
     except (TypeError, KeyError, msgspec.ValidationError):
-        raise ValueError(f"{file}: has other things in it than the runs of a study") from None
+        raise ValueError(f"{file}: contains lines that are not runs of a study") from None
 
 
 def rows_of(jobs: Sequence[Job], file: Path | None = None) -> list[Row]:

@@ -100,7 +100,7 @@ def read_stored_study(folder: Path) -> Findings | None:
     except NewerFormatError:
         raise
     except (ValueError, TypeError, LookupError, AttributeError, msgspec.ValidationError) as error:
-        raise ValueError(f"{file}: is not whole; quorbit sweep writes it anew") from error
+        raise ValueError(f"{file}: is damaged; quorbit sweep rewrites it") from error
 
 
 def check_replaceable(folder: Path) -> None:

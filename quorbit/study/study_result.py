@@ -101,7 +101,7 @@ def select(folder: Path, stored: Findings, metrics: Sequence[str] = (), x: str =
         Metric(metric)
     file = folder / TABLE_FILE
     if not file.is_file() or is_of_other_runs(folder, stored):
-        raise ValueError(f"{file}: does not have the runs of this study; quorbit sweep writes it anew")
+        raise ValueError(f"{file}: does not have the runs of this study; quorbit sweep rewrites it")
     return reanalyse(stored, rows_in_table(parquet.read_table(file), stored.design), metrics, x)
 
 

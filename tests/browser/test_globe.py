@@ -112,7 +112,7 @@ def test_its_numbers_are_those_of_the_result(demo: Page) -> None:
     assert f"Block {block['height']} final after {block['finality_ns'] / 1e6:.0f} ms" in subject
     assert f"{block['transactions']} transactions" in subject
     held = sum(at_ns <= block["proposed_ns"] + 60e6 for at_ns in arrivals["held_ns"].to_pylist())
-    assert f"{held} of 50 hold it, final for 0" in told(demo, "#moment")
+    assert f"Received by {held} of 50 · committed by 0" in told(demo, "#moment")
     demo.evaluate("location.hash = '#s=0.5'")
     expect(demo.locator("#moment")).to_contain_text("0.5")
     window_bytes = max(load["bytes"] for load in result.loads.to_pylist() if load["begin_ns"] == 0)
@@ -156,7 +156,7 @@ def test_keys_turn_play_step_and_scrub(demo: Page) -> None:
     demo.press("#run-time", "ArrowLeft")
     expect(demo.locator("#subject")).to_contain_text(f"Block {height}")
     demo.press("#block-time", "End")
-    expect(demo.locator("#moment")).to_contain_text("final for 50")
+    expect(demo.locator("#moment")).to_contain_text("committed by 50")
     demo.press("#globe", "Space")
     expect(demo.locator("#play")).to_have_text("Pause")
     demo.press("#globe", "Space")  # the page is shared, and must not go on drawing

@@ -115,7 +115,7 @@ def test_while_workers_start(tmp_path, number):
     found = ended(program, words, tmp_path)
     assert found.returncode == 130
     (sentence,) = found.stderr.splitlines()
-    assert "0 of 1 runs of the first repetition are made; the same command goes on" in sentence
+    assert "0 of 1 runs of the first repetition are done; the same command resumes" in sentence
 
 
 @pytest.mark.validate

@@ -61,7 +61,7 @@ def test_other_formats_and_a_block(name: str, begins: bytes) -> None:
         (["finality", "--width", "wide"], "--width: wide: must be column, page, or 60 to 1000 (mm)"),
         (["finality", "-o", "a.gif"], "--out: a.gif: must end in .pdf, .svg, .png"),
         (["finality", "--block", "3"], "--block: goes with the figure messages"),
-        (["messages", "--block", "x"], "--block: x: no block has this height or begins like this"),
+        (["messages", "--block", "x"], "--block: x: no block has this height or hash prefix"),
         (["finality", "-o", "no/a.pdf"], "--out: no/a.pdf: cannot be written: No such file"),
     ],
 )

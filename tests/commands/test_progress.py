@@ -78,10 +78,10 @@ def test_a_long_study_says_once_how_long_it_will_take() -> None:
         for passed_s, made in ((0.0, 0), (14.0, 4), (29.0, 3), (30.0, 4), (60.0, 8)):
             forecast.look(passed_s, made, 100 - made)
         Forecast(ProgressLine("", stream), at_once=4).look(30.0, 4, 7)
-    sentence = "96 more runs, about 12 min; Ctrl-C stops them, and the same command goes on\n"
+    sentence = "96 more runs, about 12 min; Ctrl-C stops them, and the same command resumes\n"
     assert (terminal.lines(), log.getvalue()) == (["", sentence], sentence)
     Forecast(ProgressLine("", log), at_once=1).look(120.0, 1, 1)
-    assert log.getvalue().endswith("1 more run, about 120 s; Ctrl-C stops it, and the same command goes on\n")
+    assert log.getvalue().endswith("1 more run, about 120 s; Ctrl-C stops it, and the same command resumes\n")
 
 
 def test_a_run_tells_that_it_is_over_while_its_result_is_worked_out(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -93,7 +93,7 @@ def test_a_run_tells_that_it_is_over_while_its_result_is_worked_out(monkeypatch:
     line(told[-2])
     assert " / 2 s   " in line.text()
     line(told[-1])
-    assert line.text() == "working out the results   0:00"
+    assert line.text() == "computing the results   0:00"
 
 
 def test_a_campaign_tells_what_it_has_tried() -> None:

@@ -141,7 +141,7 @@ def test_the_figure_shows_each_thing_and_the_faults() -> None:
     assert took_ms.tolist() == [[30, 60, 90]] * 3
     (axes,) = event_timeline(result, "got").axes
     assert [text.get_text() for text in axes.texts] == ["slow"]
-    assert event_summary(result, "got") == "Half of the 9 times it came within 60 ms, 99 % within 90 ms."
+    assert event_summary(result, "got") == "Half of the 9 events came within 60 ms, 99 % within 90 ms."
 
 
 def test_what_only_the_first_member_tells_counts_there() -> None:

@@ -139,8 +139,8 @@ def test_finality_is_that_of_the_result(runs: dict[str, Result]) -> None:
         assert summary is not None
         for share, value in ((0.5, summary.p50), (0.9, summary.p90), (1.0, summary.max)):
             assert reaches(figure, label, share) == pytest.approx(value, abs=1e-5)
-    assert np.mean(np.diff(curve(figure, "least possible")[1])) > 0
-    assert reaches(figure, "least possible", 1.0) < reaches(figure, "median", 1.0)
+    assert np.mean(np.diff(curve(figure, "lower bound")[1])) > 0
+    assert reaches(figure, "lower bound", 1.0) < reaches(figure, "median", 1.0)
 
 
 def test_propagation_is_that_of_the_result_and_not_faster_than_light(runs: dict[str, Result]) -> None:
@@ -148,7 +148,7 @@ def test_propagation_is_that_of_the_result_and_not_faster_than_light(runs: dict[
     for share, summary in ((0.5, spread.t50_ms), (0.9, spread.t90_ms), (1.0, spread.t100_ms)):
         assert summary is not None
         assert reaches(figure, "measured", share) == pytest.approx(summary.p50, abs=1e-5)
-        assert reaches(figure, "light alone", share) < summary.p50
+        assert reaches(figure, "propagation delay only", share) < summary.p50
 
 
 def test_orbit_and_ground_have_curves_of_their_own() -> None:
@@ -168,7 +168,7 @@ def marked_blocks(result: Result) -> Counter[str]:
     """How many marks the figure of every block has of each kind."""
     marks: Counter[str] = Counter()
     for line in result.plot.blocks().axes[0].get_lines():
-        if line.get_label() in ("final", "stale", "not final by the end", "not held by 90 %"):
+        if line.get_label() in ("final", "stale", "not final by the end", "did not reach 90 %"):
             marks[line.get_label()] += len(line.get_xdata())
     return marks
 
@@ -309,7 +309,7 @@ def test_a_paper_column_holds_every_label(runs: dict[str, Result]) -> None:
 def test_lines_too_close_for_labels_have_a_legend() -> None:
     """A longer axis would only push them together."""
     _, axes = blank(3.5, 2.5)
-    names = {"first": "green", "median": "black", "least possible": "grey", "last": "green"}
+    names = {"first": "green", "median": "black", "lower bound": "grey", "last": "green"}
     lines = [
         axes.plot([x, x + 1], [0, 1], color=colour, label=name)[0] for x, (name, colour) in enumerate(names.items())
     ]
@@ -317,7 +317,7 @@ def test_lines_too_close_for_labels_have_a_legend() -> None:
     label_lines(axes, lines)
     legend = axes.get_legend()
     assert legend is not None
-    assert [text.get_text() for text in legend.get_texts()] == ["first and last", "median", "least possible"]
+    assert [text.get_text() for text in legend.get_texts()] == ["first and last", "median", "lower bound"]
     assert (axes.get_xlim(), list(axes.texts)) == ((0, 4), [])
 
 

@@ -78,9 +78,9 @@ def test_axes_have_the_unit_of_their_range_and_ticks_of_a_clock(runs: dict[str, 
     figures = {name: getattr(plot, name)().axes[0] for name in ("finality", "propagation", "blocks")}
     along = {name: axes.get_xlabel() for name, axes in figures.items()}
     assert along == {
-        "finality": "h from proposal to commit",
-        "propagation": "min from its proposal",
-        "blocks": "days into the run",
+        "finality": "Time since proposal (h)",
+        "propagation": "Time since proposal (min)",
+        "blocks": "Time (days)",
     }
     ticks = figures["propagation"].get_xticks()
     assert set(np.diff(ticks)) == {5}
@@ -103,11 +103,11 @@ def test_times_that_nobody_can_tell_apart_do_not_stretch_an_axis() -> None:
 
 def test_the_messages_of_a_block_are_drawn_in_the_unit_of_its_life(runs: dict[str, Result]) -> None:
     axes = runs["pbft"].plot.messages(block=3).axes[0]
-    assert axes.get_xlabel() == "min from its proposal"
+    assert axes.get_xlabel() == "Time since proposal (min)"
     proposals = next(line for line in axes.get_lines() if line.get_gid() == "own0")
     _, *ends = np.reshape(proposals.get_xdata(), (-1, 3))[:, 1]
     assert ends == pytest.approx([20.0] * 3, abs=1e-3)
-    assert axes.get_title() == "block 4 of lab/0, after 0.13 days"
+    assert axes.get_title() == "Block 4 from lab/0 at 0.13 days"
 
 
 def test_an_axis_from_moments_to_hours_has_ticks_with_units_of_their_own() -> None:
@@ -118,4 +118,4 @@ def test_an_axis_from_moments_to_hours_has_ticks_with_units_of_their_own() -> No
     names = [label.get_text() for label in axes.get_xticklabels()]
     ticks = dict(zip(names, hours.ms * np.array(axes.get_xticks()), strict=True))
     assert ticks == pytest.approx({"1 s": 1e3, "10 s": 1e4, "1 min": 6e4, "10 min": 6e5, "1 h": 3.6e6, "10 h": 3.6e7})
-    assert with_unit(axes.xaxis, hours, "from proposal to commit") == "from proposal to commit"
+    assert with_unit(axes.xaxis, hours, "Time since proposal") == "Time since proposal"

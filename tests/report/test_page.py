@@ -140,7 +140,7 @@ def test_all_of_the_page_shares_one_network(monkeypatch: pytest.MonkeyPatch) -> 
     result = simulate(load_scenario("smoke", ["duration_s=2"]))
     constellation_of = Mock(wraps=build.constellation_of)
     monkeypatch.setattr(build, "constellation_of", constellation_of)
-    assert "light alone" in report_page(result, Path("runs/one"))
+    assert "propagation delay only" in report_page(result, Path("runs/one"))
     assert constellation_of.call_count == 1
 
 

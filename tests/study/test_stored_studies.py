@@ -96,7 +96,7 @@ def test_a_broken_study_is_a_sentence_and_made_anew(folder, capsys, content):
     (folder / "study.json").write_text(content)
     for command in ("report", "plot"):
         assert main([command, str(folder)]) == 2
-        assert "study.json: is not whole; quorbit sweep writes it anew" in capsys.readouterr().err
+        assert "study.json: is damaged; quorbit sweep rewrites it" in capsys.readouterr().err
     if content == "{":
         assert main(["sweep", "smoke", *SHORT]) == 0
         assert main(["report", str(folder)]) == 0
@@ -105,13 +105,13 @@ def test_a_broken_study_is_a_sentence_and_made_anew(folder, capsys, content):
 def test_runs_without_a_comparison_are_a_sentence(folder, capsys):
     (folder / "study.json").unlink()
     assert main(["report", str(folder)]) == 2
-    assert "the same quorbit sweep goes on" in capsys.readouterr().err
+    assert "the same quorbit sweep resumes it" in capsys.readouterr().err
 
 
 def test_a_file_of_somebody_else_is_left_alone(folder, capsys):
     (folder / "runs.jsonl").write_text('{"loss": 0.1}\n')
     assert main(["sweep", "smoke", *SHORT]) == 2
-    assert "has other things in it than the runs of a study, or choose another folder" in capsys.readouterr().err
+    assert "contains lines that are not runs of a study, or choose another folder" in capsys.readouterr().err
     assert (folder / "runs.jsonl").read_text() == '{"loss": 0.1}\n'
 
 
@@ -147,7 +147,7 @@ def test_a_table_of_other_runs_is_noticed(tmp_path, capsys):
     shutil.copy(tmp_path / "other/runs.parquet", tmp_path / "one")
     for _ in "another's", "cut off":
         assert main(["report", str(tmp_path / "one")]) == 0
-        assert "runs.parquet: has not the runs that this study compares" in capsys.readouterr().err
+        assert "runs.parquet: does not match this study" in capsys.readouterr().err
         (tmp_path / "one/runs.parquet").write_bytes(b"PAR1")
 
 

@@ -251,7 +251,7 @@ def test_a_chart_has_a_panel_for_each_metric_at_any_width(
     assert "Relative to best" in capsys.readouterr().out
     Path("mine.toml").write_text(STUDY + columns.replace("network.bytes", "network.bites"))
     assert main(["sweep", "mine.toml"]) == 2
-    assert "[study]: network.bites: is no number of a result; did you mean network.bytes?" in capsys.readouterr().err
+    assert "[study]: network.bites: is not a metric; did you mean network.bytes?" in capsys.readouterr().err
 
 
 @pytest.mark.validate
@@ -328,7 +328,7 @@ def test_ctrl_c_before_there_is_anything_to_compare(
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("quorbit.commands.carrying_out._make", interrupted)
     assert main(["sweep", "smoke", "--vary", "consensus.protocol=pbft,hotstuff", "--set", "duration_s=0.5"]) == 130
-    assert "1 of 2 runs of the first repetition are made; the same command goes on" in capsys.readouterr().err
+    assert "1 of 2 runs of the first repetition are done; the same command resumes" in capsys.readouterr().err
 
 
 @pytest.mark.validate

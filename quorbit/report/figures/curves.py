@@ -60,14 +60,14 @@ def finality(result: Result, width_in: float = HALF_IN) -> Figure:
     curves = {name: ms / unit.ms for name, ms in curves.items()}
     ends = [(values[0], _reached(values)[-1]) for values in curves.values()]
     spread = span_times(axes, min(ends)[0], float(np.median(curves["median"])), max(high for _, high in ends), unit)
-    least = curves.pop("least possible", None)
+    least = curves.pop("lower bound", None)
     lines = [
         _shares(axes, values, name, color=FINAL, linewidth=2.4 if name not in ("first", "last") else 0.9)
         for name, values in _told_apart(curves, APART * spread).items()
     ]
     if least is not None:
-        lines.append(_shares(axes, least, "least possible", color=DIM, linewidth=1.2, linestyle=DASHES))
-    _percent(axes, "of blocks are final, by replica", with_unit(axes.xaxis, unit, "from proposal to commit"))
+        lines.append(_shares(axes, least, "lower bound", color=DIM, linewidth=1.2, linestyle=DASHES))
+    _percent(axes, "Blocks final (%), by replica", with_unit(axes.xaxis, unit, "Time since proposal"))
     label_lines(axes, lines)
     return figure
 
@@ -78,7 +78,7 @@ def _told_apart(curves: Mapping[str, FloatArray], least: float) -> dict[str, Flo
     median = curves["median"]
     own = {name for name in ("first", "last") if name in curves and np.abs(curves[name] - median).max() >= least}
     same = [name for name in ("first", "median", "last") if name in curves and name not in own]
-    together = "every" if len(same) == 3 else " and ".join(same)
+    together = "all" if len(same) == 3 else " and ".join(same)
     named = {"first": curves["first"]} if "first" in own else {}
     named[together] = median
     return named | ({"last": curves["last"]} if "last" in own else {})
@@ -99,9 +99,9 @@ def finality_curves(result: Result) -> dict[str, FloatArray]:
         curves["last"] = last
     bound_ns = result.blocks["bound_ns"].drop_null().to_numpy()
     if len(bound_ns):
-        curves["least possible"] = bound_ns / MS
+        curves["lower bound"] = bound_ns / MS
     elif result.bound.finality_ms is not None:
-        curves["least possible"] = np.array([result.bound.finality_ms])
+        curves["lower bound"] = np.array([result.bound.finality_ms])
     return {name: np.sort(ms) for name, ms in curves.items()}
 
 
@@ -109,7 +109,7 @@ def finality_summary(result: Result) -> str:
     """Describe the finality figure in one sentence."""
     took, bound = result.consensus.finality_ms, result.bound.finality_ms
     assert took is not None
-    least = "" if bound is None else f"; the least possible is {time_text(bound)} on average"
+    least = "" if bound is None else f"; the lower bound is {time_text(bound)} on average"
     return (
         f"Half of the {took.count:,} final blocks are final for the median replica within {time_text(took.p50)}, "
         f"99 % within {time_text(took.p99)}{least}."
@@ -136,11 +136,11 @@ def propagation(result: Result, width_in: float = HALF_IN) -> Figure:
         if place in light:
             share, way = np.vstack(([0, 0], light[place][:, [0, 2]])).T
             dashed = axes.plot(way / scale, share, drawstyle="steps-post", color=DIM, lw=1.1, ls=DASHES)
-            dashed[0].set_label("light alone" if result.network.storage is None else "contacts alone")
+            dashed[0].set_label("propagation delay only" if result.network.storage is None else "contacts only")
             lines += dashed if len(lines) == 1 else []  # one label is enough
     number_axis(axes.xaxis, unit)
     axes.set_xlim(0, None)
-    _percent(axes, "of replicas hold the block", f"{unit.name} from its proposal")
+    _percent(axes, "Replicas reached (%)", f"Time since proposal ({unit.name})")
     label_lines(axes, lines)
     return figure
 
@@ -197,8 +197,8 @@ def _over_blocks(times_ms: FloatArray, base: BoolArray) -> FloatArray:
 def propagation_summary(result: Result) -> str:
     """Describe the propagation figure in one sentence."""
     shares = (("half", result.propagation.t50_ms), ("90 %", result.propagation.t90_ms))
-    reached = [f"{share} of the replicas hold it within {time_text(ms.p50)}" for share, ms in shares if ms is not None]
-    return f"Of a typical block, {' and '.join(reached)}."
+    reached = [f"{share} of the replicas within {time_text(ms.p50)}" for share, ms in shares if ms is not None]
+    return f"A typical block reaches {' and '.join(reached)}."
 
 
 # Helpers of both figures
@@ -221,6 +221,6 @@ def _reached(ms: FloatArray) -> FloatArray:
 def _percent(axes: Axes, of: str, along: str) -> None:
     axes.set_ylim(0, 1.005)
     axes.set_yticks([0, 0.25, 0.5, 0.75, 1])
-    axes.yaxis.set_major_formatter(PercentFormatter(1, symbol=" %"))
+    axes.yaxis.set_major_formatter(PercentFormatter(1, symbol=""))
     entitle(axes, of)
     axes.set_xlabel(along)

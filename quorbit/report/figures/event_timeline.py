@@ -23,8 +23,8 @@ if TYPE_CHECKING:
     from quorbit.emulate.emulation_result import EmulationResult
 
 CAPTION: Final = (
-    "How long after the first event about a thing, such as a block, this one came, over the time of the first. The dot "
-    "is the median member, and a line leads from the soonest to the latest."
+    "The latency of an event, measured from the first log event with the same key, such as a block. The dot is the "
+    "median member, and the line spans the first to the last member."
 )
 """Caption of the event timeline on an emulation's page."""
 
@@ -47,8 +47,8 @@ def event_timeline(result: EmulationResult, event: str, width_in: float = FULL_I
     end = result.lasted_s / clock.s
     axes.set_xlim(min(0.0, at.min()) - 0.004 * end, 1.004 * end)
     number_axis(axes.xaxis, clock)
-    entitle(axes, with_unit(axes.yaxis, unit, f"until {event}"))
-    axes.set_xlabel(f"{clock.name} into the run")
+    entitle(axes, with_unit(axes.yaxis, unit, f"Time until {event}"))
+    axes.set_xlabel(f"Time ({clock.name})")
     return figure
 
 
@@ -71,7 +71,7 @@ def event_summary(result: EmulationResult, event: str) -> str:
     """Describe the timeline of `event` in one sentence."""
     took = next(each.after_ms for each in result.events if each.event == event)
     assert took is not None, "it has a figure"
-    return f"Half of the {took.count:,} times it came within {time_text(took.p50)}, 99 % within {time_text(took.p99)}."
+    return f"Half of the {took.count:,} events came within {time_text(took.p50)}, 99 % within {time_text(took.p99)}."
 
 
 def _shade_faults(axes: Axes, result: EmulationResult, unit_s: float) -> None:

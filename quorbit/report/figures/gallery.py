@@ -42,7 +42,7 @@ class FigureEntry(NamedTuple):
 FIGURES: Final[Mapping[str, FigureEntry]] = {
     "finality": FigureEntry(
         "Finality",
-        "How many blocks are final some time after their proposal, at the first, the median and the last replica.",
+        "The share of blocks that are final within a given time, at the first, the median and the last replica.",
         finality,
         lambda result: result.consensus.finality_ms is not None,
         finality_summary,
@@ -50,8 +50,8 @@ FIGURES: Final[Mapping[str, FigureEntry]] = {
     ),
     "propagation": FigureEntry(
         "Propagation",
-        "How many replicas hold a block some time after its proposal. The line is the median over all blocks, and the "
-        "band has the middle 90 % of them.",
+        "The share of replicas that have received a block within a given time. The line is the median over all "
+        "blocks, and the band covers the middle 90 %.",
         propagation,
         lambda result: result.propagation.t50_ms is not None,
         propagation_summary,
@@ -59,8 +59,8 @@ FIGURES: Final[Mapping[str, FigureEntry]] = {
         says_something=lambda result: len(result.replicas) > 1,
     ),
     "blocks": FigureEntry(
-        "Every block",
-        "How long each block took, over the time of its proposal.",
+        "Block latency over time",
+        "The latency of each block, against the time of its proposal.",
         blocks,
         lambda result: len(result.blocks) > 0,
         blocks_summary,
@@ -68,30 +68,30 @@ FIGURES: Final[Mapping[str, FigureEntry]] = {
     ),
     "forks": FigureEntry(
         "Forks",
-        "Each block beside its rivals, joined to its parent.",
+        "The block tree. Each block is joined to its parent, and competing blocks are in separate lanes.",
         forks,
         lambda result: len(result.blocks) > 0 and (is_mined(result) or result.consensus.stale_blocks > 0),
         forks_summary,
     ),
     "messages": FigureEntry(
         "One block, message by message",
-        "Each replica has a lane, and the nearest to the proposer is on top. A line leads from the sending of a "
+        "Each replica has a lane, in the order in which they received the block. A line runs from the sending of a "
         "message to its arrival. Faint lines are messages about other blocks.",
         messages,
         lambda result: result.recorded.blocks > 0 and len(result.messages) > 0,
         messages_summary,
     ),
     "lasers": FigureEntry(
-        "Load of every laser",
-        "The shell whose lasers carried most, unrolled: satellites of one plane stand above each other, neighbouring "
-        "planes side by side. Thicker lines carried more.",
+        "Load of inter-satellite links",
+        "A flat map of the shell with the most inter-satellite traffic. Each column is an orbital plane. Thicker "
+        "lines carried more bytes.",
         lasers,
         has_busy_lasers,
         lasers_summary,
     ),
     "links": FigureEntry(
         "Load of the busiest links",
-        "How much each link carried in the whole run.",
+        "The total traffic of each link during the run.",
         links,
         lambda result: len(result.links) > 0 and not has_busy_lasers(result),
         links_summary,

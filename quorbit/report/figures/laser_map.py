@@ -86,8 +86,8 @@ def lasers(result: Result, width_in: float = FULL_IN) -> Figure:
     entries = {}
     for step, width in enumerate(WIDTHS):
         lines = segments(*ends[(level == step)[laser] & ~busy[laser]].T)
-        (entries["other lasers"],) = axes.plot(*lines, color=VOTE, lw=width * scale, alpha=0.75, solid_capstyle="round")
-    name = "busiest 10 % of these" if carried_by_few(result) else "busiest 10 %"
+        (entries["other ISLs"],) = axes.plot(*lines, color=VOTE, lw=width * scale, alpha=0.75, solid_capstyle="round")
+    name = "busiest 10 % of used ISLs" if carried_by_few(result) else "busiest 10 %"
     (entries[name],) = axes.plot(*segments(*ends[busy[laser]].T), color=HELD, lw=3.0 * scale, solid_capstyle="round")
     members = [sky.place[name] for name in set(result.replicas["endpoint"].to_pylist()) if name in sky.place]
     if 0 < len(members) < sky.satellites:
@@ -159,7 +159,7 @@ def _unroll(result: Result, shell: str, satellites: Iterable[str]) -> Unrolled:
     if isinstance(table, WalkerDelta | WalkerStar):
         place = {name: (int(plane), int(index)) for name in satellites for *_, plane, index in [name.split("/")]}
         size = table.all_planes, table.satellites_per_plane
-        return Unrolled(place, size[0] * size[1], size, 0.5, (f"plane of {shell}", "place in its plane"))
+        return Unrolled(place, size[0] * size[1], size, 0.5, (f"Plane of {shell}", "Slot in plane"))
     constellation = result.sky.constellation
     assert constellation is not None
     chosen = constellation.satellites_of(shell)
@@ -167,7 +167,7 @@ def _unroll(result: Result, shell: str, satellites: Iterable[str]) -> Unrolled:
     assert planes_found is not None
     angles = np.degrees((planes_found.elements.node_rad, planes_found.elements.phase_rad)).T.tolist()
     named = {constellation.endpoints[each]: (node, phase) for each, (node, phase) in zip(chosen, angles, strict=True)}
-    return Unrolled(named, len(named), (360, 360), 3.0, (f"ascending node in {shell}, °", "angle along the orbit, °"))
+    return Unrolled(named, len(named), (360, 360), 3.0, (f"Ascending node in {shell} (°)", "Angle along orbit (°)"))
 
 
 def _unrolled(chart: LaserMap) -> tuple[FloatArray, IntArray]:
@@ -198,8 +198,8 @@ def links(result: Result, width_in: float = FULL_IN) -> Figure:
     axes.set_ylim(len(names) - 0.4, -0.6)
     axes.grid(visible=False, axis="y")
     number_axis(axes.xaxis)
-    entitle(axes, f"the busiest {len(names)} of {len(result.links):,} links", from_edge=True)
-    axes.set_xlabel("MB in the whole run")
+    entitle(axes, f"Busiest {len(names)} of {len(result.links):,} links", from_edge=True)
+    axes.set_xlabel("Total traffic (MB)")
     return figure
 
 
@@ -217,8 +217,8 @@ def lasers_summary(result: Result) -> str:
     assert chart is not None, "see `applies` in the menu"
     one, other = chart.lasers[int(chart.megabytes.argmax())]
     return (
-        f"The busiest 10 % of all lasers carried {rate(result.network.busiest_lasers_share)} of the bytes on lasers; "
-        f"most went between {one} and {other}, {number(float(chart.megabytes.max()))} MB."
+        f"The busiest 10 % of ISLs carried {rate(result.network.busiest_lasers_share)} of the inter-satellite traffic; "
+        f"the busiest, between {one} and {other}, carried {number(float(chart.megabytes.max()))} MB."
     )
 
 

@@ -75,7 +75,7 @@ def messages(result: Result, width_in: float = FULL_IN, block: int | None = None
     axes.xaxis.set_gid("time")
     number_axis(axes.xaxis, unit)
     entitle(axes, block_title(result, log, chosen), from_edge=True, gid="title")
-    axes.set_xlabel(f"{unit.name} from its proposal")
+    axes.set_xlabel(f"Time since proposal ({unit.name})")
     _legend(axes, log)
     return figure
 
@@ -119,9 +119,8 @@ def block_title(result: Result, log: MessageLog, chosen: int) -> str:
     row = int(log.rows[chosen])
     proposer = result.replicas["endpoint"][result.blocks["proposer"][row].as_py()]
     clock = clock_unit(result.engine.virtual_s)
-    return (
-        f"block {result.blocks['height'][row]} of {proposer}, after {log.begin_ms[chosen] / clock.ms:,.2f} {clock.name}"
-    )
+    at = f"{log.begin_ms[chosen] / clock.ms:,.2f} {clock.name}"
+    return f"Block {result.blocks['height'][row]} from {proposer} at {at}"
 
 
 def _draw_messages(axes: Axes, log: MessageLog, chosen: int, place: IntArray, unit: TimeUnit) -> None:
@@ -171,9 +170,9 @@ def _legend(axes: Axes, log: MessageLog) -> None:
     entries = {name: lines[f"own{number_}"] for number_, name in enumerate(log.kinds[: len(KIND_COLOURS)])}
     if np.isinf(log.travel_ms).any():
         entries["lost"] = lines["lost"]
-    entries["block held"] = lines["dots-held"]
+    entries["received"] = lines["dots-held"]
     if (log.final_ms <= log.end_ms[:, None]).any():
-        entries["final"] = lines["dots-final"]
+        entries["committed"] = lines["dots-final"]
     legend = add_legend(axes, {name.replace("_", "-"): mark for name, mark in entries.items()})
     for line in legend.get_lines():
         line.set(alpha=1.0, linewidth=1.4)
@@ -186,8 +185,8 @@ def messages_summary(result: Result) -> str:
     held_ms, final_ms = (each[chosen, :-1][np.isfinite(each[chosen, :-1])] for each in (log.held_ms, log.final_ms))
     title = block_title(result, log, chosen)
     within = time_text(float(held_ms.max(initial=0.0)))
-    held = f"{len(held_ms)} of the {len(log.replicas)} replicas shown held it within {within}"
-    final = f"; it was final for {len(final_ms)} within {time_text(float(final_ms.max()))}" if len(final_ms) else ""
+    held = f"{len(held_ms)} of the {len(log.replicas)} replicas shown received it within {within}"
+    final = f"; {len(final_ms)} committed it within {time_text(float(final_ms.max()))}" if len(final_ms) else ""
     kinds = " and ".join(kind.replace("_", "-") for kind in log.few)
-    some = f" Of {kinds} messages, only those of some senders are drawn." if kinds else ""
-    return f"{title[0].upper()}{title[1:]}: {held}{final}.{some}"
+    some = f" For {kinds} messages, only a sample of the senders is drawn." if kinds else ""
+    return f"{title}: {held}{final}.{some}"

@@ -47,7 +47,7 @@
     order.forEach((slot, place) => { if (find(`lane${place}`)) find(`lane${place}`).firstChild.textContent = data.lanes[slot]; });
     const [clock_ms, clock] = data.clock;
     const after = (begin / clock_ms).toLocaleString("en", { minimumFractionDigits: 2, maximumFractionDigits: 2 });
-    find("title").firstChild.textContent = `block ${log.height[block]} of ${data.names[log.proposer[block]]}, after ${after} ${clock}`;
+    find("title").firstChild.textContent = `Block ${log.height[block]} from ${data.names[log.proposer[block]]} at ${after} ${clock}`;
   }
 
   const slider = find("picker").querySelector("input");

@@ -88,7 +88,7 @@ def around_same(low: float, high: float) -> tuple[float, float] | None:
 def with_unit(axis: Axis, unit: TimeUnit, text: str) -> str:
     """Return an axis label with its unit, unless the ticks already carry units."""
     named = isinstance(axis.get_major_locator(), FixedLocator) and len(axis.get_majorticklocs())
-    return text if named else f"{unit.name} {text}"
+    return text if named else f"{text} ({unit.name})"
 
 
 def span_times(axes: Axes, low: float, typical: float, high: float, unit: TimeUnit | None = None) -> float:

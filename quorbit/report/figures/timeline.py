@@ -69,7 +69,7 @@ def blocks(result: Result, width_in: float = FULL_IN) -> Figure:
     bounded = known & np.isfinite(bound_ms)
     if bounded.any():
         gaps = segments(at[bounded], bound_ms[bounded] / unit.ms, at[bounded], took_ms[bounded] / unit.ms)
-        axes.plot(*gaps, color=DIM, lw=0.6, alpha=0.7, label="down to the least possible")
+        axes.plot(*gaps, color=DIM, lw=0.6, alpha=0.7, label="gap to lower bound")
     for chosen, marker, colour, inside, name in (
         (known & tree.final, "o", FINAL, FINAL, "final"),
         (known & tree.stale, "x", LOST, LOST, "stale"),
@@ -87,13 +87,13 @@ def blocks(result: Result, width_in: float = FULL_IN) -> Figure:
     number_axis(axes.yaxis, unit)
     if not known.any():
         axes.set_yticks([])
-    until = "until 90 % of replicas hold it" if is_mined(result) else "from proposal to commit, median replica"
+    until = "Propagation to 90 %" if is_mined(result) else "Finality"
     entitle(axes, with_unit(axes.yaxis, unit, until))
     _mark_events(axes, result, at_s[~known & tree.stale], at_s[~known & ~tree.stale])
     end = result.engine.virtual_s / clock.s
     axes.set_xlim(-0.004 * end, 1.004 * end)
     number_axis(axes.xaxis, clock)
-    axes.set_xlabel(f"{clock.name} into the run")
+    axes.set_xlabel(f"Time ({clock.name})")
     _legend(axes)
     return figure
 
@@ -123,7 +123,7 @@ def _mark_events(axes: Axes, result: Result, stale_s: FloatArray, never_s: Float
         axes.axvspan(begin_s / unit_s, end_s / unit_s, BELOW, 1, color=LOST, alpha=0.14, lw=0)
         axes.vlines([begin_s / unit_s, end_s / unit_s], 0, BELOW, color=LOST, alpha=0.4, lw=0.7, transform=edge)
     name_faults(axes, result.faults, result.engine.virtual_s, unit_s, 0.91)
-    never = "not held by 90 %" if is_mined(result) else UNDECIDED
+    never = "did not reach 90 %" if is_mined(result) else UNDECIDED
     for times_s, marker, name in ((stale_s, "x", "stale"), (never_s, "v", never)):
         if len(times_s):
             high = np.full(len(times_s), 0.95)
@@ -142,7 +142,7 @@ def _mark_events(axes: Axes, result: Result, stale_s: FloatArray, never_s: Float
         )
     turns = np.union1d(_times_s(result, "handover"), _times_s(result, "acquisition"))
     if 0 < len(turns) <= MOST_CHANGES:
-        axes.vlines(turns / unit_s, 0, 1, color=VOTE, lw=0.9, ls=":", transform=edge, label="new links")
+        axes.vlines(turns / unit_s, 0, 1, color=VOTE, lw=0.9, ls=":", transform=edge, label="link change")
 
 
 def _clear_edge(axes: Axes) -> None:
@@ -234,8 +234,8 @@ def forks(result: Result, width_in: float = FULL_IN) -> Figure:
     places = 0 if end - begin >= 20 else 1
     part = f"{begin:,.{places}f} to {end:,.{places}f} {clock.name} of {format_duration(result.engine.virtual_s)}"
     where = ", where forks are most frequent" if result.consensus.stale_blocks else ""
-    entitle(axes, part + where if shown.sum() < len(shown) else "the whole run")
-    axes.set_xlabel(f"{clock.name} into the run")
+    entitle(axes, part + where if shown.sum() < len(shown) else "Whole run")
+    axes.set_xlabel(f"Time ({clock.name})")
     _legend(axes)
     return figure
 
@@ -288,5 +288,5 @@ def forks_window(result: Result, tree: Tree, width_in: float) -> tuple[float, fl
 def forks_summary(result: Result) -> str:
     """Describe the fork figure in one sentence."""
     stale, depth = result.consensus.stale_rate, result.consensus.max_reorg_depth
-    took_back = f"the deepest reorganisation took back {counted(depth, 'block')}"
+    took_back = f"the deepest reorganisation reverted {counted(depth, 'block')}"
     return f"{stale.count:,} of {stale.of:,} blocks went stale; {took_back}."

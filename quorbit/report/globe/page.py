@@ -94,10 +94,10 @@ def _about(scene: Scene) -> Iterator[str]:
     if about["satellites"]:
         yield "Dim satellites are in the Earth's shadow."
     if about["satellites_shown"] < about["satellites"]:
-        yield f"{about['satellites_shown']:,} of the satellites are drawn: whole planes, which stand for all."
+        yield f"{about['satellites_shown']:,} of the satellites are drawn: a sample of whole planes."
     if "link" not in columns:
         yield "Links are left out: there are too many satellites to see any."
     if about["links_s"]:
-        yield f"Links are drawn as they were every {format_duration(round(about['links_s']))}."
+        yield f"Links are sampled every {format_duration(round(about['links_s']))}."
     if about["shown_s"] < about["duration_s"]:
         yield f"The first {format_duration(round(about['shown_s']))} are shown."

@@ -28,7 +28,7 @@ function drawCurves(scene, life) {
   drawAxis(life.axis);
   const held = ascending(life.held_ms);
   const half_ms = held[(scene.replicas - 1) >> 1];
-  const half = half_ms === undefined ? "Less than half held the block" : `Half held the block after ${lasting(half_ms)}`;
+  const half = half_ms === undefined ? "Fewer than half received it" : `Half received it within ${lasting(half_ms)}`;
   $("curves").querySelector("svg").setAttribute("aria-label", `Share of replicas over time. ${half}.`);
 }
 
@@ -59,8 +59,9 @@ function coverage(times_ms, axis) {
 function describeMoment(scene, life, now_ms) {
   const passed = (times_ms) => times_ms.reduce((count, time) => count + (time <= now_ms), 0);
   const held = passed(life.held_ms), committed = passed(life.committed_ms);
-  say("moment", ["b", lasting(now_ms, life.axis.end_ms)], " after its proposal", ["br", ""], ["b", counted(held), "held"],
-    ` of ${counted(scene.replicas)} hold it, final for `, ["b", counted(committed), "committed"]);
+  say("moment", ["b", lasting(now_ms, life.axis.end_ms)], " after its proposal", ["br", ""],
+    "Received by ", ["b", counted(held), "held"], ` of ${counted(scene.replicas)} · committed by `,
+    ["b", counted(committed), "committed"]);
 }
 
 function describeRun(scene, at_s) {

@@ -28,7 +28,7 @@ function drawRun(scene) {
   for (const at_s of scene.view_change_s) paths["view-changes"] += `M${x(at_s)},30l-2.5,-5h5z`;
   for (const [name, path] of Object.entries(paths)) $(name).setAttribute("d", path);
   const there = Object.entries(MEANINGS).filter(([name]) => paths[name]).map(([, meaning]) => meaning);
-  say("run-key", there.length ? `In the line below, ${there.join(", ")}.` : "");
+  say("run-key", there.length ? `In the timeline below, ${there.join(", ")}.` : "");
 }
 
 function drawChosen(scene, block) {

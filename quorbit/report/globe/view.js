@@ -103,8 +103,8 @@ class View {
     this.#setMode("run");
     this.run_s = at_s;
     const [subject, meaning] = this.scene.alone
-      ? ["The network", `Lines are lasers${this.scene.stations ? "; fainter ones lead to ground stations" : ""}.`]
-      : ["The whole run", "The colour of a link is what it carries in its busier direction."];
+      ? ["The network", `Lines are inter-satellite links${this.scene.stations ? "; fainter ones lead to ground stations" : ""}.`]
+      : ["The whole run", "A link's colour shows its load in the busier direction."];
     say("subject", ["b", subject], ["span", meaning, "of-links"]);
     this.changed();
   }
@@ -254,16 +254,16 @@ class View {
 
   #facts(place) {
     const { scene, life, at_s } = this, members = membersAt(scene, place);
-    const facts = [members || (scene.relays[place] ? "passes messages on" : "takes no part")];
-    if (downAt(scene, at_s).includes(place)) facts.push("out of service");
+    const facts = [members || (scene.relays[place] ? "relays messages" : "not involved")];
+    if (downAt(scene, at_s).includes(place)) facts.push("down");
     if (this.mode !== "block") return facts;
     const replica = scene.member.subarray(0, scene.replicas).indexOf(place);
     const after = (what, ms) => (Number.isFinite(ms) ? facts.push(`${what} after ${lasting(ms)}`) : 0);
-    after(scene.contacts_ms ? "reachable" : "light here", life.light_ms[place]);
+    after(scene.contacts_ms ? "reachable" : "earliest arrival", life.light_ms[place]);
     if (replica < 0) return facts;
-    if (!scene.honest[replica]) facts.push("misbehaves in this run");
-    after("block held", life.held_ms[replica]);
-    after("final", life.committed_ms[replica]);
+    if (!scene.honest[replica]) facts.push("Byzantine in this run");
+    after("received", life.held_ms[replica]);
+    after("committed", life.committed_ms[replica]);
     return facts;
   }
 }

@@ -94,9 +94,9 @@ def find_blocks(result: Result, wanted: str) -> frozenset[str]:
     found = {name for name, height in zip(hashes, heights, strict=True) if str(height) == wanted}
     found = found or {name for name in hashes if name.startswith(wanted.lower())}
     if not found:
-        raise LookupError(f"{wanted}: no block has this height or begins like this; heights are 1 to {max(heights)}")
+        raise LookupError(f"{wanted}: no block has this height or hash prefix; heights are 1 to {max(heights)}")
     if len(found) > 1 and not wanted.isdecimal():
-        raise LookupError(f"{wanted}: {len(found)} blocks begin like this; give more digits")
+        raise LookupError(f"{wanted}: {len(found)} blocks have this hash prefix; give more digits")
     return frozenset(found)
 
 
