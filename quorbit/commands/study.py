@@ -39,7 +39,9 @@ MetricKey = Annotated[
         help="Metrics to show; the first ranks the variants. [default: finality, or the stale rate of longest chains]",
     ),
 ]
-Over = Annotated[str | None, typer.Option(metavar="WHAT,…", help="Vary only some of start, places, leader, chance.")]
+Over = Annotated[
+    str | None, typer.Option(metavar="WHAT,…", help="Vary only some of start, places, leader, chance; or season too.")
+]
 Workers = Annotated[
     int | None, typer.Option(metavar="N", min=1, help="Number of parallel runs. [default: one per core]")
 ]

@@ -11,7 +11,7 @@ from quorbit.report.digits import number
 from quorbit.study.comparison import Comparison
 from quorbit.study.design import MOST_NAMED, drop_shared_words, join_words
 from quorbit.study.findings import WARNED, Caveat
-from quorbit.study.repetition import OVER
+from quorbit.study.repetition import CAN_VARY
 from quorbit.study.units import DisplayUnit, count_decimals, format_interval
 from quorbit.study.verdict import NEGLIGIBLE, Contender
 from quorbit.time_units import three_digits
@@ -82,7 +82,7 @@ class _Writer:
         return self.design.qualify(self.design.describe(caveat.variants), clause)
 
     def _describe_scope(self) -> Iterator[str]:
-        count, over = self.comparison.repetitions, [OVER.get(each, each) for each in self.comparison.over]
+        count, over = self.comparison.repetitions, [CAN_VARY.get(each, each) for each in self.comparison.over]
         if count > 1:
             yield f"Intervals are 95 %, over {count} repetitions{f' that vary {join_words(over)}' if over else ''}."
         elif self.design.axis.numeric or self.design.others:

@@ -15,17 +15,20 @@ from quorbit.node.random_streams import python_random
 from quorbit.scenario import Scenario, Walker
 
 DAY_S: Final = 86_400
+YEAR_DAYS: Final = 365
 MOST: Final = 2**16
 """Upper limit for random placement offsets and first leaders. Values wrap around at the actual count."""
 OVER: Final = {"start": "the start time", "places": "the placement", "leader": "the first leader", "chance": "the seed"}
-"""What repetitions can vary, by its name in `--over`, and its name in sentences."""
+"""What repetitions vary by default, by its name in `--over`, and its name in sentences."""
+CAN_VARY: Final = {**OVER, "season": "the day of the year"}
+"""Everything that `--over` accepts. The season is not a default, because element sets are only good for days."""
 
 
 def check_over(names: Iterable[str]) -> None:
     """Raise ValueError if a name is not one of the inputs that repetitions can vary."""
     for name in names:
-        if name not in OVER:
-            raise ValueError(f"{name}: must be some of {', '.join(OVER)}")
+        if name not in CAN_VARY:
+            raise ValueError(f"{name}: must be some of {', '.join(CAN_VARY)}")
 
 
 def with_epochs(scenario: Scenario, start: datetime | None) -> Scenario:
@@ -48,6 +51,8 @@ def repetition(scenario: Scenario, number: int, start: datetime | None, over: tu
         return python_random(seed, f"repetition/{number}/{what}").randrange(below)
 
     changes: dict[str, object] = {}
+    if "season" in over and start is not None:
+        changes["start"] = start = start + timedelta(days=draw("season", YEAR_DAYS))
     if "start" in over and start is not None:
         changes["start"] = start + timedelta(seconds=draw("start", DAY_S))
     if "leader" in over:

@@ -49,7 +49,7 @@ class Sweep:
     ) -> Sweep:
         """Create a sweep that varies the inputs in `over`, or the default ones, where they apply to any scenario."""
         varied = [what for what in over or OVER if any(_open(what, one) for one in variants.values())]
-        if "start" in varied:
+        if "start" in varied or "season" in varied:
             variants = {name: with_epochs(one, start_of(one)) for name, one in variants.items()}
         return cls(variants, tuple(varied), finish)
 
@@ -71,7 +71,7 @@ def _open(what: str, scenario: Scenario) -> bool:
         return not isinstance(load_protocol(scenario.consensus.protocol).facts.shape, Lottery)
     if what == "places":
         return any(block.select in ("spread", "random") and block.on != LABORATORY for block in scenario.committee)
-    return what != "start" or bool(scenario.shell)
+    return what not in ("start", "season") or bool(scenario.shell)
 
 
 class Rows:

@@ -13,7 +13,7 @@ from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.strides import Strides
 from quorbit.network.space.walker import WalkerShell
 from quorbit.scenario import Scenario, ScenarioError
-from quorbit.study.repetition import OVER, repetition
+from quorbit.study.repetition import CAN_VARY, OVER, repetition
 from quorbit.study.sweep import Sweep
 from quorbit.study.variants import variants_of
 from quorbit.world.build import build_world, constellation_of, start_of
@@ -57,15 +57,23 @@ def test_scenarios_with_seeds_of_their_own_are_drawn_alike() -> None:
     assert one == other
 
 
-@pytest.mark.parametrize("what", OVER)
+@pytest.mark.parametrize("what", CAN_VARY)
 def test_one_thing_can_vary_alone(what: str) -> None:
     """Random places stay where they are under a new seed."""
     scenario = load_scenario("smoke", ["committee.0.select=random"])
     found = drawn(scenario, 1, (what,))
-    assert (found.start != scenario.start) == (what == "start")
+    assert (found.start != scenario.start) == (what in ("start", "season"))
     assert (found.seed != scenario.seed) == (what == "chance")
     assert (found.consensus.first_leader != 0) == (what == "leader")
     assert (build_world(found).plan.endpoints != build_world(scenario).plan.endpoints) == (what == "places")
+
+
+def test_the_season_spreads_starts_over_a_year_and_moves_the_satellites() -> None:
+    scenario = load_scenario("smoke")
+    sweep = Sweep.of({"": scenario}, ("season",))
+    repeated = [drawn(scenario, number, sweep.over) for number in range(1, 61)]
+    assert {each.start.month for each in repeated} == set(range(1, 13))
+    assert sweep.variants[""].shell[0].epoch == scenario.start
 
 
 def test_only_what_a_scenario_leaves_open_is_said_to_vary() -> None:
