@@ -1,5 +1,5 @@
 # Two commands do all the set-up on a machine with Python 3.11+ and make:
-#   make demo    runs the demo scenario, prints its table and writes its report
+#   make demo    runs the demo study, prints its table and writes its report
 #   make test    runs the quick tests, in about four minutes on two cores; `make validate` runs all the others
 PYTHON ?= python3
 BIN := .venv/bin
@@ -9,9 +9,7 @@ BIN := .venv/bin
 SEED_OF_NOW := $(shell date +%s)
 
 demo: .venv/ready
-	$(BIN)/quorbit run scenarios/starlink_shell1_hotstuff.toml
-	@echo "the same as a page, with figures and the globe:"
-	@$(BIN)/quorbit report
+	$(BIN)/quorbit demo
 
 # Tests start hundreds of Python processes, which would each compile everything where bytecode is not kept.
 test quick evidence validate mutants: export PYTHONDONTWRITEBYTECODE =

@@ -25,7 +25,7 @@ from quorbit.commands.terminal import INTERRUPTED, MISTAKE, speak_plainly
 from quorbit.ctrl_c import stopped
 
 GROUPS: Final = {
-    "Get started": {"scenarios": "scenarios", "run": "run", "report": "report", "doctor": "doctor"},
+    "Get started": {"demo": "demo", "scenarios": "scenarios", "run": "run", "report": "report", "doctor": "doctor"},
     "Inspect a run": {"view": "view", "trace": "tracing", "plot": "plot", "export": "export"},
     "Run studies": {"sweep": "study", "compare": "study", "reproduce": "reproduce"},
     "Analyse a scenario": {"sky": "sky", "bound": "bound", "schema": "json_schema"},
@@ -107,7 +107,7 @@ def quorbit(
 ) -> None:
     """A testbed for blockchain consensus on satellite networks.
 
-    Start here: quorbit run smoke
+    Start here: quorbit demo
     """
     if version:
         from importlib import metadata

@@ -27,6 +27,7 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
         **dict.fromkeys(("million/1m", "million/starmind"), 60),
     },
     "Studies, for quorbit sweep": {
+        "demo": 10,
         "committee_size": 60,
         "kuiper_forks": 60,
         "tendermint_100": 300,
@@ -41,8 +42,9 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
     },
     "Claims about chains in orbit": {
         "claims/data": 5,
-        **dict.fromkeys(("claims/propagation", "claims/ai_traffic", "claims/censorship"), 300),
-        **dict.fromkeys(("claims/power", "claims/failures", "claims/radiation", "claims/radiation_pauses"), 600),
+        **dict.fromkeys(("claims/ground", "claims/propagation", "claims/ai_traffic", "claims/censorship"), 60),
+        **dict.fromkeys(("claims/power", "claims/failures", "claims/radiation", "claims/radiation_pauses"), 120),
+        "claims/starmind": 120,
     },
     "Published experiments": {
         "papers/block_size_ring": 5,

@@ -26,5 +26,5 @@ def shipped_run(scenario: str, *overrides: str) -> Result:
 
 
 def demo() -> Result:
-    """The first seconds of what `make demo` runs."""
+    """The first seconds of `starlink_shell1_hotstuff`."""
     return shipped_run("starlink_shell1_hotstuff", "duration_s=5")

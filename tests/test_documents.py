@@ -8,24 +8,26 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable
+from contextlib import redirect_stdout
 from importlib import import_module
 from inspect import getdoc, signature
 from io import StringIO
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from textwrap import fill
 
 import pytest
 from rich.console import Console
 
 from benchmarks.limits import LIMITS
 from quorbit import Observer, load_scenario, simulate
+from quorbit.cli import main
 from quorbit.commands.protocol_facts import parameters_markdown
 from quorbit.report.summary import render_summary
 from quorbit.result.model import Result
 from quorbit.result.schema import metrics_markdown
 from quorbit.scenario.reference import scenario_markdown
 from tests.cases import validated
-from tests.shipped_runs import shipped_run
 
 ROOT = Path(__file__).parent.parent
 REWRITE = bool(os.environ.get("QUORBIT_REWRITE"))
@@ -41,8 +43,15 @@ def printed(result: Result) -> str:
 
 
 def demo() -> str:
-    """The demo's table."""
-    return f"```\n{printed(shipped_run('starlink_shell1_hotstuff'))}\n```"
+    """Run `quorbit demo`, check its report, and return the sentence and the table that it prints."""
+    with TemporaryDirectory() as folder, redirect_stdout(StringIO()) as output:
+        assert main(["demo", "--out", folder]) == 0
+        *lines, file = (line.rstrip() for line in output.getvalue().splitlines())
+        sentences, _, table = "\n".join(lines).partition("\n\n")
+        page = Path(file).read_text(encoding="utf-8")
+    assert sentences.partition(";")[0] in page
+    assert "<svg" in page
+    return f"```\n{fill(sentences, COLUMNS)}\n\n{table}\n```"
 
 
 def answer() -> str:

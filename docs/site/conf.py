@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import re
 import shutil
+import subprocess
+import sys
 from pathlib import Path
 
 from sphinx.application import Sphinx
@@ -41,6 +43,7 @@ ROW = re.compile(r"^\| ([^|]+) \| (.*\]\(.*) \|$", re.MULTILINE)
 """A row of the README's table of pages: what somebody wants to do, and links."""
 PAGE = re.compile(r"\]\(([\w/-]+)\.md\)")
 """A link to a page, and to no section of one."""
+DEMO_LINK = '<p>See a result without installing anything: <a href="demo/report.html">the report of the demo</a>.</p>'
 
 
 def navigation(readme: str) -> str:
@@ -67,9 +70,9 @@ def script(text: str) -> str:
 
 
 def complete(_app: Sphinx, page: str, text: list[str]) -> None:
-    """Add what GitHub has no use for: the navigation to the first page, and to a script what makes a page of it."""
+    """Add what GitHub has no use for: the demo and the navigation on the first page, and a script's headings."""
     if page == root_doc:
-        text[0] += f"\n{navigation(text[0])}"
+        text[0] = text[0].replace("\n\n- ", f"\n\n{DEMO_LINK}\n\n- ", 1) + f"\n{navigation(text[0])}"
     elif page.startswith("tests/consensus/interactions/"):
         text[0] = "---\norphan: true\n---\n" + script(text[0])
 
@@ -80,7 +83,16 @@ def make_first_page(app: Sphinx, exception: Exception | None) -> None:
         shutil.copyfile(Path(app.outdir, f"{root_doc}.html"), Path(app.outdir, "index.html"))
 
 
+def add_demo_report(app: Sphinx, exception: Exception | None) -> None:
+    """Run `quorbit demo` and copy its report and runs into the site. Later builds reuse the runs."""
+    if exception is None:
+        command = [sys.executable, "-m", "quorbit", "demo"]
+        subprocess.run(command, check=True, cwd=app.doctreedir, stdout=subprocess.DEVNULL)
+        shutil.copytree(Path(app.doctreedir, "studies/demo"), Path(app.outdir, "demo"), dirs_exist_ok=True)
+
+
 def setup(app: Sphinx) -> None:
     """Called by Sphinx."""
     app.connect("source-read", complete)
     app.connect("build-finished", make_first_page)
+    app.connect("build-finished", add_demo_report)

@@ -1,0 +1,22 @@
+"""`quorbit demo`: a first study, with a table and a report."""
+
+from quorbit.commands.carrying_out import STUDIES, Carrying, make_study
+from quorbit.commands.options import Show
+from quorbit.commands.report import report
+from quorbit.commands.study import StudyFolder
+from quorbit.commands.terminal import DONE, sentences_for_mistakes
+
+
+@sentences_for_mistakes
+def demo(out: StudyFolder = None, show: Show = False) -> int:
+    """Compare fibre with orbit, and write a report.
+
+    Five replicas finalise blocks of 1 MB on an ideal network, over default TCP and over tuned TCP. To change the
+    study, copy it with: quorbit scenarios --copy demo
+    """
+    from quorbit.study.demo import plan_demo
+
+    plan = plan_demo()
+    folder = out or STUDIES / plan.name
+    code = make_study(plan, Carrying(workers=1, scheduler=None, out=folder, form="table"))
+    return report(folder, show=show) if code == DONE else code

@@ -1,0 +1,44 @@
+"""The study of `quorbit demo`, with an answer that compares both the transports and the committees."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+import msgspec
+
+from quorbit.example_menu import STUDIES
+from quorbit.study.findings import Findings
+from quorbit.study.plan import Plan, plan_study
+from quorbit.study.row import Row
+
+
+def describe_finality(finality_ms: Mapping[tuple[str, str], float]) -> str:
+    """Compare in one sentence the finalities of the demo's variants, given by committee and transport."""
+    default, tuned = finality_ms["In orbit", "Default TCP"], finality_ms["In orbit", "Tuned TCP"]
+    fibre = finality_ms["Over fibre", "Tuned TCP"]
+    return (
+        f"In orbit, a block of 1 MB is final after {tuned:,.0f} ms over tuned TCP; default TCP takes"
+        f" {default / tuned:.1f} times as long, and tuned TCP over fibre {fibre / tuned:.1f} times."
+    )
+
+
+class _DemoPlan(Plan):
+    def analyse(self, rows: Sequence[Row], command: str = "") -> Findings:
+        """Return the findings with the demo's answer, and without the advice to give the ideal network a transport."""
+        findings = super().analyse(rows, command)
+        committees, transports = self.design.factors
+        finality_ms = {
+            (committees.levels[committee].text, transports.levels[transport].text): mean
+            for name, (committee, transport) in self.design.variants.items()
+            if (mean := findings.points[name].mean) is not None
+        }
+        if len(finality_ms) < len(self.design.variants):
+            return findings
+        sentences = [describe_finality(finality_ms), findings.sentences[-1]]  # the last explains the intervals
+        warnings = [each for each in findings.warnings if not each.text.startswith("this run has no transport")]
+        return msgspec.structs.replace(findings, sentences=sentences, verdict=" ".join(sentences), warnings=warnings)
+
+
+def plan_demo() -> Plan:
+    """Plan the study `demo` that comes with Quorbit."""
+    return _DemoPlan(**vars(plan_study(STUDIES / "demo.toml", {})))
