@@ -1,1 +1,2 @@
-"""Step schedules: one message, timer or restart after the other, in any order, and then a fair network."""
+"""Step schedules: the fuzzer orders deliveries, timers and restarts one by one, and then tests recovery on a fair
+network."""

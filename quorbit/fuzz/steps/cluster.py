@@ -1,4 +1,5 @@
-"""Replicas in their usual hosts, under the usual safety checks, with a clock and a network that do nothing unasked."""
+"""The replicas of a step schedule, with the normal hosts and safety checks. The caller drives their clock and
+network."""
 
 from __future__ import annotations
 
@@ -42,22 +43,24 @@ from quorbit.node.wire import Envelope
 
 DELTA_NS: Final = 100_000_000
 NO_TIMES: Final[IntArray] = np.zeros(0, np.int64)
-"""Stands for the arrival times of a message, which are not known when it is sent."""
+"""A placeholder for the arrival times of a message, which are unknown when it is sent."""
 ADVERSARIES: Final = [
     name
     for name, each in BEHAVIOURS.items()
     if each.suits != "mining" and each.aims_at == "replicas" and name not in ("flood", "silent", "slow", "clock_skew")
 ]
-"""Behaviours that a Byzantine replica may have as well. The scheduler itself delays and drops, and floods are slow."""
+"""The behaviours that a script may give its Byzantine replica. Delaying and dropping are left to the scheduler, and
+flooding is too slow to simulate."""
 
 
 def scenario_tables(script: Script) -> Tables:
-    """Describe a script's committee as a scenario's tables do."""
+    """Return a script's committee size and protocol parameters in the form of scenario tables."""
     return {"committee": [{"count": script.replicas}], "consensus": {"parameters": script.parameters}}
 
 
 def check_script(script: Script) -> None:
-    """Raise LookupError or ValueError, with one sentence, if a script names what does not exist."""
+    """Raise `LookupError` or `ValueError` if a script has an unknown protocol, parameter or behaviour, or a forbidden
+    step."""
     protocol = load_protocol(script.protocol)
     try:
         msgspec.convert(script.parameters, protocol.Parameters)
@@ -76,7 +79,8 @@ def check_script(script: Script) -> None:
 
 
 class Cluster:
-    """The hosts of one run. It is their bus: what they send collects in `outbox`."""
+    """The hosts of one step schedule. The cluster acts as their network, and collects the messages they send in
+    `outbox`."""
 
     def __init__(self, script: Script, observers: Sequence[Observer] = ()) -> None:
         self.script, self.n = script, script.replicas
@@ -87,9 +91,9 @@ class Cluster:
         self.view_name = partial(self.protocol.view_name, self.committee)
         self.now_ns = 0
         self.next_leader: int | None = None
-        """The replica that a `lead` step has named, until it has been given a turn."""
+        """The replica that the last `lead` step named; None once it has been assigned a turn as leader."""
         self.leaders: dict[int | None, int | None] = {}
-        """The leader of each turn that was looked up; None for the usual one."""
+        """The leader of each turn that has been looked up. None means the protocol's normal leader."""
         self.outbox: list[tuple[int, Envelope]] = []
         """Messages that were sent, each with its receiver."""
         self.notary = Notary(Modelled(self.n, b"steps"), b"steps")
@@ -161,18 +165,20 @@ class _AnyPayload:
 
 
 class Node:
-    """The store and the timers of a replica. It is the host's clock, and wraps the replica to cut off its effects."""
+    """One replica's store and timers. It acts as the host's clock, and wraps the replica to simulate a crash in
+    mid-event."""
 
     def __init__(self, cluster: Cluster, me: ReplicaId) -> None:
         self.me, self.store = me, MemoryStore()
         self.timers: dict[str, tuple[int, Callable[[Timer, int], None], Timer]] = {}
-        """When each timer is due, and the host's call for it. The host ignores those that were cancelled."""
+        """The due time, callback and argument of each timer, by name. The host ignores the callbacks of cancelled
+        timers."""
         self.longest_timer_ns = 0
         self.crashing = False
         """True if the replica is to crash right after its next message."""
         self.down = False
         self.writes: list[Persist] = []
-        """All that the replica has persisted, if it is Byzantine."""
+        """The log of the replica's writes to its store, kept only for the Byzantine replica."""
         self._cluster = cluster
         self._byzantine = me == cluster.script.byzantine
         self._payloads = 0
@@ -182,7 +188,7 @@ class Node:
         return self._cluster.now_ns
 
     def at(self, due_ns: int, action: Callable[[Any, int], object], parcel: Any = None) -> None:
-        """Keep a timer until it is fired. Anything else is the replica's start, which happens at once."""
+        """Store a timer until a step fires it. A call without `parcel` starts the replica, and runs at once."""
         if parcel is None:
             action(None, due_ns)
         else:
@@ -190,14 +196,15 @@ class Node:
             self.longest_timer_ns = max(self.longest_timer_ns, due_ns - self.now_ns)
 
     def rewind(self, count: int) -> None:
-        """Undo the last writes to the store."""
+        """Undo the last `count` writes to the store."""
         del self.writes[max(0, len(self.writes) - count) :]
         self.store = MemoryStore()
         for write in self.writes:
             self.store.put(write.key, write.value)
 
     def spawn(self) -> StateMachine:
-        """Make a new replica."""
+        """Create a new replica, wrapped in its Byzantine behaviours if any, and return this node as its state
+        machine."""
         cluster, script = self._cluster, self._cluster.script
         self.timers.clear()
         self.crashing = self.down = False
@@ -214,7 +221,7 @@ class Node:
         return self
 
     def _payload(self, now_ns: int, max_bytes: int, parent: Block) -> Payload:
-        """Vary the payload, so that a replica which proposes twice on one parent proposes different blocks."""
+        """Return a payload that differs from call to call, so that two proposals on one parent are different blocks."""
         self._payloads += 1
         count = 1 + self._payloads % 7
         return Payload(parent.payload.end, count, count)
@@ -234,7 +241,7 @@ class Node:
         if self._byzantine:
             try:
                 actions = [effect for effect in handler(*event) if not isinstance(effect, Fact)]
-            except Exception:  # the replica inside is not built to see its own lies come back
+            except Exception:  # the wrapped honest code may fail on its own forged messages
                 return NOTHING
             self.writes += [action for action in actions if isinstance(action, Persist)]
             return actions
@@ -249,7 +256,7 @@ class Node:
 
 
 class Progress(Trace):
-    """Passes events on to the checks, and counts what replicas commit."""
+    """A trace that forwards events to the checks, and counts each replica's commits."""
 
     def __init__(self, n: int, checks: Sequence[Check], is_dag: bool) -> None:
         super().__init__(checks)
@@ -263,7 +270,7 @@ class Progress(Trace):
         """The blocks that were proposed before the fair phase."""
         self.fair = False
         self.new_commits = [0] * n
-        """The number of other blocks that each replica has committed."""
+        """For each replica, the number of committed blocks that were first proposed in the fair phase."""
         self._last, self._is_dag = [GENESIS] * n, is_dag
 
     def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:

@@ -1,10 +1,10 @@
-"""Small changes to true messages, after ByzzFuzz (Winter et al., OOPSLA 2023). No protocol is named here.
+"""Small mutations of real messages, as in ByzzFuzz (Winter et al., OOPSLA 2023). They work for any protocol.
 
 A field is named by its path, such as `block.height` or `cut.tips.2.block`. The changes are:
 
 - `+k`, `-k`: add to a number. With `*` before the path, all fields of that name and value change together.
 - `other k`: another value that this field has had, the k-th from the newest.
-- `unknown`: a hash that names nothing. `flip`: the opposite truth value.
+- `unknown`: a hash of no existing block. `flip`: the opposite truth value.
 - `shorter`: a list without its last item, a certificate without its last signer, or a block without transactions.
 - `repeated`: a list or a certificate with its first item in place of its last.
 """
@@ -23,18 +23,20 @@ from msgspec.structs import replace
 from quorbit.consensus.messages import Block, Message
 
 CHANGE: Final = r"[+-]\d{1,12}|other \d{1,6}|unknown|flip|shorter|repeated"
-"""Regular expression of all changes."""
+"""The regular expression that matches the text of any change."""
 _SKIPPED: Final = ("signature", "signatures", "signers", "payload")
-"""Fields that are not changed alone. Replicas do not validate transactions, and signers pair with signatures."""
+"""Fields that are never mutated on their own. Replicas do not validate transactions, and signers pair with
+signatures."""
 _ITEMS: Final = 4
-"""Number of a list's items that are looked into."""
+"""Only this many leading items of a list are candidates for mutation."""
 _HASH_BYTES: Final = 32
 
 Path = tuple[str, ...]
 
 
 def walk(value: Any, path: Path = (), owner: object = None) -> Iterator[tuple[Path, object, Any]]:
-    """Yield every field in a message, nested ones too: its path, a key that like fields share, and its value."""
+    """Yield the path, key and value of every field of a message, recursively. The same field of the same type has the
+    same key."""
     inner: list[tuple[str, object, Any]]
     if isinstance(value, Struct):
         inner = [(name, (type(value), name), getattr(value, name)) for name in value.__struct_fields__]
@@ -54,7 +56,7 @@ def _fields(message: Message) -> list[tuple[Path, object, Any]]:
 
 
 def fields_of(message: Message) -> list[tuple[Path, object, Any]]:
-    """Return what `walk` yields for a message, from a cache unless the message has a list or a dict in it."""
+    """Return the fields that `walk` yields for `message`. The result is cached if the message is hashable."""
     try:
         return _fields(message)
     except TypeError:
@@ -109,7 +111,10 @@ def mutate(message: Message, field: str, change: str, known: Sequence[Message]) 
 
 
 def _other(key: object, old: Any, known: Sequence[Message], age: int) -> Any:
-    """Return another value of a field. Any hash may stand for any other. Raises IndexError if there is none."""
+    """Return a value other than `old` that the field `key` has in the `known` messages, skipping the `age` newest ones.
+
+    A hash may also be replaced by the id of any known block. Raises `IndexError` if there is no other value.
+    """
     values: list[Any] = []
     for message in reversed(known):
         for _, its_key, value in fields_of(message):

@@ -1,4 +1,4 @@
-"""Scripts played again: to shrink one that fails, and to tell in words what happens in it."""
+"""Replays step scripts, to shrink a failing script and to describe its events."""
 
 from __future__ import annotations
 
@@ -22,21 +22,21 @@ from quorbit.report.trace.excerpts import Excerpt
 from quorbit.report.trace.transcript import Occurrence
 
 SHRINKING_EVENTS: Final = 150_000
-"""Events that shrinking may take in all: a limit that does not depend on the machine."""
+"""Limit on the total events spent on shrinking a script. Unlike a time limit, it is the same on every machine."""
 FAIR_LINES: Final = 30
-"""Lines of the fair phase that are shown, unless it ends with a violation of safety."""
+"""The number of lines shown of the fair phase. All are shown if it ends with a safety violation."""
 
 
 def replay(script: Script, stalled: float = STALLED) -> Trial:
-    """Play a script."""
+    """Play `script` and return its trial. `stalled` is the time allowed for recovery, in view timeouts."""
     return Run(script).play(script.steps, stalled)
 
 
 def shrink_script(script: Script, check: str) -> tuple[Script, Trial]:
-    """Return a shorter script that fails the same check, and its trial.
+    """Return a shorter script that still fails `check`, and its trial.
 
-    Steps are left out in ever smaller pieces, as in delta debugging. Candidates get little time to recover, which is
-    faster; the result is the shortest of them that also fails with all the time.
+    Ever smaller runs of steps are removed, as in delta debugging. To save time, candidates get a quarter of the usual
+    time to recover. The script returned is checked again with the full time.
     """
     shorter, events = [script], 0
 
@@ -94,7 +94,7 @@ def describe(script: Script) -> tuple[Excerpt, Trial]:
 
 
 class Narrator(Observer):
-    """Notes each event of a run with its effects."""
+    """An observer that records each event of a step schedule with its effects, as text."""
 
     run: Run
 
@@ -103,7 +103,7 @@ class Narrator(Observer):
         """Time, replica and cause of each event, whether it belongs to the fair phase, and its effects."""
 
     def begin(self, me: int, event: Envelope | str) -> None:
-        """Begin the line of an event."""
+        """Start the record of an event at replica `me`. Effects that follow are added to this record."""
         if isinstance(event, Envelope):
             forged = " (forged)" * self.run.forging
             event = phrase(event.message, self.run.view_name).of(f"{event.sender}{forged}", several=False)
@@ -111,7 +111,10 @@ class Narrator(Observer):
         self._events.append((self.run.now_ns, me, event, self.run.progress.fair, []))
 
     def lines(self, *, whole: bool) -> list[Line]:
-        """Return all steps, and the events of the fair phase that had an effect: all of them, or the first."""
+        """Return a line for each step, and for each event of the fair phase that had an effect.
+
+        Unless `whole` is true, the fair phase is cut off after `FAIR_LINES` lines.
+        """
         steps: list[Line] = []
         fair: list[Line] = []
         for number, (at_ns, me, cause, is_fair, effects) in enumerate(self._events, 1):

@@ -1,4 +1,5 @@
-"""One run of a script: its steps, and then the fair phase, in which every honest replica must commit again."""
+"""Runs a step script: first its steps, then a fair phase with timely delivery, in which honest replicas must commit
+again."""
 
 from __future__ import annotations
 
@@ -33,51 +34,53 @@ FEATURES = VIEW_CHANGES, COMMITS, RESTARTS, FORGERIES, RECOVERIES = (
     "forgeries",
     "recoveries",
 )
-"""What a run can show. All but the last refer to its steps; a recovery is a fair phase that reached its goal."""
+"""The kinds of event counted per run. A recovery is a fair phase that reached its goal; the others occur during the
+steps."""
 DELAY_NS: Final = DELTA_NS * 713 // 1000
-"""Delay of honest messages in the fair phase, chosen so that they seldom arrive when a timer is due. Those
-of the Byzantine replica take no time."""
+"""The delay of honest messages in the fair phase, chosen so that arrivals rarely coincide with timers. The Byzantine
+replica's messages arrive at once."""
 STALLED: Final = 40
-"""View timeouts without a commit after which a replica has stalled, on top of three times as long as the steps took:
-timeouts may have doubled meanwhile."""
+"""A replica has stalled after this many view timeouts without a commit, plus a multiple of the steps' duration, since
+timeouts may have doubled during the steps."""
 MOST_EVENTS: Final = 100_000
-"""Events after which a fair phase is given up without a verdict."""
+"""The number of events after which a fair phase is abandoned without a verdict."""
 KNOWN: Final = 6
-"""Number of messages of each sender and kind that the Byzantine replica keeps to forge others from."""
+"""The number of messages per sender and kind that the Byzantine replica keeps as templates for forgeries."""
 REPEATED: Final = 30
-"""Number of forged messages that it repeats."""
+"""The number of recent forged messages that the Byzantine replica repeats in the fair phase."""
 
 Link = tuple[int, int, str]
 """Sender, receiver and kind of a message."""
 
 
 class Run(Cluster):
-    """A cluster that carries out steps."""
+    """A cluster that executes the steps of a script and then its fair phase."""
 
     def __init__(self, script: Script, observers: Sequence[Observer] = ()) -> None:
         super().__init__(script, observers)
         self.in_transit: dict[Link, list[Envelope]] = {}
-        """Messages that have not arrived, oldest first."""
+        """The undelivered messages on each link, oldest first."""
         self.fresh: list[tuple[Link, Envelope]] = []
-        """Those of them that the scheduler has not seen yet."""
+        """The messages in transit that the scheduler has not seen yet."""
         self.known: dict[tuple[int, str], deque[Message]] = {}
         """The latest messages from and to the Byzantine replica, by sender and kind, oldest first."""
         self.stopped: set[int] = set()
         self.events = 0
         self.features: set[str] = set()
         self.stall = ""
-        """The failure of the fair phase, in words."""
+        """The description of the stall in the fair phase; empty if there was none."""
         self.on_event: Callable[[int, Envelope | str], None] | None = None
-        """Called before a replica handles a message, or an event that is given in words."""
+        """An optional callback before each event, with the replica and either the message or a description of the
+        event."""
         self.forging = False
-        """True while observers are told of a forged message."""
+        """True while a forged message is being reported to the observers."""
         self._rules: dict[tuple[int, str], Step] = {}
         self._forged: deque[tuple[int, Envelope]] = deque(maxlen=REPEATED)
         self._heard_ns = [0] * self.n
         """When each replica last received a message."""
 
     def play(self, steps: Iterable[Step], stalled: float = STALLED) -> Trial:
-        """Carry out the steps and the fair phase, up to the first failure."""
+        """Execute `steps` and then the fair phase, stop at the first failure, and return the trial."""
         try:
             with watched(self.hosts, patience_s(os.environ)):
                 for me in range(self.n):
@@ -142,7 +145,7 @@ class Run(Cluster):
                 self._send_forged(step.replica, echo)
 
     def _collect(self) -> None:
-        """Put the messages that were just sent in transit."""
+        """Move the messages that were just sent from `outbox` to `in_transit`."""
         for to, envelope in self.outbox:
             link = envelope.sender, to, envelope.message.kind
             self.in_transit.setdefault(link, []).append(envelope)
@@ -170,7 +173,8 @@ class Run(Cluster):
         return min(timers, default=None)
 
     def _fire(self, me: int) -> None:
-        """Fire a replica's earliest timer. The time jumps there: other replicas' timers and all messages are late."""
+        """Fire the earliest timer of replica `me`. The clock jumps to its due time, so other timers and messages may be
+        late."""
         timers = self.nodes[me].timers
         if timers:
             due_ns, fire, timer = timers.pop(min(timers, key=lambda name: timers[name][0]))
@@ -194,20 +198,22 @@ class Run(Cluster):
     # The Byzantine replica
 
     def forge(self, step: Step) -> Envelope | None:
-        """Make the message of a `forge` step; None if there is no such message, or it would not verify."""
+        """Build the message of a `forge` step. Return None if it has no template, or its signatures would not
+        verify."""
         found = self.known.get((step.sender, step.kind))
         if not found or step.replica == self.script.byzantine:
             return None
         return self._sign_changed(found[max(0, len(found) - 1 - step.age)], step)
 
     def _sign_changed(self, message: Message, step: Step) -> Envelope | None:
-        """Change a message and sign it with the Byzantine replica's key, the only one that is used here."""
+        """Apply the mutation of `step` to `message`, and sign it with the Byzantine replica's key. Return None if it is
+        invalid."""
         assert self.script.byzantine is not None, "only a Byzantine replica knows messages, or has rules"
         me = ReplicaId(self.script.byzantine)
         # Other values come from earlier messages of the same sender and kind, or else from the latest of any.
         known = chain((each[-1] for each in self.known.values()), self.known.get((step.sender, step.kind), ()))
         changed = mutate(message, step.field, step.change, [*known] if step.change.startswith("other") else ())
-        # The protocol's code may refuse the message anywhere here. A real node would drop it then.
+        # The protocol's message classes may raise at any point here. A real node would then drop the message.
         with suppress(Exception):
             if changed is not None:
                 signed = msgspec.structs.replace(changed, signature=self.notary.sign(me, changed))
@@ -227,7 +233,8 @@ class Run(Cluster):
     # The fair phase
 
     def _run_fairly(self, stalled: float) -> None:
-        """Deliver every message in time and fire every timer when it is due, until all have committed enough."""
+        """Run the fair phase: deliver messages and fire timers on time, until all honest replicas reach the commit goal
+        or stall."""
         script, progress = self.script, self.progress
         faulty = self.stopped | {me for me in range(self.n) if me == script.byzantine}
         awaited = [me for me in range(self.n) if me not in faulty]
@@ -259,7 +266,7 @@ class Run(Cluster):
         self.features |= {RECOVERIES} if least >= goal else set()
 
     def _advance(self, queue: deque[tuple[int, int, Envelope]]) -> bool:
-        """Go to the next instant at which something is due, and handle it; False if nothing is left to happen."""
+        """Handle the next timer or the next deliveries of the fair phase. Return False if no event is left."""
         for to, envelope in self.outbox:  # which grows meanwhile
             if to in self.stopped:
                 continue
@@ -273,7 +280,7 @@ class Run(Cluster):
         timer = self.first_timer()
         if timer is not None and not (queue and queue[0][0] <= timer[0]):
             self._fire(timer[1])
-            if self.now_ns > self._heard_ns[timer[1]] + 1000:  # other timers only put off the work on a message
+            if self.now_ns > self._heard_ns[timer[1]] + 1000:  # a timer right after a message only defers work
                 self._repeat_forged(timer[1])
             return True
         if not queue:
@@ -284,7 +291,8 @@ class Run(Cluster):
         return True
 
     def _repeat_forged(self, me: int) -> None:
-        """Send a replica its forged messages again. This follows each of its timers, with which it may forget them."""
+        """Resend the forged messages to replica `me`. This is called after its timers, which may make it
+        forget them."""
         for to, envelope in self._forged if self.script.repeats else ():
             if to == me and not self._is_unsafe():
                 self._send_forged(to, envelope)

@@ -28,7 +28,8 @@ from quorbit.node.wire import Envelope, encode
 from quorbit.virtual.simulation import gc_disabled
 
 PLANES: Final = ((2, 8), (2, 8), (2, 8), (3, 12), (4, 13), (4, 16))
-"""Sizes of planes and committees, for protocols that agree plane by plane: four planes, so that one may be lost."""
+"""Pairs of plane size and committee size, for protocols that agree plane by plane. Four planes tolerate the loss of
+one."""
 CLASSES: Final[tuple[Callable[[Link, int], Hashable], ...]] = (
     lambda link, _: frozenset(link[:2]),
     lambda link, _: link[0::2],
@@ -45,9 +46,9 @@ FORKING: Final = (
     *("equivocate", "double_vote", "twins", "fork", "deep_fork", "two_chains"),
     *("stale_certificate", "weak_certificate", "borrowed_certificate", "old_certificate", "old_timeout", "out_of_turn"),
 )
-"""The behaviours that can give a block a rival."""
+"""The Byzantine behaviours that can produce conflicting blocks."""
 MOST_FORGERIES: Final = 60
-"""About the number of messages that a run forges at most: they cost more than other steps."""
+"""The approximate limit on forged messages per run, which cost more than other steps."""
 
 
 @dataclass
@@ -58,10 +59,10 @@ class StepResults:
     events: int = 0
     features: Counter[str] = field(default_factory=Counter)
     failures: dict[int, tuple[Script, Trial]] = field(default_factory=dict)
-    """The scripts that failed, by their numbers."""
+    """The script and trial of each failed schedule, by schedule number."""
 
     def add(self, other: StepResults) -> None:
-        """Merge the counts of other schedules."""
+        """Merge the counts and failures of `other` into these."""
         self.schedules += other.schedules
         self.events += other.events
         self.features += other.features
@@ -86,7 +87,7 @@ def play_steps(protocol: str, seed: int, begin: int, end: int) -> StepResults:
 
 
 def draw_script(rng: random.Random, protocol: str, *, ambush: bool = False) -> Script:
-    """Draw all of a script but its steps."""
+    """Draw a script's settings, such as its committee, parameters and Byzantine replica. Its steps are left empty."""
     replica = load_protocol(protocol)
     facts, mined = replica.facts, isinstance(replica.facts.shape, Lottery)
     parameters = (
@@ -105,14 +106,14 @@ def draw_script(rng: random.Random, protocol: str, *, ambush: bool = False) -> S
         in_transit=rng.choice(["lost", "delivered"]),
         commits=rng.choice([2, 3, 3, 3, 2 * n]),
     )
-    # A block of a longest chain stands for work, which cannot be forged.
+    # Proof of work cannot be forged, so mining protocols get no Byzantine replica either.
     if facts.crashes_only or mined or (not ambush and rng.random() < 0.35):
         return script
     if ambush:
         forking = rng.sample(FORKING, rng.choice([0, 1, 1, 2, 3]))
         return replace(script, byzantine=rng.randrange(n), behaviours=tuple(forking), commits=1)
     behaviours = rng.choice([[], [], [], ["twins"], rng.sample(ADVERSARIES, 1), rng.sample(ADVERSARIES, 2)])
-    # The first leaders have the most to say in a short run.
+    # Prefer the first leaders, which have the most influence in a short run.
     byzantine = rng.choice([0, 1, rng.randrange(n), rng.randrange(n)])
     return replace(script, byzantine=byzantine, behaviours=tuple(behaviours), repeats=rng.random() < 0.5)
 
@@ -127,7 +128,8 @@ class Scheduler:
         self.steps: list[Step] = []
         self._run, self._rng = run, rng
         self._round = min(run.n, 8) ** 2 * (3 if isinstance(run.facts.shape, Dag) else 1)
-        """The unit of periods: about as many steps as one round of messages from all to all, or three in a DAG."""
+        """The number of steps in a round, the unit of a period's length: one all-to-all exchange, or three in a DAG
+        protocol."""
         self._liar = None if run.script.byzantine is None else Liar(run, rng)
         # Probabilities for each step. `_early` is that of a timer which fires although messages are waiting.
         self._early = rng.choice([0, 0.01, 0.03, 0.1])
@@ -137,18 +139,19 @@ class Scheduler:
         self._restarts = rng.choice([0, 0, 0.005, 0.03])
         self._echoes = self._rewinds = 0.0
         self._cuts = rng.choice([0, 0, 0.4])
-        """Probability that `_interrupt` follows the first message of a kind in a view."""
+        """The probability of calling `_interrupt` after the first message of each kind in a view."""
         self._sent: set[tuple[str, str]] = set()
         """The kinds of message that were sent, each with its view."""
         self._triggers = rng.choice([0, 0, 0.15, 0.4])
-        """Share of the kinds of message after which their sender or receiver often restarts."""
+        """The fraction of message kinds that are triggers: sending or receiving one often causes a restart."""
         self._is_trigger: defaultdict[Hashable, bool] = defaultdict(lambda: rng.random() < self._triggers)
         self._loses = rng.random() < 0.3
         """True if messages that are held back are lost; false if they arrive later."""
         self._victim = rng.choice([None, rng.randrange(run.n)])
-        """The only replica that restarts, and the one that is cut off most; None for any."""
+        """The only replica that restarts singly, and the one that is cut off most often; None means any replica."""
         self._by_view = False
-        """True if other classes are held back in each view, and a link's first messages in a view overtake the rest."""
+        """True if the held-back message classes are redrawn in each view, and each link's first messages in a view get
+        priority."""
         self._leaders: list[int] = []
         """The replicas from which the next leaders are drawn; empty if leaders take turns."""
         self._frozen: int | None = None
@@ -191,9 +194,11 @@ class Scheduler:
     def _period(
         self, apart: set[int], share: float, rounds: float, strikes: float
     ) -> Generator[Step, None, int | None]:
-        """Cut `apart` off from the others and hold `share` of the classes of messages back, for about `rounds` rounds.
+        """Yield the steps of about `rounds` rounds, with the replicas in `apart` cut off and a fraction `share` of the
+        message classes held back.
 
-        When a replica is the first to commit a block, end with probability `strikes` and return that replica.
+        When a replica is the first to commit a height, the period ends with probability `strikes` and returns that
+        replica. Otherwise it returns None.
         """
         run, rng, progress = self._run, self._rng, self._run.progress
         classify, favoured, fired = rng.choice(CLASSES), rng.randrange(run.n), 0
@@ -229,12 +234,14 @@ class Scheduler:
         return None
 
     def _release(self) -> None:
-        """Have all waiting messages sorted again, with the latest that were held back unless those are lost."""
+        """Return the queued messages to `Run.fresh` for reclassification. Add the latest held-back ones, unless this
+        run loses those."""
         self._run.fresh[:0] = ([] if self._loses else self._held[-8 * self._run.n :]) + self._free.drain()
         self._held = []
 
     def _take_next(self) -> Generator[Step, None, Step]:
-        """Take and return one step: a timer that is due, a message that is not held back, or an early timer."""
+        """Yield and return the next step: a due timer, the delivery of a message that is not held back, or an early
+        timer."""
         run, rng = self._run, self._rng
         due_ns, owner = run.first_timer(self._frozen) or (0, 0)
         if due_ns <= run.now_ns and rng.random() < 0.5:
@@ -263,20 +270,24 @@ class Scheduler:
         return None
 
     def _interrupt(self, link: Link) -> Iterator[Step]:
-        """If the sender on a link may be faulty, let its broadcast reach only some replicas, and stop it for good."""
+        """Deliver the sender's latest message on `link` to a random set of replicas, and stop the sender permanently.
+
+        Nothing happens if that would exceed the fault bound.
+        """
         run, rng, (sender, _, kind) = self._run, self._rng, link
         if run.script.byzantine in (None, sender) and not isinstance(run.facts.shape, Lottery):
             yield from (Step("deliver", to, kind, sender) for to in rng.sample(range(run.n), rng.randint(1, run.n)))
             yield Step("stop", sender)
 
     def _restart_probability(self, step: Step) -> float:
-        """Return how likely a replica restarts after a step: much more if it received or sent a trigger."""
+        """Return the probability that a replica restarts after `step`. It is much higher if the replica sent or
+        received a trigger message."""
         fresh = self._run.fresh
         triggered = fresh and (self._is_trigger["received", step.kind] or self._is_trigger["sent", fresh[-1][0][2]])
         return 0.4 if triggered else self._restarts
 
     def _restart_several(self, probability: float) -> Iterator[Step]:
-        """With this probability, restart most replicas at once."""
+        """With the given probability, yield restart steps for a random 80 % of the replicas."""
         if self._rng.random() < probability:
             yield from (Step("restart", me) for me in range(self._run.n) if self._rng.random() < 0.8)
 
@@ -297,8 +308,11 @@ class Queue:
         self._added: Counter[Link] = Counter()
 
     def add(self, link: Link, envelope: Envelope, limited: bool) -> None:
-        """Add a message. If `limited`, all but the first two on a link are surplus, and come last: without a clock,
-        messages that answer each other for ever would crowd out all others."""
+        """Queue a message. If `limited` is true, messages after the first two on a link are surplus and are delivered
+        last.
+
+        Otherwise an endless exchange of requests and replies could starve all other messages.
+        """
         self._added[link] += limited
         entry = self._added[link] > 2, self.ranks[self._classify(link)], link, envelope
         insort(self._waiting, entry, key=itemgetter(0, 1))
@@ -320,9 +334,11 @@ class Queue:
 
 
 class Ambush(Scheduler):
-    """Aims at agreement: one replica commits alone and is cut off, and the others go on with as little as they know.
+    """A scheduler that attacks agreement: one replica commits alone and is cut off, and the others continue without its
+    knowledge.
 
-    Some of them restart. The Byzantine replica forgets its votes, echoes those of others, and leads more often.
+    Some of the others restart. The Byzantine replica forgets its votes, echoes the votes of others, and leads more
+    often.
     """
 
     def __init__(self, run: Run, rng: random.Random) -> None:
@@ -367,8 +383,10 @@ class Ambush(Scheduler):
                 return
 
     def _steer(self, absent: int | None, weight: int) -> None:
-        """Freeze replica `absent`, and draw new priorities and leaders. The Byzantine replica's weight as a leader is
-        `weight`, that of each other replica 1."""
+        """Freeze the timers of replica `absent`, and draw new message priorities and candidate leaders.
+
+        The Byzantine replica is `weight` times as likely to lead as an honest one.
+        """
         run, byzantine = self._run, self._run.script.byzantine
         self._frozen = absent
         self._free.ranks.clear()
@@ -378,14 +396,15 @@ class Ambush(Scheduler):
                 self._leaders += [absent] * self._rng.choice([0, 0, 3])
 
     def _interrupt(self, link: Link) -> Iterator[Step]:
-        """Lose all messages in transit, so that only the sender knows what made it send. Replicas may also restart."""
+        """Drop all messages in transit, so that only the sender knows the state that led to its message. Sometimes
+        restart replicas too."""
         self._run.fresh.clear()
         self._free.drain()
         yield from self._restart_several(0.15)
 
 
 class Liar:
-    """Chooses what the Byzantine replica forges."""
+    """Chooses the messages that the Byzantine replica forges."""
 
     def __init__(self, run: Run, rng: random.Random) -> None:
         self._run, self._rng = run, rng
@@ -397,7 +416,10 @@ class Liar:
         """Probability that the echo of a vote names a block that does not exist."""
 
     def echo(self, delivery: Step, message: Message) -> Iterator[Step]:
-        """Support what another replica tells a receiver, once. So every vote, timeout and report counts twice."""
+        """Yield a step in which the Byzantine replica sends its own copy of an honest `message` to the same receiver.
+
+        Each message is echoed once, which gives every vote, timeout and report a second signer.
+        """
         if (
             delivery.sender in self._others
             and message.proposes() is None
@@ -411,7 +433,10 @@ class Liar:
                 yield delivery._replace(verb="echo")
 
     def lie(self, victim: int | None) -> Iterator[Step]:
-        """Tell an earlier lie again or new ones, once or from now on, to one replica or to many."""
+        """Yield steps that send new or repeated forgeries to one or more replicas, preferring `victim`.
+
+        A forgery may also become a rule that corrupts all later messages of its kind.
+        """
         rng, others = self._rng, self._others
         if self._left <= 0:
             return
@@ -425,7 +450,7 @@ class Liar:
             yield from (lie._replace(verb="corrupt" if lasting else "forge", replica=to) for to in receivers)
 
     def lie_last(self, victim: int | None) -> Iterator[Step]:
-        """Tell the lies that the fair phase begins with, often to the replica that is furthest behind."""
+        """Yield the last forgeries before the fair phase, preferably for the replica that has committed least."""
         heights = self._run.progress.heights
         behind = min(self._rng.sample(self._others, len(self._others)), key=heights.__getitem__)
         for _ in range(self._rng.choice([0, 1, 2, 3])):
@@ -433,8 +458,11 @@ class Liar:
             yield from self.lie(behind if heights[behind] < max(heights) else victim)
 
     def _draw_lies(self) -> list[Step]:
-        """Draw one or many changes of a message. Rare kinds are drawn as often as common ones, and mostly the replica's
-        own messages; those of others may also be signed as they are. Changes that break a signature are left out."""
+        """Draw one or several `forge` steps that mutate one known message.
+
+        Rare and common kinds of message are equally likely, and the Byzantine replica's own messages are preferred. An
+        honest replica's message may also be re-signed unchanged. Mutations that invalidate a signature are left out.
+        """
         run, rng = self._run, self._rng
         own = rng.random() < 0.75
         sources = [source for source in run.known if (source[0] not in self._others) == own] or [*run.known]

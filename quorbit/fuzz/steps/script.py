@@ -1,4 +1,4 @@
-"""Scripts: a step schedule as plain data, and the file in which it is stored."""
+"""Step scripts: a step schedule as plain data, and its TOML file format."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _STEP: Final = re.compile(
 
 
 class Step(NamedTuple):
-    """One step of a script. A step that is impossible when its turn comes is skipped, so any part of a script is one.
+    """One step of a script. An impossible step is skipped, so any subsequence of a script is a valid script.
 
     - `deliver`: a message in transit arrives. `duplicate`: it arrives, and stays in transit.
     - `forge`: the Byzantine replica signs and sends a message that it has sent or received, with one field changed.
@@ -35,14 +35,15 @@ class Step(NamedTuple):
 
     verb: str
     replica: int
-    """The replica that receives the message, or whose timer or node is meant."""
+    """The replica that receives the message, or that the step acts on."""
     kind: str = ""
     sender: int = 0
     age: int = 0
-    """Which of several such messages is meant: 0 is the newest. For `rewind`, the number of writes."""
+    """The position of the message among those of its link, with 0 for the newest. For `rewind`, the number of writes to
+    undo."""
     field: str = ""
     change: str = ""
-    """The field's path and its change: see `mutations.mutate`."""
+    """The mutation of the field whose path is `field`: see `mutations.mutate`."""
 
     def __str__(self) -> str:
         if not self.kind:
@@ -52,7 +53,7 @@ class Step(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> Step:
-        """Read a step as `str` writes it. Raises ValueError."""
+        """Parse a step from the text that `str(step)` gives. Raises `ValueError` if the text is not a step."""
         found = _STEP.fullmatch(text)
         if found is None or (found["change"] and found["carry"] not in ("echo", "forge", "corrupt")):
             raise ValueError(f'steps: "{text}" is no step; write e.g. "deliver vote from 0 to 1" or "fire 2"')
@@ -65,7 +66,7 @@ class Step(NamedTuple):
 
 
 class Script(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """A committee, the steps that it goes through, and the conditions of the fair phase after them."""
+    """A reproducible step schedule: the committee, the steps, and the settings of the fair phase that follows them."""
 
     protocol: str
     replicas: Annotated[int, msgspec.Meta(ge=2, le=1000)]
@@ -74,13 +75,14 @@ class Script(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """Seed of the replicas' own random generators."""
     byzantine: int | None = None
     behaviours: tuple[str, ...] = ()
-    """Behaviours from the menu of adversaries that the Byzantine replica has, beside what the steps make it do."""
+    """The built-in behaviours that the Byzantine replica has in addition to the steps."""
     in_transit: Literal["lost", "delivered"] = "lost"
-    """What becomes of the messages that are in transit after the last step."""
+    """Whether the messages still in transit after the last step are lost or delivered."""
     repeats: bool = False
     """True if the Byzantine replica repeats its last forged messages in the fair phase, even after it has stopped."""
     commits: Annotated[int, msgspec.Meta(ge=1)] = 3
-    """Number of new blocks that every honest replica must commit in the fair phase; in a DAG, for each replica."""
+    """The number of new blocks that every honest replica must commit in the fair phase. For a DAG protocol it is
+    multiplied by n."""
     steps: tuple[Step, ...] = ()
 
 

@@ -1,6 +1,6 @@
-"""The arena: what all plays of Twins schedules share, such as the protocol, the replicas' seats and the delays.
+"""The setup that all plays of Twins schedules share: the protocol, the replicas' seats and the delays.
 
-It knows no play: replicas ask it for leaders, and the play that is under way answers.
+The arena holds no state of a play. It forwards the replicas' leader look-ups to the play that is running.
 """
 
 from __future__ import annotations
@@ -32,14 +32,15 @@ DELTA_NS = 2 * DELAY_NS
 
 
 class Arena:
-    """The place where the schedules of one space are played with one protocol."""
+    """The shared setup for playing the Twins schedules of one `Space` with one protocol."""
 
     def __init__(
         self, protocol: type[Replica], space: Space, *, branching: bool = True, behaviours: Sequence[str] = ()
     ) -> None:
-        """With `branching`, plays are copied in the middle: `copying` says for which protocols that is possible.
+        """Set up the seats. With `branching`, plays may be copied midway, which `fast_copy` supports only for built-in
+        protocols.
 
-        Both copies also misbehave in all the ways named in `behaviours`.
+        Both copies of the twin get the Byzantine behaviours named in `behaviours`.
         """
         facts, committee = protocol.facts, space.committee
         assert facts.timeout_deltas is not None, "a protocol without views has no rounds"
@@ -47,13 +48,13 @@ class Arena:
         self.delay_ns, self.view_ns = DELAY_NS, round(facts.timeout_deltas * DELTA_NS)
         self.round_ns = TIMEOUTS_PER_VIEW * facts.views_per_turn * self.view_ns
         self.identity = [*map(ReplicaId, range(committee.n)), space.twin]
-        """The replica that each node is, or is a copy of."""
+        """The replica id of each node. Both copies of the twin have the same id."""
         self.unhindered = Hearing((tuple(range(committee.n + 1)),), committee.n, space.twin)
         self._hearing: dict[tuple[Partition, tuple[int, ...]], Hearing] = {}
         self.leads: Callable[[View], ReplicaId] | None = None
-        """The leader of a view by the schedule that is being played; each play sets it."""
+        """The function that returns a view's leader in the current schedule. Each play sets it."""
         self.restarting = False
-        """True if schedules may have restarts: then what replicas persist is kept."""
+        """True if schedules may contain restarts, so plays must keep the replicas' persisted state."""
         chance, parameters = random.Random(0), protocol.Parameters()
         self.seats = [
             Seat(
@@ -75,7 +76,8 @@ class Arena:
         ]
 
     def spawn(self, node: int) -> StateMachine:
-        """The replica of a node. Its chance begins anew, so that a schedule is the same play whatever was before."""
+        """Create the replica of `node`. Its random generator is freshly seeded, so a play does not depend on earlier
+        plays."""
         seat = replace(self.seats[node], random=random.Random(node))
         if seat.me != self.space.twin:
             return self.protocol(seat)
@@ -85,7 +87,7 @@ class Arena:
         return make(seat)
 
     def schedule(self, choices: Choices) -> Schedule:
-        """The schedule in the form that a scenario's fault has."""
+        """Convert `choices` to the `Schedule` that a scenario's Twins fault uses."""
         return Schedule(
             tuple(each.leader for each in choices),
             tuple(each.groups for each in choices),
@@ -94,23 +96,24 @@ class Arena:
         )
 
     def hearing(self, groups: Partition, told: tuple[int, ...] = ()) -> Hearing:
-        """The receivers of each node's messages where those that are `told` hear all."""
+        """Return the receivers of each node's messages under the partition `groups`. Nodes in `told` receive from all
+        nodes."""
         hearing = self._hearing.get((groups, told))
         if hearing is None:
             hearing = self._hearing[groups, told] = Hearing(groups, self.space.committee.n, self.space.twin, told)
         return hearing
 
     def hearing_votes(self, choice: Round) -> Hearing:
-        """The receivers of each node's votes in a round."""
+        """Return the receivers of each node's votes in the round `choice`."""
         groups = choice.votes_reach
         return self.hearing(groups, groups[0]) if groups else self.hearing(choice.groups)
 
     def rounds(self, choices: Choices) -> Rounds:
-        """The schedule with its rounds mapped to the protocol's views."""
+        """Return the schedule `choices` with its rounds mapped to the protocol's views."""
         return Rounds(self.schedule(choices), self.protocol, self.space.committee)
 
     def leader(self, committee: Committee, view: View) -> ReplicaId:
-        """The `Leaders` of the schedule that is being played."""
+        """Return the leader of `view` in the schedule that is being played."""
         assert self.leads is not None, "replicas ask while they play"
         return self.leads(view)
 
@@ -122,6 +125,6 @@ def _corrupted(
 
 
 def _payload(now_ns: int, max_bytes: int, parent: Block) -> Payload:
-    """The payload of one transaction, which is at hand at any time but the very first, as in a busy laboratory."""
+    """Return a payload of one transaction, or an empty one at time 0, as a busy laboratory workload would."""
     count = 1 if now_ns else 0
     return Payload(parent.payload.end, count, count)

@@ -1,7 +1,7 @@
-"""Plays many Twins schedules. Schedules that begin alike share the play of their common beginning.
+"""Plays many Twins schedules, and simulates the common prefix of similar schedules only once.
 
-The plays are a tree. A trunk is played to the last event that all its schedules share, and each of them goes on from
-there as a copy: `Play.in_common` says how far that is.
+The plays form a tree. A trunk is played up to the last event that its schedules share (`Play.in_common`), and each
+schedule continues from a copy of the trunk.
 """
 
 from __future__ import annotations
@@ -17,19 +17,21 @@ from quorbit.fuzz.twins.play import Play
 from quorbit.fuzz.twins.schedules import FANS, Choices
 
 RECOVERING = 26
-"""One of this many schedules is played on until all honest replicas have recovered from it; the others end when an
-honest replica has left the last round. Waiting for stragglers takes a quarter longer and finds next to nothing more."""
+"""Every `RECOVERING`-th schedule is played until all honest replicas have recovered. The others end when one honest
+replica leaves the last round. Waiting for all replicas takes 25 % longer and finds almost no further bugs."""
 _BATCH = 4 * math.prod(FANS)
-"""Number of schedules that are searched together for common beginnings: whole families."""
+"""The number of schedules that are searched together for common prefixes. It is a multiple of the size of a family."""
 
 Script = tuple[Choices, bool]
 """A schedule, and whether it is played on until all honest replicas have recovered."""
 
 
 def play_all(arena: Arena, schedules: Iterable[Choices]) -> Iterator[Outcome]:
-    """Play schedules one after the other. Neighbours that begin alike are played as branches of one trunk.
+    """Play `schedules` in order and yield their outcomes. Neighbouring schedules share the simulation of their common
+    prefix.
 
-    After one in which the protocol raised something, there is nothing to branch from.
+    The caller must stop after an outcome in which the protocol raised an exception, because that play cannot be
+    branched.
     """
     remaining = ((choices, number % RECOVERING == 0) for number, choices in enumerate(schedules))
     while batch := list(islice(remaining, _BATCH)):
@@ -37,7 +39,7 @@ def play_all(arena: Arena, schedules: Iterable[Choices]) -> Iterator[Outcome]:
 
 
 def play_alike(arena: Arena, scripts: Sequence[Script]) -> Iterator[Outcome]:
-    """Play schedules of which many may have a beginning in common."""
+    """Play `scripts` and yield their outcomes, sharing common prefixes if the arena allows branching."""
     if arena.branching:
         yield from _grow(arena, None, scripts)
     else:
@@ -45,7 +47,8 @@ def play_alike(arena: Arena, scripts: Sequence[Script]) -> Iterator[Outcome]:
 
 
 def _grow(arena: Arena, trunk: Play | None, scripts: Sequence[Script]) -> Iterator[Outcome]:
-    """Play schedules that share everything which has had an influence on the trunk so far."""
+    """Play `scripts` from copies of `trunk`, and yield their outcomes. They must agree on all rounds that the trunk has
+    used."""
     (first, recover), *others = scripts
     play = _from(arena, trunk, first)
     yield play.run(recover)
@@ -66,6 +69,6 @@ def _from(arena: Arena, trunk: Play | None, choices: Choices) -> Play:
 
 
 def _common(one: Choices, script: Script) -> int:
-    """The number of first rounds that two schedules have in common."""
+    """Return the number of leading rounds that two schedules have in common."""
     other, _ = script
     return next((number for number, (a, b) in enumerate(zip(one, other, strict=True)) if a != b), len(one))

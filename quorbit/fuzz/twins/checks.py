@@ -1,7 +1,7 @@
-"""Checks and counts while a Twins schedule is played, and the outcome of the schedule.
+"""The safety checks and counts for a Twins schedule, and its outcome.
 
-Only facts of honest replicas count. Of the checks of every run (`checks.invariants`) these are agreement, commit order,
-no double vote, and certificates with too few signers or that contradict each other; the other checks need whole runs.
+Only honest replicas are checked. The checks are a subset of `checks.invariants`: agreement, commit order, no double
+vote, and no undersized or conflicting certificates. The other invariants need the full simulator.
 """
 
 from __future__ import annotations
@@ -17,32 +17,34 @@ from quorbit.fuzz.twins.schedules import Choices
 from quorbit.measure.dag_as_chain import as_child_of
 
 FEATURES = VIEW_CHANGES, LOCKS, EQUIVOCATIONS, RECOVERIES = "view changes", "locks", "equivocations", "recoveries"
-"""What a schedule can show. View changes: an honest replica gave a view up. Locks: in one round, honest replicas had
-different newest certificates, or voted for different blocks. Equivocations: the copies proposed or voted for different
-blocks in one view. Recoveries: all honest replicas committed something new after the schedule's end."""
+"""The kinds of event counted per schedule. View changes: an honest replica timed out. Locks: in one round, honest
+replicas had different newest certificates, or voted for different blocks. Equivocations: the copies proposed or voted
+for different blocks in one view. Recoveries: all honest replicas committed something new after the schedule's end."""
 
 
 @dataclass(slots=True)
 class Outcome:
-    """Outcome of one schedule."""
+    """The outcome of one Twins schedule."""
 
     choices: Choices
     behaviours: tuple[str, ...] = ()
-    """The behaviours of both copies, beyond being two."""
+    """The additional Byzantine behaviours of both copies of the twin."""
     violations: list[str] = field(default_factory=list)
     """Sentences that say which safety property was broken."""
     stalled: tuple[int, ...] = ()
-    """Honest replicas that committed nothing new after the schedule's end, if that was waited for or never came."""
+    """The honest replicas that committed no new block after the schedule's end. Filled only if the play waited for
+    recovery or never reached the end."""
     features: set[str] = field(default_factory=set)
     """The `FEATURES` that the schedule showed."""
     committed: dict[int, list[tuple[int, Block]]] = field(default_factory=dict)
-    """For each honest replica its commits in order: the time in ns, and the block."""
+    """The commits of each honest replica in order, as pairs of time in ns and block."""
     restarts: list[tuple[int, int]] = field(default_factory=list)
     """The times in ns at which honest replicas crashed and restarted, each with the replica."""
     held_back: dict[int, int] = field(default_factory=dict)
-    """The times in ns at which the copies would have spoken, each with the time at which they did; 0 for never."""
+    """For each time in ns at which the twin's copies held messages back, the time at which they sent them; 0
+    for never."""
     alone: int = 0
-    """The last round throughout which some honest replica held a block final that another did not; 0 for none."""
+    """The last round throughout which one honest replica had committed a block that another had not; 0 for none."""
     ended_ns: int = 0
 
     @property
@@ -58,11 +60,11 @@ class Outcome:
 
 
 Places = dict[tuple[str, int, int], BlockId]
-"""The block that a vote or proposal named, by phase, view and, where votes are cast per height, height."""
+"""Maps the phase, view and height of a vote or proposal to its block. The height is 0 for votes cast once per view."""
 
 
 class TwinsWatch:
-    """Observer of one play."""
+    """The observer that checks safety and records the outcome while one Twins schedule is played."""
 
     def __init__(self, arena: Arena) -> None:
         space, protocol = arena.space, arena.protocol
@@ -78,21 +80,22 @@ class TwinsWatch:
         self._votes: list[Places] = [{} for _ in range(space.committee.n)]
         """The votes of each honest replica."""
         self._first_votes: Places = {}
-        """The first vote of any honest replica."""
+        """The block of the first honest vote in each phase, view and height."""
         self._of_copies: Places = {}
-        """What the first copy to propose or vote has named."""
+        """The block that either copy of the twin first proposed or voted for, in each phase, view and height."""
         self._voters: dict[tuple[str, int, int], dict[BlockId, int]] = {}
-        """One bit for each replica that a certificate names, by phase, view, height and block."""
+        """A bit mask of the signers seen in certificates, by phase, view, height and block."""
         self._certificates: dict[tuple[int, bool], QuorumCertificate] = {}
-        """Certificates that were checked, by identity and whether an honest replica sent them. They are kept here so
-        that no other object gets the same identity."""
+        """The certificates already checked, by `id()` and whether the sender was honest. Keeping them alive prevents
+        reuse of their ids."""
         self._newest: dict[int, int] = {}
         """For each round, the view of the newest certificate in the first message of an honest replica that has one."""
         self._final: dict[int, BlockId] = {0: GENESIS.id}
         """The first block that an honest replica has committed at each height."""
 
     def ended(self, now_ns: int, recovering: bool) -> Outcome:
-        """The outcome at the end of a play; with `recovering`, replicas that did not recover count as stalled."""
+        """Complete and return the outcome of the play. If `recovering` is true, replicas that have not recovered count
+        as stalled."""
         self.outcome.stalled = tuple(sorted(self.waiting)) if recovering else ()
         if recovering and not self.waiting:
             self.outcome.features.add(RECOVERIES)
@@ -126,7 +129,7 @@ class TwinsWatch:
             self.waiting.discard(node)
 
     def said(self, node: int, message: Message, number: int) -> None:
-        """Record and check a message that a node sends in a round."""
+        """Record and check the votes, proposal and certificates of a message that `node` sends in round `number`."""
         for vote in votes_in(message):
             self._voted(node, vote)
         honest = node not in self._copies
@@ -143,7 +146,7 @@ class TwinsWatch:
             self.outcome.features.add(LOCKS)
 
     def _certified(self, certificate: QuorumCertificate, honest: bool) -> None:
-        """Check that a certificate has enough signers, and contradicts no quorum for another block."""
+        """Check that a certificate has enough signers, and does not conflict with a quorum for another block."""
         self._certificates[id(certificate), honest] = certificate
         place = (certificate.phase, certificate.view, certificate.height if self._by_height else 0)
         if (signers := len(set(certificate.signers))) < self._certificate_size:
@@ -171,11 +174,12 @@ class TwinsWatch:
             self.outcome.features.add(LOCKS)
 
     def _compare_copies(self, place: tuple[str, int, int], block: BlockId) -> None:
-        """Note whether the copies name different blocks."""
+        """Record an equivocation if the twin's copies have named different blocks for the same phase, view
+        and height."""
         if self._of_copies.setdefault(place, block) != block:
             self.outcome.features.add(EQUIVOCATIONS)
 
     def violate(self, sentence: str) -> None:
-        """Record a violation, each sentence once."""
+        """Record a safety violation, unless the same sentence is already recorded."""
         if sentence not in self.outcome.violations:
             self.outcome.violations.append(sentence)

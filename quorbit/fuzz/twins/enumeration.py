@@ -1,4 +1,4 @@
-"""Twins schedules of a protocol, enumerated and aimed, stretch by stretch, with counts of what happened and failed."""
+"""Plays batches of enumerated or aimed Twins schedules for a protocol, and counts their events and failures."""
 
 from __future__ import annotations
 
@@ -24,11 +24,12 @@ from quorbit.virtual.simulation import gc_disabled
 
 ROUNDS = 8
 STRETCH = 5 * math.prod(FANS)
-"""Number of schedules that one process plays at a time: whole families."""
+"""The number of enumerated schedules in one task of a worker process. It is a multiple of the size of a family."""
 AIMED_STRETCH = STRETCH // 2
-"""Number of aimed schedules that one process plays at a time, all with the same misbehaviours."""
+"""The number of aimed schedules in one task of a worker process. They share one entry of `MISBEHAVIOURS`."""
 AIMED_ROUNDS = 12
-"""Enough for three phases to decide before the trouble, and again after it."""
+"""The number of rounds of an aimed schedule: enough for a three-phase protocol to commit both before and after the
+attack."""
 MISBEHAVIOURS: tuple[tuple[str, ...], ...] = (
     (),
     ("deep_fork",),
@@ -43,7 +44,7 @@ MISBEHAVIOURS: tuple[tuple[str, ...], ...] = (
     ("old_certificate",),
     ("old_timeout",),
 )
-"""What both copies do in aimed schedules beyond being two; each stretch takes the next of these."""
+"""The additional Byzantine behaviours of the twin in aimed schedules. Each batch takes the next entry."""
 _TICKS = 10
 
 
@@ -57,19 +58,19 @@ class Enumeration:
     """Outcomes of the schedules that failed, by the schedule's number."""
 
     def add(self, other: Enumeration) -> None:
-        """Merge the counts of another stretch of schedules."""
+        """Merge the counts and failures of another batch of schedules into these."""
         self.schedules += other.schedules
         self.features.update(other.features)
         self.failures |= other.failures
 
 
 def has_schedules(protocol: type[Replica]) -> bool:
-    """True if a protocol has views, and so rounds to schedule, and bears a Byzantine replica, as a twin is one."""
+    """Return True if Twins schedules apply to `protocol`: it must have views and tolerate a Byzantine replica."""
     return protocol.facts.timeout_deltas is not None and not protocol.facts.crashes_only
 
 
 def space_of(protocol: type[Replica]) -> Space:
-    """The schedules of the smallest committee that bears one Byzantine replica."""
+    """Return the space of Twins schedules for the smallest committee that tolerates one Byzantine replica."""
     facts = protocol.facts
     committee = Committee.of(facts.resilience + 1, resilience=facts.resilience, two_rounds=facts.two_rounds)
     return Space(committee, ROUNDS)
@@ -86,7 +87,10 @@ def play_stretch(name: str, begin: int, end: int) -> Enumeration:
 
 
 def play_aimed(name: str, seed: int, begin: int, end: int) -> Enumeration:
-    """Play aimed schedules `begin` to `end` - 1 of the campaign with this seed, as `play_stretch` plays others."""
+    """Play aimed schedules `begin` to `end` - 1 of the campaign with this `seed`, up to the first that fails.
+
+    Like `play_stretch`, it must run in the main thread.
+    """
     protocol = load_protocol(name)
     space = Space(space_of(protocol).committee, AIMED_ROUNDS, most_groups=3)
     behaviours = MISBEHAVIOURS[begin // AIMED_STRETCH % len(MISBEHAVIOURS)]
@@ -108,7 +112,7 @@ def _count(outcomes: Iterable[Outcome], begin: int) -> Enumeration:
 
 
 class _Patience(threading.Thread):
-    """Interrupts the main thread when a schedule takes too long, and ends the process if that does not help."""
+    """A watchdog that interrupts the main thread when a schedule takes too long, and ends the process if that fails."""
 
     def __init__(self, patience_s: float) -> None:
         super().__init__(name="quorbit-patience", daemon=True)
@@ -117,7 +121,7 @@ class _Patience(threading.Thread):
         self._ticks = 0
 
     def renew(self) -> None:
-        """Begin to count anew, because the next schedule has begun."""
+        """Restart the timeout for the next schedule."""
         self._ticks = 0
 
     def run(self) -> None:

@@ -1,8 +1,9 @@
-"""Copies of the menu's state machines in the middle of a run, so that runs that begin alike need to begin only once.
+"""A fast deep copy of the built-in protocols' replicas, so that Twins schedules with a common prefix can share its
+simulation.
 
-`copy.deepcopy` would do too, but takes longer than playing on from the start. This knows what our protocols keep, and
-no more: objects that are their attributes, plain containers, and values that never change. Whoever writes a protocol
-elsewhere may keep anything: theirs are not copied.
+`copy.deepcopy` is slower than replaying from the start. This module handles only the state that the built-in protocols
+keep: objects with attributes, plain containers and immutable values. A user's protocol may keep other state, so it is
+never copied.
 """
 
 from __future__ import annotations
@@ -20,10 +21,11 @@ import msgspec
 from quorbit.consensus.bounded import BoundedDict
 
 Memo = dict[int, Any]
-"""Copies made so far, by the identity of the original. Only objects are looked up: no two of them share a container."""
+"""The copies made so far, by `id()` of the original. Containers are not memoised, because no two objects share one."""
 
 _SHARED: set[type] = {int, float, bool, str, bytes, frozenset, type(None), Random}
-"""Types whose values never change. No protocol with views draws by chance: their generators stay as they are."""
+"""The types whose values are shared instead of copied. All are immutable except `Random`, which no protocol with Twins
+schedules uses."""
 _all_shared = _SHARED.issuperset
 
 Value = TypeVar("Value")
@@ -31,7 +33,7 @@ Key = TypeVar("Key")
 
 
 def copied(value: Value, memo: Memo) -> Value:
-    """A copy that shares only what never changes, and objects that `memo` has already."""
+    """Return a deep copy of `value`. Immutable values are shared, and objects found in `memo` are not copied again."""
     kind = type(value)
     if kind in _SHARED:
         return value
@@ -49,7 +51,7 @@ def _never_changes(kind: type) -> bool:
     if issubclass(kind, msgspec.Struct):
         return bool(kind.__struct_config__.frozen)
     if issubclass(kind, tuple) and hasattr(kind, "_fields"):
-        # Rounds, and the parts of Byzantine replicas, of which only the count of misbehaviours changes.
+        # Named tuples: `Round`, and the `Part` of a Byzantine replica, in which only a counter changes.
         return True
     parameters = getattr(kind, "__dataclass_params__", None)
     return issubclass(kind, type) or (is_dataclass(kind) and parameters is not None and parameters.frozen)
@@ -80,7 +82,8 @@ def _tuple(value: tuple[Value, ...], memo: Memo) -> tuple[Value, ...]:
 
 
 def _set(value: set[Value], memo: Memo) -> set[Value]:
-    """Copy a set; its members never change, because nothing else that our protocols keep is hashable."""
+    """Return a shallow copy of a set. That suffices, because all hashable state of the built-in protocols is
+    immutable."""
     return value.copy()
 
 
@@ -100,7 +103,7 @@ def _object(value: Value, memo: Memo) -> Value:
         if hasattr(value, name):
             setattr(new, name, copied(getattr(value, name), memo))
     if has_dict:
-        # One by one: an object whose dictionary has been asked for is slower to read ever after.
+        # Set attributes one by one: accessing the copy's `__dict__` would slow down all later attribute reads.
         for name, each in value.__dict__.items():
             setattr(new, name, each if type(each) in _SHARED else copied(each, memo))
     return new
@@ -108,7 +111,7 @@ def _object(value: Value, memo: Memo) -> Value:
 
 @cache
 def _attributes(kind: type) -> tuple[tuple[str, ...], bool]:
-    """The names of a class's slots, and whether its objects have a dictionary too."""
+    """Return the slot names of the class `kind`, and whether its instances also have a `__dict__`."""
     return tuple(name for base in kind.__mro__ for name in base.__dict__.get("__slots__", ())), kind.__dictoffset__ != 0
 
 

@@ -1,16 +1,16 @@
-"""A Twins schedule played at speed: the state machines alone, without hosts, signatures or a network.
+"""A fast simulator for one Twins schedule: only the state machines, without hosts, signatures or a network model.
 
 Rules of this file:
 
-- A play is what a run of the same schedule would be. The rules are in `consensus.byzantine.twins_schedule`, and what
-  honest replicas commit here is what they commit in a run on a laboratory network; a test compares the two.
-- Every message takes equally long. So messages arrive in the order in which they were sent, and the network is a queue.
-- Nobody signs, because nobody forges: what the copies say beyond honest code they do not sign for others.
-- A play can be copied between any two events, and the copy goes on by another schedule. Both share what happened until
-  the schedules differ. So whatever asks the schedule about a round calls `_use` first, which notes the event.
+- A play must match a full run of the same schedule. The rules are in `consensus.byzantine.twins_schedule`. A test
+  checks that honest replicas commit the same blocks here as on a laboratory network.
+- All messages have the same delay, so they arrive in the order of sending and the network is a single queue.
+- Messages are not signed, because the twin's copies never forge the signatures of other replicas.
+- A play can be copied between any two events, and the copy can follow another schedule. The two share all events before
+  the schedules differ. So code that reads a round of the schedule must first call `_use`, which records the event.
 
-Nodes 0 to n-1 are the replicas, node n is the second copy of the twin. Rounds are numbered from 1; round 0 stands for
-what belongs to none, where all nodes hear each other.
+Nodes 0 to n-1 are the replicas, and node n is the second copy of the twin. Rounds are numbered from 1. Round 0 is for
+messages that belong to no round, and has no partition.
 """
 
 from __future__ import annotations
@@ -34,32 +34,35 @@ from quorbit.node.contract import PROTOCOL_EXCEPTIONS
 from quorbit.node.watchdog import TIMEOUT_VARIABLE, OverdueError
 
 PATIENCE = 16
-"""Number of view timeouts after the schedule's end within which every replica should have committed something new. A
-replica that has not is stalled if others are as many rounds past the schedule's end by then. Otherwise all get more
-time, because timeouts may double with each view."""
+"""The number of view timeouts after the schedule's end within which every replica should commit a new block.
+
+A replica that has not is stalled if another has by then advanced the same number of rounds past the end. Otherwise all
+replicas get more time, because timeouts may double with each view.
+"""
 _RESTART, _SPEAK = "restart/", "speak/"
-"""The names of alarms that are no replica's timers: a replica restarts, or the copies say what they have held back."""
+"""The names of the simulator's own alarms: one restarts a replica, and the other sends the twin's held-back
+messages."""
 _TO_ALL = -1
-"""Stands for the addressee of a broadcast."""
+"""The addressee of a broadcast."""
 _RECEIVERS, _OUTSIDE = -1, 0
-"""Stand for the round of a message that does not say its own: `_RECEIVERS` for the round that its receiver is in,
-`_OUTSIDE` for none, so that all hear it."""
+"""Round numbers for a message that names no round. With `_RECEIVERS`, the receiver's current round applies. With
+`_OUTSIDE`, no partition applies."""
 
 Alarm = tuple[int, int, int, str]
 """A timer that is set: due time in ns, serial number, node, name."""
 Delivery = tuple[int, int, int, Message, Machines | None, int]
-"""A message under way: due time in ns, serial number, sender, message, receivers, and addressee. The receivers are None
-where they follow from the rounds that replicas are in when it arrives."""
+"""A message in transit: arrival time in ns, serial number, sender, message, receivers and addressee. The receivers are
+None if they depend on the replicas' rounds at the time of arrival."""
 
 
 def _is_first(alarm: Alarm, letter: Delivery) -> bool:
-    """True if an alarm is due before a message arrives or, at the same time, was set before the message was sent."""
+    """Return True if the alarm is due before the message arrives. A tie goes to the one that was created first."""
     due_ns, arrives_ns = alarm[0], letter[0]
     return due_ns < arrives_ns or (due_ns == arrives_ns and alarm[1] < letter[1])
 
 
 class Play:
-    """One schedule being played."""
+    """The state of the simulation of one Twins schedule."""
 
     def __init__(self, arena: Arena, choices: Choices) -> None:
         space = arena.space
@@ -68,11 +71,12 @@ class Play:
         self.n, self.twin = space.committee.n, space.twin
         self.watch = TwinsWatch(arena)
 
-        # Copies that speak late: see `Round.late`.
+        # Messages that the twin delays: see `Round.late`.
         self.held_back: list[tuple[int, Effect]] = []
-        """Messages that the copies have not sent yet, though they would have, each with the copy's node."""
+        """The messages that the twin's copies are delaying, each with the node that sends it."""
         self.late = self.spoken = 0
-        """The round about which the copies will speak late, and the last one about which they have; 0 for none."""
+        """The next round whose messages the twin delays, and the last round whose delayed messages it has sent; 0 for
+        none."""
 
         # The schedule.
         self.hearing: list[Hearing] = []
@@ -81,25 +85,25 @@ class Play:
         """Receivers of votes, by round."""
         self.follow(choices)
 
-        # The nodes, and what is under way between them.
+        # The nodes, their timers, and the messages in transit.
         self.keeps = arena.restarting
-        """True if replicas may restart, so that what they persist is kept."""
+        """True if replicas may restart, so their persisted state must be kept."""
         self.replicas: list[StateMachine] = []
         self.stores: list[dict[str | bytes, msgspec.Struct]] = []
         self.receives: list[Callable[[ReplicaId, Message, int], Sequence[Effect]]] = []
         """The method `receive` of each node's replica, which is looked up once."""
         self.now_ns = 0
         self.serial = 0
-        """Number of messages and alarms so far: of two that are due at the same time, the older one comes first."""
+        """The number of messages and alarms created so far. It orders events that are due at the same time."""
         self.queue: deque[Delivery] = deque()
         self.alarms: list[Alarm] = []
-        """Timers that are set, as a heap. One that is cancelled or set anew stays in it, and is skipped when due."""
+        """The heap of timers. A cancelled or replaced timer stays in the heap, and is skipped when it is due."""
         self.timers: list[dict[str, int]] = [{} for _ in self.identity]
         """For each node and timer, the serial number of the alarm that is in force."""
         self.own: deque[tuple[int, Message, Machines]] = deque()
-        """Messages of nodes to themselves, which arrive as soon as the event that they come from is over."""
+        """The messages that nodes sent to themselves. They are delivered right after the current event."""
 
-        # How far the nodes have come.
+        # The progress of the nodes.
         self.views = [0] * len(self.identity)
         """The view that each node is in."""
         self.finals = [0] * len(self.identity)
@@ -107,22 +111,22 @@ class Play:
         self.furthest = 0
         """The latest round that an honest replica has reached."""
         self._highest = 0
-        """The highest final block of an honest replica when that round began."""
+        """The greatest height that an honest replica had committed when the round `furthest` began."""
 
         # What other schedules share with this one.
         self.events = 0
         """Number of events so far, the one that is being handled included."""
         self.untouched: list[int] = []
-        """By k = 0, 1, and so on: number of events that were over before any round after the first k had an influence.
-        Schedules that have their first k rounds in common share these events."""
+        """Entry k is the number of events that finished before any round after the first k was read. Schedules with the
+        same first k rounds share these events."""
         self.over = 0
         """Number of events until the first honest replica left the last round; 0 while none has."""
 
     def branch(self, choices: Choices) -> Play:
-        """A copy of the play up to here, which goes on by another schedule."""
+        """Return a copy of this play in its current state, which continues with the schedule `choices`."""
         arena = self.arena
         memo: Memo = {id(arena): arena}
-        # Their entries never change, so that `copied` need not look at each: it gets the play without them.
+        # These containers hold immutable entries, so detach them and copy them shallowly, which is faster.
         queue, alarms, hearing, voting = self.queue, self.alarms, self.hearing, self.voting
         self.queue, self.alarms, self.hearing, self.voting = deque(), [], [], []
         branch: Play = copied(self, memo)
@@ -132,7 +136,7 @@ class Play:
         return branch
 
     def follow(self, choices: Choices) -> None:
-        """Go on by this schedule. All rounds that had an influence so far are as in the schedule before."""
+        """Continue with the schedule `choices`, which must match the previous schedule in all rounds used so far."""
         arena = self.arena
         self.choices = choices
         self.rounds = arena.rounds(choices)
@@ -143,13 +147,14 @@ class Play:
         self.watch.outcome.choices = choices
 
     def in_common(self, rounds: int) -> int:
-        """Number of events that a schedule with the same `rounds` first rounds is sure to share."""
-        # A schedule from which nobody has to recover ends at `over`, even if this one was played on.
+        """Return the number of events that this play shares with any schedule that has the same first
+        `rounds` rounds."""
+        # A schedule that does not wait for recovery ends at `over`, even if this play went further.
         untouched = self.untouched[rounds] if rounds < len(self.untouched) else self.events
         return min(untouched, self.over) if self.over else untouched
 
     def leader(self, view: View) -> ReplicaId:
-        """The leader of a view."""
+        """Return the leader of `view` in this schedule, and record that its round was used."""
         leader = self.leaders.get(view)
         if leader is None:
             self._use(self.rounds.place(view, 1))
@@ -157,7 +162,7 @@ class Play:
         return leader
 
     def _use(self, number: int) -> None:
-        """Note that a round has an influence on the event that is being handled."""
+        """Record that round `number` of the schedule affects the current event."""
         if number <= self.length:
             while len(self.untouched) < number:
                 self.untouched.append(self.events - 1)
@@ -165,9 +170,11 @@ class Play:
     # Events
 
     def run(self, recover: bool = True) -> Outcome:
-        """Play until an honest replica has left the last round or, with `recover`, all have committed something new.
+        """Play the schedule and return its outcome.
 
-        It ends sooner if nothing can happen any more, or if some replicas are stuck: see `PATIENCE`.
+        With `recover`, the play ends when all honest replicas have committed a new block after the schedule's end.
+        Otherwise it ends when one of them leaves the last round. It also ends if no event is left or replicas have
+        stalled.
         """
         waiting = self.watch.waiting
         healed_ns = self.length * self.round_ns
@@ -193,7 +200,7 @@ class Play:
             self._step()
 
     def _step(self) -> bool:
-        """Handle the next event; returns False if there will never be one."""
+        """Handle the next event. Return False if no event is left."""
         queue, alarms = self.queue, self.alarms
         self.events += 1
         if self.events == 1:
@@ -218,7 +225,7 @@ class Play:
                 self._hear_own()
 
     def _ring(self, due_ns: int, serial: int, node: int, timer: str) -> None:
-        """Fire a timer, unless it was cancelled or set anew after this alarm."""
+        """Fire a timer, unless it was cancelled or replaced after this alarm was set."""
         if self.timers[node].get(timer) == serial:
             del self.timers[node][timer]
             self.now_ns = due_ns
@@ -231,7 +238,7 @@ class Play:
             self._hear_own()
 
     def _restart(self, node: int) -> None:
-        """Crash a replica, and start another one in its place with what it had persisted."""
+        """Crash the replica of `node`, and start a new one from its persisted state."""
         self.watch.outcome.restarts.append((self.now_ns, node))
         self.timers[node].clear()
         self.views[node] = self.finals[node] = 0
@@ -240,7 +247,8 @@ class Play:
         self._carry(node, replica.start(dict(self.stores[node]), self.now_ns))
 
     def _hear(self, machines: Machines, sender: ReplicaId, message: Message) -> None:
-        """Deliver a message to each machine, and then what each node sends to itself in return."""
+        """Deliver `message` to the nodes of each machine, followed by the messages that those nodes send to
+        themselves."""
         receives, now_ns, own = self.receives, self.now_ns, self.own
         for machine in machines:
             for node in machine:
@@ -251,7 +259,7 @@ class Play:
                 self._hear_own()
 
     def _hear_own(self) -> None:
-        """Deliver what nodes have sent to themselves, and what they send to themselves in return."""
+        """Deliver the messages that nodes have sent to themselves, until none is left."""
         own = self.own
         while own:
             speaker, message, machines = own.popleft()
@@ -260,7 +268,7 @@ class Play:
     # Effects
 
     def _carry(self, node: int, effects: Sequence[Effect]) -> None:
-        """Carry out what a replica has asked for, and note the facts that the checks need."""
+        """Execute the `effects` that the replica of `node` returned, and report its commits and views to the checks."""
         if self.late and self.identity[node] == self.twin:
             effects = self._in_time(node, effects)
         for effect in effects:
@@ -286,7 +294,8 @@ class Play:
                 self.timers[node].pop(effect.timer, None)
 
     def _in_time(self, node: int, effects: Sequence[Effect]) -> Sequence[Effect]:
-        """The effects of a copy that is late: from its first message about the late round on, all are held back."""
+        """Return the effects of a twin's copy to execute now. From its first message of the late round on, its messages
+        are held back."""
         words = [effect for effect in effects if isinstance(effect, Broadcast | Send)]
         if not words or not (self.held_back or any(self._round_of(node, each.message) == self.late for each in words)):
             return effects
@@ -304,7 +313,8 @@ class Play:
             self._carry(node, (effect,))
 
     def _moved(self, node: int) -> None:
-        """Note how far a node has come; only honest replicas lead the schedule on."""
+        """Update the progress of the schedule after `node` entered a view or committed. Only honest replicas advance
+        the schedule."""
         if self.identity[node] != self.twin:
             number = self._round_at(node)
             if number > self.furthest:
@@ -313,9 +323,10 @@ class Play:
                 self.over = self.events
 
     def _begin_round(self, number: int) -> None:
-        """Begin a round, which the first honest replica has just reached: set the alarms for what is to happen in it.
+        """Set the alarms for the restarts and delayed messages of round `number`, which the first honest replica has
+        just reached.
 
-        Replicas can skip rounds; what was to happen in those happens now.
+        The alarms of any skipped rounds are set now too.
         """
         honest = [final for node, final in enumerate(self.finals) if self.identity[node] != self.twin]
         if min(honest) < self._highest:
@@ -325,12 +336,12 @@ class Play:
         for entered in range(begun + 1, min(number, self.length) + 1):
             self._use(entered)
             choice = self.choices[entered - 1]
-            # Messages arrive whole delays apart; replicas restart in the middle between.
+            # Messages arrive at multiples of the delay, so restart halfway between two arrivals.
             at_ns = self.now_ns + self.arena.delay_ns // 2 + (self.view_ns if choice.patient else 0)
             for node in choice.restarts:
                 self._set_alarm(at_ns, node, _RESTART)
             if choice.late:
-                # What is sent a delay before arrives so many quarters of a delay after the view was given up.
+                # Send so that the messages arrive `choice.late` quarters of a delay after the view times out.
                 delay_ns = self.arena.delay_ns
                 self._set_alarm(self.now_ns + self.view_ns - delay_ns + choice.late * delay_ns // 4, self.twin, _SPEAK)
 
@@ -340,15 +351,15 @@ class Play:
         heappush(self.alarms, (at_ns, self.serial, node, timer))
 
     def _round_at(self, node: int) -> int:
-        """The round that a node is in: that of the next block which it can commit in its view."""
+        """Return the current round of `node`, which follows from its view and the next height that it can commit."""
         return self.rounds.place(self.views[node], self.finals[node] + 1)
 
     # Messages
 
     def _say(self, node: int, message: Message, to: int) -> None:
-        """Put a message on its way to one replica, or to all (`_TO_ALL`), as far as the partition of its round lets it.
+        """Send `message` from `node` to the replica `to`, or to all (`_TO_ALL`), subject to the partition of its round.
 
-        A partition divides what a copy says as it leaves, and what others say as it arrives.
+        A partition applies to the twin's messages at the time of sending, and to other messages at the time of arrival.
         """
         me, now_ns = self.identity[node], self.now_ns
         due_ns = now_ns + self.arena.delay_ns
@@ -371,7 +382,7 @@ class Play:
         self.queue.append((due_ns, self.serial, node, message, machines if number != _RECEIVERS else None, to))
 
     def _round_of(self, node: int, message: Message) -> int:
-        """The round of a message; `_OUTSIDE` or `_RECEIVERS` if it does not say its own."""
+        """Return the round to which `message` belongs, or `_OUTSIDE` or `_RECEIVERS` if it names no round."""
         kind = type(message)
         if kind is Fetch or kind is Ancestors:
             return _OUTSIDE
@@ -381,14 +392,15 @@ class Play:
         return number
 
     def _listening(self, speaker: int, to: int) -> Machines:
-        """Receivers of a message that does not say its round: the round that each receiver is in decides."""
+        """Return the receivers of a message that names no round. The partition of each receiver's current round
+        applies."""
         everybody = self.hearing[0]
         meant = everybody.all[speaker] if to == _TO_ALL else everybody.one[speaker][to]
         heard = (tuple(node for node in machine if self._is_near(node, speaker)) for machine in meant)
         return tuple(machine for machine in heard if machine)
 
     def _is_near(self, node: int, speaker: int) -> bool:
-        """True if a node hears another one in the round that it is in itself."""
+        """Return True if `node` can receive from `speaker` under the partition of the round that `node` is in."""
         number = self._round_at(node)
         in_force = 0 < number <= self.length and self.now_ns < number * self.round_ns
         if in_force:

@@ -1,4 +1,4 @@
-"""The nodes that hear each other in one partition of a Twins schedule.
+"""Which nodes can reach each other under one partition of a Twins schedule.
 
 Nodes 0 to n-1 are the replicas, node n is the second copy of the twin. Both copies of the twin run on one machine: a
 message that reaches both is one event of that machine.
@@ -9,14 +9,16 @@ from __future__ import annotations
 from quorbit.consensus.byzantine import Partition
 
 Machines = tuple[tuple[int, ...], ...]
-"""The machines that a message reaches, in order of arrival, each as the nodes on it that hear it."""
+"""The machines that a message reaches, in order of arrival. Each machine is the tuple of its nodes that receive the
+message."""
 
 
 class Hearing:
     """The receivers of each node's messages in one partition."""
 
     def __init__(self, groups: Partition, n: int, twin: int, told: tuple[int, ...] = ()) -> None:
-        """Nodes that are `told` hear all others, whatever their group."""
+        """Compute the receivers for the partition `groups`. Nodes in `told` receive from all nodes, whatever their
+        group."""
         self.near = near = {node: group for group in groups for node in group}
         """For each node, the group of nodes that hear it."""
 

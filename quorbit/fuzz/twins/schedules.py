@@ -1,7 +1,7 @@
-"""All Twins schedules of a committee, numbered: every leader and every partition in every round.
+"""The numbered space of all Twins schedules of a committee: every leader and every partition in every round.
 
-A schedule is the tuple of its rounds. Its index has their numbers in `Space.choices` as digits, the first round's most
-significant, so that neighbours share their first rounds.
+A schedule is a tuple of rounds. The digits of its index are the rounds' positions in `Space.choices`. The first round
+is the most significant digit, so neighbouring schedules share a prefix.
 """
 
 from __future__ import annotations
@@ -18,30 +18,31 @@ from quorbit.consensus.types import Committee, ReplicaId
 
 
 class Round(NamedTuple):
-    """The leader of one round, and who hears whom in it."""
+    """One round of a Twins schedule: its leader, its network partition, and any restarts or delayed messages."""
 
     leader: int
     groups: Partition
     votes_reach: Partition = ()
-    """The groups of nodes that hear each other's votes, if these are not `groups`. The first group hears all votes."""
+    """A separate partition for votes; empty if `groups` applies to votes too. Its first group receives all votes."""
     restarts: tuple[int, ...] = ()
     """The honest replicas that crash and restart soon after the first honest replica has come to this round."""
     patient: bool = False
-    """True if they restart only when that replica has given up its view."""
+    """True if the restarts happen one view timeout later, after the first honest replica has timed out."""
     late: int = 0
-    """If not 0, what the copies say about this round arrives so many quarters of a delay after the first honest replica
-    has given up its view. They say nothing else until then. Only one round of a schedule may be late."""
+    """If not 0, the twin's messages of this round arrive `late` quarters of a message delay after the first honest
+    replica times out. The twin sends nothing else until then. At most one round of a schedule may be late."""
 
 
 Choices = tuple[Round, ...]
-"""A schedule: the choice of each round."""
+"""A Twins schedule, as the tuple of its rounds."""
 
 FANS = (4, 13)
-"""Number of choices that a family of schedules has for its last round but one, and for its last."""
+"""The number of variants of the second-last and of the last round in a family: a set of schedules that share all
+earlier rounds."""
 
 
 def set_partitions(nodes: int, most_groups: int) -> Iterator[Partition]:
-    """The ways to put nodes into at most `most_groups` groups, in ascending order of their restricted growth
+    """Yield all partitions of `nodes` nodes into at most `most_groups` groups, ordered by their restricted growth
     strings."""
 
     def grow(groups: list[list[int]], node: int) -> Iterator[Partition]:
@@ -60,7 +61,7 @@ def set_partitions(nodes: int, most_groups: int) -> Iterator[Partition]:
 
 @dataclass(frozen=True)
 class Space:
-    """The schedules of so many rounds of a committee whose last replica exists twice."""
+    """All Twins schedules with `rounds` rounds for a committee whose last replica runs as two copies."""
 
     committee: Committee
     rounds: int
@@ -68,14 +69,14 @@ class Space:
 
     @property
     def twin(self) -> ReplicaId:
-        """The replica that exists twice. Leaders and groups take all values, so it does not matter which it is."""
+        """The replica that runs as two copies. By symmetry, it does not matter which replica this is."""
         return ReplicaId(self.committee.n - 1)
 
     @cached_property
     def partitions(self) -> tuple[Partition, ...]:
-        """The partitions that a round may have; in the first, all nodes are together.
+        """The partitions that a round may have. The first one has all nodes in one group.
 
-        One group always has a quorum. Without one, replicas could only wait for the next round.
+        Each has a group with a quorum, because otherwise replicas could only wait for the next round.
         """
         n, quorum = self.committee.n, self.committee.quorum
         return tuple(
@@ -86,7 +87,7 @@ class Space:
 
     @cached_property
     def choices(self) -> Choices:
-        """All that one round may be."""
+        """All possible rounds: every combination of a leader and a partition."""
         return tuple(Round(leader, groups) for leader in range(self.committee.n) for groups in self.partitions)
 
     @property
@@ -98,11 +99,10 @@ class Space:
         return tuple(self._digits(index, self.rounds))
 
     def spread(self) -> Iterator[Choices]:
-        """Every schedule once, always in the same order, each stretch of which is from everywhere.
+        """Yield every schedule once, in a fixed order in which any long run of schedules samples the whole space.
 
-        They come in families, which have all in common but their last two rounds, of whose choices each has some
-        `FANS`, evenly spaced. Families are visited by a stride that has no factor in common with their number: the
-        golden section of that number, so that all choices keep changing.
+        Schedules come in families that differ only in their last two rounds (see `FANS`). The families are visited with
+        a stride that is coprime to their number and close to its golden section, so that all rounds keep changing.
         """
         steps = [max(1, len(self.choices) // fan) for fan in FANS[-self.rounds :]]
         families = int(len(self.choices) ** (self.rounds - len(steps))) * math.prod(steps)

@@ -1,9 +1,8 @@
-"""Schedules aimed at the moments where a safety rule matters: when one replica knows what the others do not.
+"""Random Twins schedules aimed at safety rules, which matter when one replica knows something that the others do not.
 
-An attack on agreement needs two things: a certificate that only one replica has seen, and the others going on without
-that replica. So most rounds here tell one replica all votes, or cut off the one that knows more, and some schedules are
-a whole attack. Wherever an honest replica has decided something that another has not, play goes on from there in many
-ways.
+An attack on agreement needs a certificate that only one replica has seen, and the others must continue without that
+replica. So most rounds here deliver all votes to one replica only, or cut off the best-informed replica. Some schedules
+follow the template of a complete attack. When an honest replica has committed alone, several continuations are tried.
 """
 
 from __future__ import annotations
@@ -20,15 +19,15 @@ from quorbit.fuzz.twins.play import Play
 from quorbit.fuzz.twins.schedules import Choices, Round, Space
 
 CONTINUATIONS = 8
-"""Number of ways in which play goes on after an honest replica has decided alone."""
+"""The number of continuations that are tried after one honest replica has committed alone."""
 ATTACK_EVERY = 3
-"""Every so many turns there are whole attacks, one of each kind, instead of a schedule with trouble."""
+"""Every `ATTACK_EVERY`-th iteration of `search` plays each attack template once, instead of one random schedule."""
 
 
 def search(arena: Arena, dice: random.Random) -> Iterator[Outcome]:
-    """Play aimed schedules, without end."""
+    """Play aimed schedules and yield their outcomes, without end."""
     arena.restarting = True
-    # With dice of its own, each group draws what it drew before there were others.
+    # Each group has its own generator, so that adding a group does not change the draws of the others.
     trouble, attacks, forks, silences = (Aim(arena.space, each) for each in (dice, *(_same(dice) for _ in range(3))))
     for turn in count(1):
         if turn % ATTACK_EVERY:
@@ -39,14 +38,15 @@ def search(arena: Arena, dice: random.Random) -> Iterator[Outcome]:
 
 
 def _same(dice: random.Random) -> random.Random:
-    """Dice that will fall as these do."""
+    """Return a copy of a random generator, in the same state."""
     same = random.Random()
     same.setstate(dice.getstate())
     return same
 
 
 def _explored(arena: Arena, aim: Aim, choices: Choices) -> Iterator[Outcome]:
-    """Play a schedule and, if an honest replica has decided alone, others that begin like it."""
+    """Play a schedule and yield its outcome. If an honest replica committed alone, also play random continuations from
+    that round."""
     outcome = Play(arena, choices).run(recover=False)
     yield outcome
     if outcome.alone and not outcome.failed:
@@ -56,7 +56,7 @@ def _explored(arena: Arena, aim: Aim, choices: Choices) -> Iterator[Outcome]:
 
 
 class Aim:
-    """Draws schedules of one space."""
+    """Draws aimed Twins schedules from one `Space`."""
 
     def __init__(self, space: Space, dice: random.Random) -> None:
         self._space, self._dice = space, dice
@@ -72,7 +72,8 @@ class Aim:
         )
 
     def schedule(self, begun: Choices) -> Choices:
-        """A schedule that begins with these rounds: some trouble, and calm in which it can show what it has done."""
+        """Draw a schedule that starts with the rounds `begun`, continues with a few adversarial rounds, and ends with
+        fault-free ones."""
         dice = self._dice
         rounds = list(begun) or [self._calm() for _ in range(dice.randint(0, 3))]
         last = begun[-1] if begun else None
@@ -89,13 +90,14 @@ class Aim:
         return Round(self._dice.choice(self._honest), (self._everybody,))
 
     def _trouble(self, last: Round | None) -> Round:
-        """A round after `last` that tells one replica all votes, cuts off the one that knows more, or neither."""
+        """Draw an adversarial round to follow `last`. It shows all votes to one replica only, cuts off the
+        best-informed one, or has a random partition."""
         dice, space = self._dice, self._space
         groups: Partition = (self._everybody,)
         votes_reach: Partition = ()
         restarts: tuple[int, ...] = ()
-        # The replica that has heard all votes knows more than others. If there is none, the last leader may: votes may
-        # have gone to it.
+        # The best-informed replica is the one that received all votes, or else the last leader, which may have
+        # collected them.
         knower = None if last is None else last.votes_reach[0][0] if last.votes_reach else last.leader
         chance = dice.random()
         if knower is not None and last is not None and chance < (0.7 if last.votes_reach else 0.4):
@@ -113,11 +115,13 @@ class Aim:
         return Round(leader, groups, votes_reach, restarts, bool(restarts) and dice.random() < 0.5)
 
     def attack_on_lock(self) -> Choices:
-        """A schedule in which a copy hides a certificate, others lock on another block, and the copy leads them back.
+        """Draw a schedule in which the twin hides a certificate, the others lock on another block, and the twin leads
+        them back.
 
-        First only the copy hears enough votes for a block. Then the others certify a second one; a single one of them
-        hears that it is final, and the copy proposes to the rest whatever it has. Everybody hears a quorum's votes in
-        each of these rounds, if not for one block, so that nobody has to wait. Other trouble may replace any of them.
+        First, only one copy of the twin receives a quorum of votes for a block. The others then certify a second block,
+        and only one of them learns that it is final. The copy then proposes to the rest. In each round every node
+        receives a quorum of votes, though not always for one block, so no node has to wait. A random adversarial round
+        may replace one of these rounds.
         """
         dice, twin, n = self._dice, self._space.twin, self._space.committee.n
         informed, late = dice.sample(self._honest, 2)
@@ -137,8 +141,10 @@ class Aim:
         return self._calmed([self._calm() for _ in range(dice.randint(0, 3))] + rounds)
 
     def attack_by_reign(self) -> Choices:
-        """A schedule in which the twin leads long enough to make two chains. Others go on with one of them, one replica
-        decides alone, and the twin comes back with the other chain."""
+        """Draw a schedule in which the twin leads long enough to build two chains.
+
+        The others extend one chain, one replica commits it alone, and the twin returns with the other chain.
+        """
         dice, twin = self._dice, self._space.twin
         late = dice.choice(self._honest)
         together, alone = (self._everybody,), self._without(late)
@@ -155,8 +161,10 @@ class Aim:
         )
 
     def attack_by_memory(self) -> Choices:
-        """A schedule in which one replica keeps an older certificate, the others agree on another block, only one of
-        them hears that it is final, and the first comes back in its place."""
+        """Draw a schedule in which one replica keeps an older certificate while the others agree on another block.
+
+        Only one of the others learns that the block is final. It is then cut off, and the first replica returns.
+        """
         dice = self._dice
         keeper, late = dice.sample(self._honest, 2)
         others = [node for node in self._honest if node not in (keeper, late)]
@@ -175,10 +183,12 @@ class Aim:
         )
 
     def attack_after_timeout(self) -> Choices:
-        """A schedule in which the twin's proposal comes just after the others have given up its view.
+        """Draw a schedule in which the twin's proposal arrives just after the honest replicas have timed out in its
+        view.
 
-        Either all of them have restarted meanwhile, and remember it or not. Or one of them, who has restarted before,
-        hears first that a quorum gave up, and leads the next view before the proposal comes.
+        In one variant, all of them restart in between, which tests whether they persisted the timeout. In the other,
+        one replica restarts earlier, is the first to see a quorum of timeouts, and leads the next view before the
+        proposal arrives.
         """
         dice, twin, honest = self._dice, self._space.twin, self._honest
         together = (self._everybody,)
@@ -193,9 +203,9 @@ class Aim:
         return self._calmed(rounds)
 
     def attack_after_restart(self) -> Choices:
-        """A schedule in which one replica decides alone, the others restart, and the twin leads them back.
+        """Draw a schedule in which one replica commits alone, the others restart, and the twin then leads.
 
-        One copy has been away meanwhile, so that it is not locked either and votes for what the other one proposes.
+        One copy of the twin was cut off before, so it has no lock and can support a conflicting block.
         """
         dice, twin = self._dice, self._space.twin
         away = dice.choice((twin, self._space.committee.n))
@@ -213,9 +223,10 @@ class Aim:
         )
 
     def attack_with_few(self) -> Choices:
-        """A schedule in which a copy and one replica miss a block, and the copy leads others past it.
+        """Draw a schedule in which one copy of the twin and one honest replica miss a block, and that copy then leads.
 
-        Another replica alone has heard that the block is final. The copy has no more proof than those two can give.
+        Only one other replica knows that the block is final. The copy's proposal can rely only on the two nodes that
+        missed it.
         """
         dice, twin = self._dice, self._space.twin
         copy, other = dice.sample((twin, self._space.committee.n), 2)
@@ -234,10 +245,11 @@ class Aim:
         )
 
     def attack_by_two_blocks(self) -> Choices:
-        """A schedule in which the twin proposes two blocks that are both certified, and then goes on from both at once.
+        """Draw a schedule in which the twin proposes two blocks, both are certified, and both are then extended.
 
-        Only the next leader hears that the first one is certified, and is cut off. The others certify the second one,
-        which only a copy hears. Then somebody decides alone on the first, and the others go on with the second.
+        Only the next leader sees the first certificate, and is cut off. The others certify the second block, and only
+        one copy of the twin sees that. Then one replica commits the first block alone, and the others continue with the
+        second.
         """
         dice, twin, other = self._dice, self._space.twin, self._space.committee.n
         early, late = dice.sample(self._honest, 2)
@@ -257,9 +269,10 @@ class Aim:
         )
 
     def attack_after_silence(self) -> Choices:
-        """A schedule in which one replica decides alone, the others agree on the same, and nobody proposes for a while.
+        """Draw a schedule in which one replica commits alone, the others certify the same chain, and some views have no
+        proposal.
 
-        Then all of them know the newest certificate and have voted for nothing after it, and the twin leads.
+        The twin then leads, when all others know the newest certificate and have not voted since.
         """
         dice = self._dice
         late = dice.choice(self._honest)
@@ -277,9 +290,10 @@ class Aim:
         )
 
     def _told(self, *nodes: int) -> Partition:
-        """The groups in which these nodes hear all votes, and the others hear none but their own."""
+        """Return the partition of votes in which `nodes` receive all votes, and every other node receives
+        only its own."""
         return nodes, *((node,) for node in self._everybody if node not in nodes)
 
     def _without(self, *nodes: int) -> Partition:
-        """The groups in which these nodes are together, and the others go on without them."""
+        """Return the partition with `nodes` in one group and all other nodes in a second."""
         return nodes, tuple(node for node in self._everybody if node not in nodes)

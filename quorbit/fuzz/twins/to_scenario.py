@@ -1,4 +1,4 @@
-"""A Twins schedule that was played, as a scenario that hosts can run: whatever fails can be repeated by anybody."""
+"""Converts a played Twins schedule to a scenario, so that `quorbit run` can reproduce its failure."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from quorbit.fuzz.twins.arena import DELAY_NS, DELTA_NS, Arena
 from quorbit.fuzz.twins.checks import Outcome
 
 _DOWN_NS = 1_000
-"""The time for which a replica that restarts is down: less than there is between any two events."""
+"""The downtime of a restarting replica, which is shorter than the gap between any two events."""
 
 
 def schedule_tables(arena: Arena, name: str, outcome: Outcome) -> Tables:
-    """The tables of a scenario in which the protocol of that name plays the same schedule for as long."""
+    """Return a scenario in which the protocol `name` goes through the schedule of `outcome`, for at least as long."""
     over_ns = len(outcome.choices) * arena.round_ns
     expect: Tables = {"progress_after_s": over_ns / 1e9} if outcome.stalled else {}
     return {
@@ -28,7 +28,8 @@ def schedule_tables(arena: Arena, name: str, outcome: Outcome) -> Tables:
 
 
 def _faults(arena: Arena, outcome: Outcome) -> list[Tables]:
-    """The faults of the scenario: what both copies do, when they speak late, the schedule itself, and restarts."""
+    """Return the scenario's faults: the twin's behaviours, its delayed messages, the schedule itself, and the
+    restarts."""
     schedule = arena.schedule(outcome.choices)
     target = [f"replica/{arena.space.twin}"]
     faults: list[Tables] = [
