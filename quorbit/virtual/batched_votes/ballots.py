@@ -3,12 +3,12 @@
 An all-to-all phase has n² votes, but each replica acts on only one of them. All arrival times of a vote are known when
 it is sent, and become a column of a table (a `Poll`). The table determines two things:
 
-- *Which replica to wake, and when* (`vote_table.py`). Votes are counted by the millisecond in which they are due.
-At the start of a millisecond in which a replica may reach its quorum, its row shows which vote completes it, and
-that vote is delivered normally. A vote that is sent later but arrives earlier moves the delivery forward, so no
-minimum delay is assumed. Delivering an extra vote is harmless, as long as the completing vote is delivered. - *The
-CPU time of the other votes* (`cpu.py`). Only a replica's own events depend on its CPU. Before each event, the CPU
-is charged for the votes that have arrived since the previous one.
+- *Which replica to wake, and when* (`vote_table.py`). Votes are counted by the millisecond in which they are due. At
+  the start of a millisecond in which a replica may reach its quorum, its row shows which vote completes it, and that
+  vote is delivered normally. A vote that is sent later but arrives earlier moves the delivery forward, so no minimum
+  delay is assumed. Delivering an extra vote is harmless, as long as the completing vote is delivered.
+- *The CPU time of the other votes* (`cpu.py`). Only a replica's own events depend on its CPU. Before each event, the
+  CPU is charged for the votes that have arrived since the previous one.
 
 The digest and the result are identical to those of the event engine, except for the number of signatures actually
 verified: honest replicas' signatures are verified only if a certificate carries them. Votes are still delivered as
