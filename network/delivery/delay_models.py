@@ -59,8 +59,8 @@ def _middle(low_ms: float, high_ms: float) -> float:
 
 
 _INTERVAL = (
-    Key("delay_low_ms", "ms or 0", "Least one-way delay in ms.", label="Minimum delay"),
-    Key("delay_high_ms", "ms or 0", "Greatest one-way delay in ms.", label="Maximum delay"),
+    Key("delay_low_ms", "ms or 0", "Minimum one-way delay in ms.", label="Minimum delay"),
+    Key("delay_high_ms", "ms or 0", "Maximum one-way delay in ms.", label="Maximum delay"),
 )
 
 MODELS: dict[str, ModelEntry] = {
@@ -102,7 +102,7 @@ MODELS: dict[str, ModelEntry] = {
         ),
         ModelEntry(
             "pairs",
-            "each pair draws one delay from an interval for the whole run, so that a way round may be the shortest",
+            "each pair draws one delay from an interval for the run, so an indirect path may be the fastest",
             keys=_INTERVAL,
             typical_ms=_middle,
             draw_pairs=lambda rng, count, low_ms, high_ms: rng.uniform(low_ms, high_ms, count),

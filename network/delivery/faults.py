@@ -299,7 +299,7 @@ class OneWayPartition(PartitioningFault):
     """Drops messages from the target to all others, but delivers those in the opposite direction."""
 
     name = "one_way_partition"
-    does = "the rest do not hear the target, which hears them"
+    does = "messages from the target are lost, but those to it arrive"
 
     @classmethod
     def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> AffectedPairs:
@@ -337,7 +337,7 @@ class Losing(RandomFault):
     """Drops each message to or from the target with a given probability."""
 
     name = "loss"
-    does = "messages vanish"
+    does = "messages are lost"
     keys = (
         Key(
             "rate",
@@ -364,7 +364,7 @@ class LosingSent(Losing):
     """Loses messages that the target sends, and lets through what it receives from others."""
 
     name = "outgoing_loss"
-    does = "messages that the target sends vanish"
+    does = "messages that the target sends are lost"
     keys = (
         Key(
             "rate", "positive share", "Share of the messages from the target that are lost.", label="Messages affected"
@@ -383,7 +383,7 @@ class LosingReceived(Losing):
     """Loses messages on their way to the target, and lets through what it sends to others."""
 
     name = "incoming_loss"
-    does = "messages to the target vanish"
+    does = "messages to the target are lost"
     keys = (
         Key("rate", "positive share", "Share of the messages to the target that are lost.", label="Messages affected"),
     )
@@ -442,7 +442,7 @@ class Duplicate(RandomFault):
         Key(
             "rate",
             "positive share",
-            "Share of the messages to and from the target that are sent twice, the second time on a way of their own."
+            "Share of the messages to and from the target that are sent twice, as independent copies."
             " Copies that nodes make in a multicast or a flood are not doubled.",
             label="Messages affected",
         ),

@@ -63,7 +63,7 @@ class GossipRules:
         """Return an error text, by key, for each setting that conflicts with another setting."""
         found = {}
         if not self.push and not self.lazy:
-            found["push"] = "must be at least 1 where lazy is 0: nobody would tell anybody"
+            found["push"] = "must be at least 1 where lazy is 0: no message would be relayed"
         if self.rounds > 1 and not self.round_ns:
             found["rounds"] = "needs round_ms, the time between rounds"
         return found
@@ -163,7 +163,7 @@ class Gossip(Dissemination):
     """Spreads broadcasts over a peer graph by eager push and lazy pull."""
 
     name = "gossip"
-    does = "members pass messages on to their peers"
+    does = "replicas relay messages to their peers"
     rules = GossipRules
     relayed = True
     compacts = True

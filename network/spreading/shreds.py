@@ -58,7 +58,7 @@ class Shreds(Dissemination):
     """Spreads broadcasts as erasure-coded shreds over random relay trees, like Solana's Turbine."""
 
     name = "shreds"
-    does = "messages in coded pieces, which members pass on"
+    does = "erasure-coded pieces of each message, which replicas relay"
     rules = ShredRules
     relayed = True
     delays = 2  # to the root of a shred's tree, and from there

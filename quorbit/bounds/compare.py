@@ -122,19 +122,19 @@ def compare(setup: Setup, metrics: BlockMetrics) -> tuple[BoundComparison, Block
     """Compute the `bound` part of a result, and the bounds of individual blocks if the network model has them."""
     if isinstance(setup.facts.shape, Lottery):
         forks, stale = _predict_fork_rates(setup, metrics) or (None, None)
-        return _no_bound("a longest chain is never final by certainty", forks, stale), NO_BLOCKS
+        return _no_bound("a longest chain has only probabilistic finality", forks, stale), NO_BLOCKS
     shape = shape_of(setup.facts)
     if shape is None:
         return _no_bound("the protocol, with these parameters, has no known bound"), NO_BLOCKS
     if any(fault.leaders is not None for fault in setup.scenario.fault):
-        return _no_bound("a schedule says who leads"), NO_BLOCKS
+        return _no_bound("a fault sets the leader schedule"), NO_BLOCKS
     if why := setup.world.network.why_no_bound:
         return _no_bound(why), NO_BLOCKS
     if not len(metrics.finality_ns[0]):
         return _no_bound("no block became final"), NO_BLOCKS
     if setup.world.network.draws is not None:
         if isinstance(shape, Dag):
-            return _no_bound("every message draws its delay, and a DAG's rounds all hang together"), NO_BLOCKS
+            return _no_bound("there is no bound for a DAG with random message delays"), NO_BLOCKS
         return _monte_carlo_bound(setup, metrics), NO_BLOCKS
     bounds = bounds_of_blocks(setup, metrics)
     return _check_block_bounds(bounds), bounds
@@ -297,8 +297,8 @@ def _finding(early: int, blocks: int, unchecked: Mapping[str, int]) -> Finding:
     checked = blocks - sum(unchecked.values())
     others = " or ".join(f"{incident} ({count})" for incident, count in unchecked.items())
     if not checked:
-        return Finding(None, f"no block is checked, because somewhere there was {others}")
-    left_out = f"the others are not checked, because somewhere there was {others}"
+        return Finding(None, f"no block is checked, because of {others}")
+    left_out = f"the others are not checked, because of {others}"
     scope = f"{checked} of {blocks} blocks; {left_out}" if unchecked else f"all {blocks} blocks"
     return Finding(False, f"{early} blocks were faster than possible ({scope})") if early else Finding(True, scope)
 
@@ -338,7 +338,7 @@ def _check_against_samples(setup: Setup, ledger: Ledger, difference_ns: float, s
         return Finding(None, why)
     away = abs(difference_ns) / se_ns if se_ns else 0.0
     if away > TOLERATED_ERRORS and difference_ns > 0 and isinstance(setup.facts.shape, AllToAll):
-        return Finding(None, "blocks overtook their parents and waited for them, which the bound does not follow")
+        return Finding(None, "blocks overtook their parents and waited for them, which the bound does not model")
     return Finding(away <= TOLERATED_ERRORS, f"{away:.1f} combined standard errors from the Monte-Carlo mean")
 
 
@@ -349,7 +349,7 @@ def _why_not_comparable(setup: Setup, ledger: Ledger) -> str:
     if unsupported := setup.features.outside(MONTE_CARLO_SUPPORTS):
         return f"the Monte-Carlo bound does not model {unsupported[0]}"
     if isinstance(setup.facts.shape, AllToAll) and setup.facts.shape.relayed:
-        return "certificates and blocks overtake each other, which the bound does not follow"
+        return "certificates and blocks overtake each other, which the bound does not model"
     if isinstance(setup.facts.shape, Chained):
         pace = protocol_parameters(setup.scenario, setup.protocol)
         if pace.block_interval_ms or not pace.propose_empty:

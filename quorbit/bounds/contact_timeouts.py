@@ -106,13 +106,13 @@ def _warn_if_too_short(world: World, timeout_ms: float | None) -> Iterator[str]:
     if "delta_ms" in consensus.model_fields_set and consensus.delta_ms < longest_s * 1e3:
         yield (
             f"consensus.delta_ms = {consensus.delta_ms:g} is too short for this network: a message may wait for"
-            f" {format_duration(longest_s)}; left out, Δ follows from the contacts"
+            f" {format_duration(longest_s)}; omit it to derive Δ from the contacts"
         )
     if consensus.timeout_ms is not None and consensus.timeout_ms < longest_s * 1e3:
         yield (
             f"consensus.timeout_ms = {consensus.timeout_ms:g} is too short for this network: a message may wait for"
             f" {format_duration(longest_s)}, and a round trip takes two;"
-            " left out, the timeout follows from the contacts"
+            " omit it to derive it from the contacts"
         )
 
 
@@ -134,7 +134,7 @@ def _warn_of_few_blocks(scenario: Scenario, consensus: Consensus, protocol: type
     if scenario.duration_s < deep * interval_s:
         yield (
             f"duration_s = {scenario.duration_s:g} is short for this chain: it has a block every"
-            f" {format_duration(interval_s)} on average, and the first is final when there are {deep}"
+            f" {format_duration(interval_s)} on average, and the first is final after {deep} blocks"
         )
 
 

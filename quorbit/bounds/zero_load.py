@@ -124,7 +124,7 @@ def _bounds(
         return chained(arrive, proposals, committee, shape.returned)
     if isinstance(shape, Star):
         return star(arrive, proposals, committee)
-    raise TypeError(f"{facts.name} has no finality bound: its blocks appear by chance")
+    raise TypeError(f"{facts.name} has no finality bound: its blocks are mined at random times")
 
 
 def all_to_all(

@@ -214,7 +214,7 @@ class Ledger(Observer):
         row = self._row.get(block_id)
         if row is None:
             raise BreachError(
-                f"speaks of block {block_id.hex()[:8]}, which nobody has proposed; a message that proposes a block "
+                f"refers to block {block_id.hex()[:8]}, which was never proposed; a message that proposes a block "
                 "must return it from proposes()"
             )
         return (row + 1) * self.n + replica

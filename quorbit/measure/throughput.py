@@ -136,7 +136,7 @@ def format_growth(found: WorkloadMetrics) -> str:
     """Format the growth of the backlog with its 95 % interval."""
     growth, most = found.backlog_growth_per_s or 0.0, CONFIDENCE * (found.backlog_growth_se or 0.0)
     value, low, high = map(three_digits, (growth, growth - most, growth + most))
-    return f"{value} a second (95 % interval {low} to {high})"
+    return f"{value} per second (95 % interval {low} to {high})"
 
 
 def _split_latencies_ms(metrics: BlockMetrics, pool: Pool) -> FloatArray:

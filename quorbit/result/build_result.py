@@ -233,11 +233,11 @@ def _warn_of_idle_faults(account: EngineReport) -> Iterator[str]:
     """Yield a warning for each fault that began but had no effect on the run."""
     for fault in account.begun:
         if fault.struck_ns == ():
-            yield f"fault {fault.name} changed nothing: it struck nobody"
+            yield f"fault {fault.name} changed nothing: it affected no target"
         elif not fault.count and FAULTS[fault.kind].stops_nodes and not fault.mistake:
             yield f"fault {fault.name} changed nothing: its target was down because of another fault"
         elif not fault.count and not fault.mistake:
-            yield f"fault {fault.name} changed nothing: there were no {fault.unit} while it was on"
+            yield f"fault {fault.name} changed nothing: there were no {fault.unit} while it was active"
 
 
 def _warn_of_stall(setup: Setup, metrics: BlockMetrics, workload: WorkloadMetrics) -> Iterator[str]:

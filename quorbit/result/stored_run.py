@@ -93,7 +93,7 @@ class RunFiles(msgspec.Struct, frozen=True):
     def damage_error(self, folder: Path, why: str) -> UnreadableRunError:
         """Return the error for a folder with a missing or damaged file."""
         again = command_line(*self.command.split(), folder / SCENARIO_FILE)
-        return UnreadableRunError(f"{folder}: is not whole: {why}; make it again: {again}")
+        return UnreadableRunError(f"{folder}: is damaged or incomplete: {why}; to recreate it, run: {again}")
 
     def write(
         self, folder: Path, content: Mapping[str, Any], tables: Mapping[str, Table], scenario: Scenario
@@ -139,7 +139,7 @@ class RunFiles(msgspec.Struct, frozen=True):
         except (ValueError, RecursionError):
             found = None
         if not isinstance(found, dict):
-            raise self.damage_error(folder, f"{self.numbers} ends too early, or is no JSON")
+            raise self.damage_error(folder, f"{self.numbers} is truncated or is not JSON")
         self.format.number_of(found, file)  # a later release may have other tables
         digest = found.get("digest")
         found |= {name: table for name in self.tables if (table := self._table(folder, name, digest)) is not None}
@@ -195,7 +195,7 @@ class RunFiles(msgspec.Struct, frozen=True):
             about = parquet.read_schema(file).metadata or {}
             found = parquet.read_table(file) if file.stat().st_size < LARGE_BYTES else LazyTable(file, damaged)
         except (OSError, ArrowException, ValueError) as error:
-            raise self.damage_error(folder, f"{file.name} ends too early, or is no table") from error
+            raise self.damage_error(folder, f"{file.name} is truncated or is not a Parquet table") from error
         if about.get(b"digest", str(digest).encode()) != str(digest).encode():
             raise self.damage_error(folder, f"{file.name} belongs to another run than {self.numbers}")
         return found

@@ -37,8 +37,8 @@ def check_pace(setup: Setup, ledger: Ledger, environment: Mapping[str, str] = os
         return
     interval = next((f", or set consensus.parameters.{key}" for key in INTERVALS if _has_parameter(setup, key)), "")
     text = (
-        f"one replica waits for nobody, and would make {three_digits(blocks)} blocks in "
-        f"{format_duration(duration_ns / SECOND_NS)}; let 4 or more vote{interval}; "
+        f"a single replica has no network delay, and would make {three_digits(blocks)} blocks in "
+        f"{format_duration(duration_ns / SECOND_NS)}; use 4 or more replicas{interval}; "
         f"{LIMITS_VARIABLE}=off lifts this limit"
     )
     count = scenario.committee[0].count

@@ -714,11 +714,11 @@ REASONS: dict[str, tuple[Callable[[], str], str]] = {
     ),
     "certificates sent on under random delays": (
         lambda: random_delays("simplex"),
-        "certificates and blocks overtake each other, which the bound does not follow",
+        "certificates and blocks overtake each other, which the bound does not model",
     ),
     "a DAG under random delays": (
         lambda: random_delays("mysticeti"),
-        "every message draws its delay, and a DAG's rounds all hang together",
+        "there is no bound for a DAG with random message delays",
     ),
     "a relative of Mysticeti": (
         lambda: reason("mysticeti", constant(4, 10), consensus={"parameters": {"family": "mahi_mahi_4"}}),
@@ -730,7 +730,7 @@ REASONS: dict[str, tuple[Callable[[], str], str]] = {
     ),
     "longest chain": (
         lambda: reason("longest_chain", constant(4, 10)),
-        "a longest chain is never final by certainty",
+        "a longest chain has only probabilistic finality",
     ),
 }
 
@@ -781,10 +781,7 @@ def test_where_something_happened_in_every_block_s_life_nothing_is_checked() -> 
     fault = {"kind": "byzantine", "behaviour": "replay", "target": "replica/2", "window_s": [0.0]}
     bound = run_matrix("pbft", constant(4, 10), 1.0, fault=[fault]).to_dict()["bound"]
     assert bound["ok"] is None
-    assert (
-        bound["check"]
-        == f"not applicable: no block is checked, because somewhere there was a Byzantine replica ({bound['blocks']})"
-    )
+    assert bound["check"] == f"not applicable: no block is checked, because of a Byzantine replica ({bound['blocks']})"
 
 
 @pytest.mark.quick_cases(3)

@@ -167,5 +167,5 @@ def test_a_run_is_found_by_its_folder_or_a_file_in_it(tiny: Path) -> None:
     with pytest.raises(typer.BadParameter, match=f"elsewhere: holds no run; there are {folder}"):
         read_run(Path("elsewhere"))
     (folder / "blocks.parquet").unlink()
-    with pytest.raises(typer.BadParameter, match="is not whole"):
+    with pytest.raises(typer.BadParameter, match="is damaged or incomplete"):
         read_run(folder)

@@ -94,8 +94,8 @@ def cut(file: Path) -> None:
 @pytest.mark.parametrize(
     ("spoil", "sentence"),
     [
-        (lambda folder, other: cut(folder / "result.json"), "result.json ends too early"),
-        (lambda folder, other: cut(folder / "blocks.parquet"), "blocks.parquet ends too early"),
+        (lambda folder, other: cut(folder / "result.json"), "result.json is truncated"),
+        (lambda folder, other: cut(folder / "blocks.parquet"), "blocks.parquet is truncated"),
         (lambda folder, other: (folder / "links.parquet").unlink(), "links.parquet is missing"),
         (lambda folder, other: (folder / "scenario.toml").write_text("[["), "scenario.toml is missing or broken"),
         (
@@ -109,7 +109,7 @@ def test_a_folder_that_is_not_whole_is_a_sentence(short, tmp_path, spoil, senten
     short.write(tmp_path / "one")
     other.write(tmp_path / "other")
     spoil(tmp_path / "one", tmp_path / "other")
-    with pytest.raises(UnreadableRunError, match=f"{sentence}.*; make it again: quorbit run .*one/scenario.toml"):
+    with pytest.raises(UnreadableRunError, match=f"{sentence}.*; to recreate it, run: quorbit run .*one/scenario.toml"):
         Result.read(tmp_path / "one")
 
 

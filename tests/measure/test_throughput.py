@@ -61,7 +61,7 @@ def test_an_unstable_load_is_said_to_be() -> None:
     report = told([7] * 19, gap_ms=10)
     assert (report.backlog_growth_per_s, report.backlog_growth_se, report.stable) == (30.0, 0.0, False)
     assert list(workload_warnings(report)) == [
-        "the protocol cannot keep up with the load: the number of waiting transactions grew by 30 a second (95 % "
+        "the protocol cannot keep up with the load: the number of waiting transactions grew by 30 per second (95 % "
         "interval 30 to 30) in the second half of the run, to 67; transaction_latency_ms covers only the 66.5 % that "
         "became final"
     ]

@@ -243,7 +243,7 @@ def test_both_rates_are_reported_with_counts_intervals_and_predictions() -> None
         "ratio": None,
         "ratio_min": None,
         "ok": None,
-        "check": "not applicable: a longest chain is never final by certainty",
+        "check": "not applicable: a longest chain has only probabilistic finality",
         "unchecked": {},
         **{
             name: {"predicted": p, "se": pytest.approx(math.sqrt(p * (1 - p) / report[name]["of"]))}

@@ -164,9 +164,7 @@ def test_what_adversaries_say_of_themselves_counts_for_nothing() -> None:
     assert sorted(committed) == [0, 1, 3, 4, 5]
     report = result.to_dict()
     assert report["consensus"]["pending_blocks"] <= 1
-    assert report["bound"]["check"].startswith(
-        "not applicable: no block is checked, because somewhere there was a Byzantine replica ("
-    )
+    assert report["bound"]["check"].startswith("not applicable: no block is checked, because of a Byzantine replica (")
     assert report["faults"][0]["effect"]["unit"] == "misbehaviours"
 
 

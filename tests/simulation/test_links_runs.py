@@ -374,7 +374,7 @@ def test_a_leader_sends_whole_blocks_to_those_who_take_no_others(dissemination: 
 @pytest.mark.parametrize(
     ("gossip", "sentence"),
     [
-        ({"push": 0, "lazy": 0}, "must be at least 1 where lazy is 0: nobody would tell anybody"),
+        ({"push": 0, "lazy": 0}, "must be at least 1 where lazy is 0: no message would be relayed"),
         ({"rounds": 3}, "needs round_ms, the time between rounds"),
     ],
 )

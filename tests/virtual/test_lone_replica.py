@@ -24,7 +24,8 @@ ISS (ZARYA)
 @pytest.mark.validate
 @pytest.mark.parametrize(("protocol", "interval"), [("pbft", "block_interval_ms"), ("mysticeti", "round_interval_ms")])
 def test_a_replica_alone_that_nothing_delays_is_refused(protocol: str, interval: str) -> None:
-    told = rf"one replica waits for nobody, .* in 60 s; let 4 or more vote, or set consensus.parameters.{interval};"
+    remedy = f"use 4 or more replicas, or set consensus.parameters.{interval};"
+    told = rf"a single replica has no network delay, .* in 60 s; {remedy}"
     with pytest.raises(ScenarioError, match=rf"committee.0.count=1: {told}"):
         simulate(load_scenario("smoke", [*ALONE, f"consensus.protocol={protocol}"]))
 
@@ -38,7 +39,7 @@ def test_a_replica_alone_that_takes_its_time_runs(setting: str) -> None:
 def test_a_file_with_one_satellite_is_refused_as_well(tmp_path: Path) -> None:
     (tmp_path / "one.tle").write_text(ISS)
     shell = {"pattern": "elements", "file": str(tmp_path / "one.tle")}
-    with pytest.raises(ScenarioError, match=r"committee\[0\]: one replica waits for nobody"):
+    with pytest.raises(ScenarioError, match=r"committee\[0\]: a single replica has no network delay"):
         simulate(make_scenario({"committee": [{"on": "s1"}], "shell": [shell], "compute": {"signatures": "modelled"}}))
 
 

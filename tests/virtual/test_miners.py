@@ -352,7 +352,7 @@ def test_a_run_that_is_stopped_before_it_turns_out_to_need_events_does_not_begin
 ) -> None:
     def mine(machine: Machine, tell: object) -> None:
         machine.clock.stop()
-        raise NeedsEventsError("a miner asks for a block that it lacks")
+        raise NeedsEventsError("a miner requests a missing block")
 
     monkeypatch.setattr(simulation, "mine", mine)
     stopped = simulate(scenario_of(FIXED))

@@ -267,7 +267,7 @@ def test_an_effect_that_nobody_can_carry_out(effect: Any, why: str) -> None:
 )
 def test_a_block_that_nobody_has_proposed(effect: Effect) -> None:
     said = sentence(with_deed(lambda self: self.emit(effect)))
-    assert f"speaks of block {NOBODYS.id.hex()[:8]}, which nobody has proposed; a message that proposes" in said
+    assert f"refers to block {NOBODYS.id.hex()[:8]}, which was never proposed; a message that proposes" in said
 
 
 def test_good_effects_are_good() -> None:

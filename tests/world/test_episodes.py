@@ -143,7 +143,7 @@ def test_a_fault_that_meets_nobody_fails_nothing():
     assert result.ok
     assert result.faults[0].struck_s == []
     assert (result.consensus.downtime.at_once, result.consensus.downtime.without_quorum_s) == (0, 0)
-    assert any("during belt changed nothing: it struck nobody" in warning for warning in result.warnings)
+    assert any("during belt changed nothing: it affected no target" in warning for warning in result.warnings)
 
 
 def test_nothing_recovers_from_a_fault_that_struck_nobody():
@@ -154,7 +154,7 @@ def test_nothing_recovers_from_a_fault_that_struck_nobody():
 def test_two_faults_that_put_the_same_replicas_to_sleep_say_so():
     result = simulate(orbit(DARK, DARK, duration_s=10))
     assert result.consensus.downtime.at_once > 0
-    assert [warning for warning in result.warnings if "no crashes while it was on" in warning] == []
+    assert [warning for warning in result.warnings if "no crashes while it was active" in warning] == []
     assert sum("was down because of another fault" in warning for warning in result.warnings) == 2
 
 
@@ -237,7 +237,7 @@ def test_a_result_says_when_somebody_had_crashed():
     assert result.consensus.downtime.at_once >= 1
     seldom = simulate(laboratory(count=4, crashes_per_day=1e-6))
     assert seldom.ok
-    assert "fault crash of all changed nothing: it struck nobody" in seldom.warnings
+    assert "fault crash of all changed nothing: it affected no target" in seldom.warnings
 
 
 @pytest.mark.parametrize(

@@ -49,7 +49,7 @@ class ArrivalTable:
             if early.any():
                 asks_ns = came_ns + self._delta_ns
                 if (early & (asks_ns <= ready_ns) & (asks_ns <= self._end_ns)).any():
-                    raise NeedsEventsError("a miner asks for a block that it lacks")
+                    raise NeedsEventsError("a miner requests a missing block")
                 joined_ns, by = np.maximum(came_ns, ready_ns), np.where(early, self.by[parent], by)
         self.blocks.append(block)
         self.parents.append(parent)

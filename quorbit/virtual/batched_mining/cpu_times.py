@@ -35,7 +35,7 @@ def free_ns(cpu: Cpu, known: ArrivalTable, me: ReplicaId, due_ns: int) -> int:
             break
         came_ns, miner = int(known.came_ns[row][me]), known.blocks[row].proposer
         if miner != me and due_ns in (came_ns, known.came_ns[row][miner]):
-            raise NeedsEventsError("busy CPUs get to two things in the same instant")
+            raise NeedsEventsError("two jobs reach a busy CPU in the same instant")
         if since_ns <= came_ns <= due_ns:
             jobs.append((came_ns, row, cpu.sign_ns if miner == me else cpu.verify_ns))
     for came_ns, _, takes_ns in sorted(jobs):
@@ -58,7 +58,7 @@ def charge_cpus(machine: Machine, known: ArrivalTable, mined_blocks: Sequence[Mi
                 row, some = int(some[0]), some[1:]
                 now_ns = max(processor.busy_until_ns, int(done_ns[row, me]))
                 if now_ns != mined_blocks[row].proposed_ns:
-                    raise NeedsEventsError("a miner's CPU is busier than was thought")
+                    raise NeedsEventsError("a miner's CPU queue is longer than batched mining assumes")
                 done_ns[row, me] = processor.seal(mined_blocks[row].envelope, now_ns)
             if len(some):
                 nothing = np.zeros(len(some), np.int64)

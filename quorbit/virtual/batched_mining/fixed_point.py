@@ -110,7 +110,7 @@ class FixedPoint:
         changed = (group != self._group) | (left != self._left).any(axis=1)
         lengths_ns = np.array([0, *np.maximum.reduceat(over_ns, np.flatnonzero(alone)) - self._at_ns[alone]])
         if lengths_ns.max() // self._spreading.least_ns * ROUND_COST > self._came_ns.size:
-            raise NeedsEventsError("blocks come so fast that few arrivals can be handled together")
+            raise NeedsEventsError("blocks overlap too much to batch their arrivals")
         self._group, self._left = group, left
         return np.isin(group, group[changed])
 

@@ -97,7 +97,7 @@ class FloodArrays:
         step = self._links.step(until_ns[going])
         ahead_ns = self._links.least_ns(step) + self._validation_ns + self._fastest_ns
         if not ahead_ns.all():
-            raise NeedsEventsError("blocks cross links in no time")
+            raise NeedsEventsError("blocks cross links with zero delay")
         # Delays change with the step.
         until_ns[going] = np.minimum(until_ns[going] + ahead_ns, self._links.steps_ns[step + 1])
         some, node = np.divmod(np.flatnonzero(next_ns < until_ns[group][:, None]), self._nodes)

@@ -108,7 +108,7 @@ class BatchedGossip:
         """
         for came_ns, mined_block in zip(known.came_ns, mined_blocks, strict=True):
             if mined_block.proposed_ns > came_ns[mined_block.envelope.sender]:
-                raise NeedsEventsError("a miner tells of two blocks in the same instant")
+                raise NeedsEventsError("a miner announces two blocks in the same instant")
 
     def _count_announcements_in_flight(self, tells: BoolArray, end_ns: int) -> int:
         """Count the announcements in flight at `end_ns`, excluding those that were already redundant when they were

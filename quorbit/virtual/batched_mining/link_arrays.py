@@ -77,7 +77,7 @@ class LinkArrays:
                 self._paths.append(mesh.ways)
                 lives.append(np.array([alive[link] for link in self._wiring.present], np.int32))
                 if sum(map(len, lives)) > _MAX_EDGES:
-                    raise NeedsEventsError("links come and go so often that there is no room for all of them")
+                    raise NeedsEventsError("the links change too often to store them all")
             ways = mesh.ways
             graphs.append(len(lives) - 1)
         self.graph_at = np.array(graphs, np.int64)

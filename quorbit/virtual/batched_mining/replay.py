@@ -25,7 +25,7 @@ from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
 
 _DIGEST_CHUNK: Final = 50_000
 """Number of arrivals that are added to the digest in one chunk."""
-_FORGOTTEN: Final = "a block comes that extends a branch which others have forgotten"
+_FORGOTTEN: Final = "a block extends a branch that other miners have pruned"
 
 
 class Commits(NamedTuple):
