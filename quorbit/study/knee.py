@@ -104,13 +104,21 @@ def _run_until_steady(scenario: Scenario) -> Search[tuple[float, float]]:
     for attempts_left in (2, 1, 0):
         row = yield with_load(scenario, None, duration_s)
         blocks = row.numbers.get("consensus.committed_blocks", 0.0)
-        # A protocol that commits many blocks at once also needs a run that is much longer than its finality.
-        finality_s = row.numbers.get("consensus.finality_ms.p50", 0.0) / 1e3
-        lacking = max(LEAST_BLOCKS / max(blocks, 8), 10 * finality_s / duration_s)
+        lacking = max(LEAST_BLOCKS / max(blocks, 8), 10 * _startup_s(row, duration_s) / duration_s)
         if lacking <= 1 or not attempts_left:
             break
         duration_s = float(f"{1.2 * lacking * duration_s:.2g}")
     return duration_s, _throughput(row)
+
+
+def _startup_s(row: Row, duration_s: float) -> float:
+    """Return the time that a run with full blocks loses at its start, to cold connections or to its first finality.
+
+    At 70 % load, the backlog from that time has drained after 3.3 times as long, which must fit into the warm-up.
+    """
+    steady = _throughput(row)
+    lost_s = duration_s * (1 - row.numbers["consensus.transactions_per_s"] / steady) if steady else 0.0
+    return max(lost_s, row.numbers.get("consensus.finality_ms.p50", 0.0) / 1e3)
 
 
 def _throughput(row: Row) -> float:

@@ -29,6 +29,9 @@ _OF_THE_MODEL: Final = (
     " program saturates."
 )
 _BEYOND: Final = "At or beyond the knee: a backlog builds up, so latency depends on the run length."
+_DRAINING: Final = "No steady state: the backlog from the start is still draining, so both values are too high."
+_EXCESS: Final = 0.02
+"""In a steady state, throughput exceeds the offered load by at most this share, apart from random arrivals."""
 
 
 def check_saturable(scenarios: Sequence[Scenario], design: Design, x: str) -> None:
@@ -98,6 +101,9 @@ def add_knees(findings: Findings, knees: Mapping[str, Knee], rows: Sequence[Row]
         capacities.append(Capacity(name, label, top.mean or 0.0, top.start, top.end, knee.bottleneck, knee.gain))
     beyond = [_name_load(name, share) for name in knees for share in LOADS if share >= 1]
     notes = [Caveat("knee", beyond, "a backlog builds up", _BEYOND), Caveat("model", [], "", _OF_THE_MODEL, False)]
+    below = {_name_load(name, share) for name in knees for share in LOADS if share < 1}
+    if draining := list(dict.fromkeys(row.variant for row in rows if row.variant in below and is_draining(row))):
+        notes.append(Caveat("draining", draining, "the runs are too short for a steady state", _DRAINING))
     if rough := [each.label or each.name for each in capacities if not knees[each.name].bracketed]:
         text = f"The search did not close in on the knee of {join_words(rough)}, so its value is uncertain."
         notes.append(Caveat("unbracketed", [], "", text, marked=False))
@@ -106,7 +112,7 @@ def add_knees(findings: Findings, knees: Mapping[str, Knee], rows: Sequence[Row]
         return msgspec.structs.replace(measure, caveats=[*measure.caveats, *notes])
 
     scope = [sentence for sentence in findings.sentences if sentence.startswith("Intervals")]
-    sentences = [*_describe(design, capacities), *(note.text for note in notes[1:]), *scope]
+    sentences = [*_describe(design, capacities), *(note.text for note in notes if not note.marked), *scope]
     return msgspec.structs.replace(
         findings,
         caveats=[*findings.caveats, *notes],
@@ -116,6 +122,15 @@ def add_knees(findings: Findings, knees: Mapping[str, Knee], rows: Sequence[Row]
         question=findings.question or "How much load does the chain sustain, and at what latency?",
         capacities=capacities,
     )
+
+
+def is_draining(row: Row) -> bool:
+    """Return True if a run's throughput after the warm-up exceeds its offered load by more than noise explains."""
+    offered = row.numbers.get("workload.submitted_per_s")
+    if not offered:
+        return False
+    noise = (offered * row.numbers["engine.virtual_s"]) ** -0.5
+    return row.numbers.get(THROUGHPUT, 0.0) > offered * (1 + _EXCESS + 3 * noise)
 
 
 def _describe(design: Design, capacities: Sequence[Capacity]) -> Iterator[str]:

@@ -1,11 +1,15 @@
 """Saturation studies, on cases whose capacity has a closed form."""
 
 import json
+from pathlib import Path
 
 import pytest
 
 import quorbit
 from quorbit.cli import main
+from quorbit.study.knee import LATENCY, THROUGHPUT
+from quorbit.study.plan import plan_study
+from quorbit.study.row import Row
 
 LABORATORY = """
 duration_s = 2
@@ -81,3 +85,34 @@ def test_each_variant_gets_a_curve_from_the_command_line(capsys):
 def test_a_load_that_cannot_be_raised_is_refused(words, why, capsys):
     assert main(["sweep", *words.split(), "--saturate"]) == 2
     assert why in capsys.readouterr().err
+
+
+def _late_starter(job, lost_s):
+    """Return the row of a fluid queue that commits nothing for `lost_s`, and then up to 1,000 transactions a second."""
+    duration_s, rate = job.scenario.duration_s, job.scenario.workload.transactions_per_s or 1e9
+
+    def committed(at_s):
+        return min(rate * at_s, 1000 * max(0, at_s - lost_s))
+
+    numbers = {
+        "engine.virtual_s": duration_s,
+        "consensus.committed_blocks": committed(duration_s) / 100,
+        "consensus.transactions_per_s": committed(duration_s) / duration_s,
+        "network.messages": 1000,
+        "network.bytes": 10**6,
+        "workload.submitted_per_s": rate,
+        THROUGHPUT: (committed(duration_s) - committed(duration_s / 3)) / (duration_s * 2 / 3),
+        LATENCY: 100.0,
+    }
+    return Row(key=job.key, variant=job.variant, repetition=job.repetition, ok=True, numbers=numbers)
+
+
+@pytest.mark.parametrize(("lost_s", "marked"), [(0, []), (5, ["as written load 0.9"])])
+def test_a_slow_start_lengthens_the_runs_and_marks_points_that_still_drain(lost_s, marked):
+    def run(jobs):
+        return [_late_starter(job, lost_s) for job in jobs]
+
+    plan = plan_study(Path("lab.toml"), {"saturate": True, "settings": ["duration_s=20"]}).with_loads(run)
+    assert {each.duration_s for each in plan.sweep.variants.values()} == {60 if lost_s else 20}
+    caveats = plan.analyse(run(plan.sweep.jobs(1))).caveats
+    assert [name for each in caveats if each.kind == "draining" for name in each.variants] == marked
