@@ -11,14 +11,14 @@ from quorbit import load_scenario
 from quorbit.example_menu import STUDIES
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
 from quorbit.protocol import Committee, Lottery
-from quorbit.report.digits import number
+from quorbit.report.number_format import number
 from quorbit.scenario.models import label_of
 from quorbit.study.comparison import Comparison
+from quorbit.study.network_variants import worlds_of
 from quorbit.study.row import rows_of
 from quorbit.study.study_file import read_study
 from quorbit.study.sweep import Sweep
 from quorbit.study.variants import variants_of
-from quorbit.study.worlds import worlds_of
 
 
 def tables(study: str) -> list[list[list[str]]]:

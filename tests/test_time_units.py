@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorbit.report.digits import exact_time, lasting, time_text, times_between
+from quorbit.report.number_format import exact_time, lasting, time_text, times_between
 from quorbit.time_units import (
     MILLISECONDS,
     UNITS,

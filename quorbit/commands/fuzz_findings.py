@@ -21,7 +21,7 @@ from quorbit.fuzz.twins.checks import FEATURES as TWINS_FEATURES
 from quorbit.fuzz.twins.checks import Outcome
 from quorbit.fuzz.twins.enumeration import AIMED_ROUNDS, ROUNDS, Enumeration, space_of
 from quorbit.node.protocol_menu import load_protocol
-from quorbit.report.digits import counted
+from quorbit.report.number_format import counted
 
 if TYPE_CHECKING:
     from rich.console import Group, RenderableType

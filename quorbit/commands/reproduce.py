@@ -17,7 +17,7 @@ from quorbit.example_menu import published_names
 
 if TYPE_CHECKING:
     from quorbit.study.published import Experiment
-    from quorbit.study.verdict import Estimate
+    from quorbit.study.ranking import Estimate
 
 
 def names_beginning(typed: str) -> list[str]:
@@ -75,8 +75,8 @@ def _measure(experiment: "Experiment", workers: int | None) -> tuple["Estimate",
 
     from quorbit.scenario import load_scenario
     from quorbit.study.published_statistics import measure
+    from quorbit.study.ranking import estimate
     from quorbit.study.sweep import Sweep
-    from quorbit.study.verdict import estimate
     from quorbit.study.workers import map_on_all_cores
 
     study, published = experiment.study, experiment.published
@@ -120,7 +120,7 @@ def _as_json(experiment: "Experiment", estimate: "Estimate") -> dict[str, Any]:
 
 def _format_experiment(experiment: "Experiment", estimate: "Estimate", errors: Sequence[float | None]) -> str:
     """An experiment's line and, below, where the number is from and why ours is another."""
-    from quorbit.report.digits import number
+    from quorbit.report.number_format import number
     from quorbit.study.metric import Metric
 
     published, unit = experiment.published, Metric(experiment.study.metric).unit

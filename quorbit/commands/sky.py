@@ -255,7 +255,7 @@ def _export_delays(scenario: "Scenario", at_s: Sequence[float], form: str) -> No
 
     They span `at_s` or, if that has at most one time, the rest of the run.
     """
-    from quorbit.report.exports.testbeds import TESTBEDS
+    from quorbit.report.exports.testbed_delays import TESTBEDS
     from quorbit.world.build import build_world
 
     if form not in TESTBEDS:

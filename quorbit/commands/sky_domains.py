@@ -12,7 +12,7 @@ from quorbit.commands.progress import ProgressLine
 from quorbit.commands.sky_tables import data_tables, domain_table, in_short
 from quorbit.commands.terminal import print_json, print_line, print_table, warn
 from quorbit.escaping import command_line
-from quorbit.report.digits import number
+from quorbit.report.number_format import number
 from quorbit.scenario import Scenario
 from quorbit.scenario.check_protocol import is_lottery
 from quorbit.world.build import World, build_world

@@ -7,7 +7,7 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from quorbit.report.digits import NAMED, counted, rate
+from quorbit.report.number_format import NAMED, counted, rate
 from quorbit.time_units import format_duration
 
 _LABELS: Final = {

@@ -180,8 +180,8 @@ def _sweep(path: Path, given: Mapping[str, Any], carrying: Carrying) -> int:
 def _compare_scenarios(paths: Sequence[Path], given: Mapping[str, Any], carrying: Carrying) -> int:
     from quorbit.scenario import load_scenario
     from quorbit.study.design import Design
-    from quorbit.study.differences import differences
     from quorbit.study.plan import Plan, refuse_programs
+    from quorbit.study.scenario_diff import differences
     from quorbit.study.study_file import Study
     from quorbit.study.study_options import MergedStudy
     from quorbit.study.sweep import Sweep
@@ -207,8 +207,8 @@ def _compare_runs(runs: "Mapping[str, Result]", given: Mapping[str, Any], carryi
     from quorbit.report.summary import status_marks
     from quorbit.study.analysis import analyse, name_columns, note_programs
     from quorbit.study.comparison import default_metric
-    from quorbit.study.differences import differences
     from quorbit.study.row import row_of
+    from quorbit.study.scenario_diff import differences
 
     scenarios = {name: result.scenario for name, result in runs.items()}
     doubted = {name: status_marks(partial=result.partial, invalid=result.invalid) for name, result in runs.items()}

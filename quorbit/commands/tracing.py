@@ -112,7 +112,7 @@ def _excerpt(
 
     Without options, return the events that led to the run's failure, or else those of the first final block.
     """
-    from quorbit.report.repeating import Witness
+    from quorbit.report.replay import Witness
     from quorbit.report.trace.excerpts import Selection, around_failure, excerpt, find_blocks, first_final
 
     chosen = block is not None or bool(replicas) or window_s is not None

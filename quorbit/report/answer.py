@@ -13,7 +13,7 @@ from quorbit.measure.ledger import NOT_YET
 from quorbit.measure.pauses import pauses_ns
 from quorbit.measure.statistics import MS
 from quorbit.network.space.constants import SECOND_NS
-from quorbit.report.digits import counted, lasting, named_replicas, rate, rate_in_words, time_text, times_between
+from quorbit.report.number_format import counted, lasting, named_replicas, rate, rate_in_words, time_text, times_between
 from quorbit.time_units import format_duration, format_timestamps, three_digits
 
 if TYPE_CHECKING:

@@ -19,8 +19,8 @@ from quorbit.consensus.replica import NUMBERED, Lottery, ViewNames
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.node.contract import ProtocolError
 from quorbit.node.protocol_source import KEPT
-from quorbit.report.limits import limits
-from quorbit.report.repeating import loaded_protocol
+from quorbit.report.finality_breakdown import limits
+from quorbit.report.replay import loaded_protocol
 from quorbit.report.trace.excerpts import Excerpt, around_failure
 from quorbit.scenario import ScenarioError
 from quorbit.scenario.bundle import PROTOCOL_FOLDER

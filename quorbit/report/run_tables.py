@@ -15,7 +15,7 @@ from quorbit.measure.metrics import is_stale
 from quorbit.measure.statistics import NORMAL_95, Summary, median_width
 from quorbit.measure.throughput import format_growth
 from quorbit.node.client_intake import KINDS
-from quorbit.report.digits import (
+from quorbit.report.number_format import (
     counted,
     counted_in,
     exact_time,

@@ -10,7 +10,7 @@ from rich.table import Table
 from rich.text import Text
 
 from quorbit.report.answer import answer, violation_text
-from quorbit.report.digits import counted, rate_in_words, time_text
+from quorbit.report.number_format import counted, rate_in_words, time_text
 from quorbit.report.run_tables import (
     BAD,
     add_faults,

@@ -7,13 +7,13 @@ from collections.abc import Iterator, Sequence
 from functools import cached_property
 from typing import Final
 
-from quorbit.report.digits import number
+from quorbit.report.number_format import number
 from quorbit.study.comparison import Comparison
 from quorbit.study.design import MOST_NAMED, drop_shared_words, join_words
 from quorbit.study.findings import WARNED, Caveat
+from quorbit.study.ranking import NEGLIGIBLE, Contender
 from quorbit.study.repetition import CAN_VARY
 from quorbit.study.units import DisplayUnit, count_decimals, format_interval
-from quorbit.study.verdict import NEGLIGIBLE, Contender
 from quorbit.time_units import three_digits
 
 MOST_SENTENCES: Final = 5

@@ -14,7 +14,7 @@ from statistics import mean, median
 from typing import Final
 
 from quorbit.measure.report_part import OutOf
-from quorbit.report.digits import named_replicas
+from quorbit.report.number_format import named_replicas
 from quorbit.scenario.labels import Label
 from quorbit.study.design import Design, drop_shared_words, list_levels
 from quorbit.study.findings import Caveat, RunWarning

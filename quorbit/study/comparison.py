@@ -16,8 +16,8 @@ from quorbit.study.caveats import Caveats, Runs, find_caveats
 from quorbit.study.design import Design
 from quorbit.study.findings import Point
 from quorbit.study.metric import PREDICTED, Metric
+from quorbit.study.ranking import NEGLIGIBLE, Contender, Estimate, find_differences, pooled, standings
 from quorbit.study.row import Row
-from quorbit.study.verdict import NEGLIGIBLE, Contender, Estimate, find_differences, pooled, standings
 
 LEAST_IN_GRID: Final = 6
 """Minimum number of variants for which JSON and CSV include the keys `row` and `column`, if several keys vary."""

@@ -17,6 +17,7 @@ from quorbit.study.design import Design
 from quorbit.study.findings import Findings
 from quorbit.study.knee import LATENCY, THROUGHPUT, Knee
 from quorbit.study.metric import is_metric
+from quorbit.study.network_variants import worlds_of
 from quorbit.study.row import Job, Row
 from quorbit.study.saturation import add_knees, check_saturable, cross_with_loads, find_knees
 from quorbit.study.stored_study import digest_of
@@ -24,7 +25,6 @@ from quorbit.study.study_file import Study, read_study, unread_warnings
 from quorbit.study.study_options import MergedStudy
 from quorbit.study.sweep import Sweep
 from quorbit.study.variants import design_of
-from quorbit.study.worlds import worlds_of
 
 
 @dataclass(frozen=True)

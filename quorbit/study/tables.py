@@ -12,8 +12,8 @@ import msgspec
 from quorbit.escaping import latex_table, markdown_table, write_csv
 from quorbit.study.findings import Findings, Measure, Point
 from quorbit.study.metric import Metric
+from quorbit.study.ranking import OPEN
 from quorbit.study.units import DisplayUnit, count_decimals, format_interval
-from quorbit.study.verdict import OPEN
 
 MOST_COLUMNS: Final = 6
 """Maximum number of series shown as columns. With more series, each variant gets a row."""

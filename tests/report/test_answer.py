@@ -13,8 +13,8 @@ from rich.console import Console
 from quorbit import load_scenario, simulate
 from quorbit.checks.invariants import Violation
 from quorbit.report.answer import answer, describe_propagation, has_stalled, other_violations
-from quorbit.report.digits import counted_in
-from quorbit.report.limits import Limits, limits
+from quorbit.report.finality_breakdown import Limits, limits
+from quorbit.report.number_format import counted_in
 from quorbit.report.page.run_page import report_page
 from quorbit.report.summary import render_summary
 from tests.few_satellites import HOUR_MS, five_satellites

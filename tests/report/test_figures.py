@@ -19,9 +19,9 @@ import pytest
 
 from quorbit import Result, load_scenario, make_scenario, simulate
 from quorbit.report.figures.canvas import COLOURS, HELD, RULE, blank, label_lines
-from quorbit.report.figures.curves import finality_curves, light_curves, propagation_curves
 from quorbit.report.figures.gallery import FIGURES, figure_svg, figures_of
 from quorbit.report.figures.laser_map import laser_map
+from quorbit.report.figures.latency_curves import finality_curves, light_curves, propagation_curves
 from quorbit.report.figures.message_log import message_log
 from quorbit.report.figures.message_picker import message_picker
 from tests.shipped_runs import demo
@@ -356,7 +356,7 @@ import tomllib
 from hashlib import sha256
 from pathlib import Path
 from quorbit import Result
-from quorbit.report.figures.curves import finality_curves, light_curves, propagation_curves
+from quorbit.report.figures.latency_curves import finality_curves, light_curves, propagation_curves
 from quorbit.report.figures.gallery import figure_svg, figures_of
 from quorbit.report.figures.message_picker import message_picker
 result = Result.read(Path(sys.argv[1]))

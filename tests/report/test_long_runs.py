@@ -17,7 +17,7 @@ from quorbit.report.figures.gallery import FIGURES, figures_of
 from quorbit.report.figures.scales import span_times, with_unit
 from quorbit.report.notebook import notebook_html
 from quorbit.report.page.run_page import report_page
-from quorbit.report.repeating import Witness
+from quorbit.report.replay import Witness
 from quorbit.report.run_tables import cells, head, times_table
 from quorbit.report.summary import render_summary
 from quorbit.report.trace.excerpts import Selection, excerpt

@@ -62,7 +62,7 @@ def test_the_page_answers_first_and_says_what_the_result_says(short: Result) -> 
 def test_a_page_of_many_satellites_needs_no_routes(monkeypatch: pytest.MonkeyPatch) -> None:
     """Finding those of a million takes as long as the run."""
     result = simulate(load_scenario("smoke", ["duration_s=1"]))
-    monkeypatch.setattr("quorbit.report.repeating.MOST_SATELLITES", 60)
+    monkeypatch.setattr("quorbit.report.replay.MOST_SATELLITES", 60)
     monkeypatch.setattr("quorbit.report.globe.drawn_network.MOST_LINKED", 60)
     monkeypatch.setattr("quorbit.network.routes.orbit_delays.OrbitDelays._choose", Mock(side_effect=AssertionError))
     words = Text(report_page(result, Path("runs/one"))).words

@@ -11,7 +11,7 @@ import pytest
 
 from quorbit.cli import main
 from quorbit.network.delay_map import DelayMap, MatrixDelays, Outage
-from quorbit.report.exports.testbeds import cometbft, netem, shadow
+from quorbit.report.exports.testbed_delays import cometbft, netem, shadow
 from tests.laboratory import MS
 
 DELAYS_MS = np.array([[0, 20, 30], [25, 0, 40], [30, 40, 0]])

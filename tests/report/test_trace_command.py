@@ -17,12 +17,12 @@ from quorbit.consensus.notarizing import Nullify
 from quorbit.consensus.protocols.alpenglow import Certificates, Skip
 from quorbit.protocol import GENESIS, BlockId, Entered, Height, Message, Timeout, View, Vote, genesis_certificate
 from quorbit.report import story
-from quorbit.report.digits import names
-from quorbit.report.repeating import Witness, same_run
+from quorbit.report.number_format import names
+from quorbit.report.replay import Witness, same_run
 from quorbit.report.trace import excerpts
-from quorbit.report.trace.causes import MOST_LINES
 from quorbit.report.trace.event_words import phrase
 from quorbit.report.trace.excerpts import Excerpt, Selection, around_failure, excerpt, find_blocks, first_final
+from quorbit.report.trace.violation_causes import MOST_LINES
 from quorbit.result.model import Result
 from quorbit.scenario import make_scenario
 from quorbit.starter import my_protocol

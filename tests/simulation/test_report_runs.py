@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from quorbit.report.digits import number
+from quorbit.report.number_format import number
 from quorbit.report.summary import render_summary
 from quorbit.result.model import Result
 from quorbit.virtual.simulation import simulate

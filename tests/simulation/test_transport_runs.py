@@ -12,7 +12,7 @@ from quorbit.network.delivery.faults import FaultSpec, Strike
 from quorbit.network.routes.timetable import Timetable
 from quorbit.network.transport.connections import TransportConfig
 from quorbit.network.transport.rules import TransportRules
-from quorbit.report.limits import limits
+from quorbit.report.finality_breakdown import limits
 from quorbit.report.page.run_page import report_page
 from quorbit.scenario import ScenarioError
 from tests.laboratory import MS, constant

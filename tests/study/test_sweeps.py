@@ -21,9 +21,9 @@ from quorbit import load_scenario, make_scenario, simulate
 from quorbit.cli import main
 from quorbit.study.analysis import analyse
 from quorbit.study.chart import chart
-from quorbit.study.differences import differences
 from quorbit.study.findings import Findings
 from quorbit.study.row import Job, Row, rows_of
+from quorbit.study.scenario_diff import differences
 from quorbit.study.study_file import read_study
 from quorbit.study.sweep import Rows, Sweep, carry_out
 from quorbit.study.tables import as_csv, as_latex, as_markdown, make_tables

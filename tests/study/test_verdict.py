@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from quorbit.measure.statistics import wilson
-from quorbit.study.verdict import estimate, pooled, standings
+from quorbit.study.ranking import estimate, pooled, standings
 
 STUDIES = 2000
 

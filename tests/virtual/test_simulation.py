@@ -20,7 +20,7 @@ from rich.console import Console
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.protocol import Seat
-from quorbit.report.digits import number, rate
+from quorbit.report.number_format import number, rate
 from quorbit.report.run_tables import bound_table
 from quorbit.report.summary import render_summary
 from quorbit.result.model import TABLES, EngineMetrics, LatenessPercentiles, Result

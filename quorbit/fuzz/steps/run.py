@@ -25,7 +25,7 @@ from quorbit.node.contract import ProtocolError
 from quorbit.node.trace import Observer
 from quorbit.node.watchdog import patience_s, watched
 from quorbit.node.wire import Envelope, decoder, encode
-from quorbit.report.digits import counted
+from quorbit.report.number_format import counted
 
 FEATURES = VIEW_CHANGES, COMMITS, RESTARTS, FORGERIES, RECOVERIES = (
     "view changes",

@@ -16,8 +16,8 @@ from quorbit.escaping import czml_reference
 from quorbit.network.arrays import FloatArray, IntArray
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
-from quorbit.report.digits import megabytes
 from quorbit.report.globe.scene import load_window_ns
+from quorbit.report.number_format import megabytes
 from quorbit.world.build import World
 from quorbit.world.network_objects import stations_of
 

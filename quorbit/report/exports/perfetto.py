@@ -13,7 +13,7 @@ from itertools import count, groupby
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from quorbit.network.space.constants import SECOND_NS
-from quorbit.report.digits import counted_in, targeted
+from quorbit.report.number_format import counted_in, targeted
 
 if TYPE_CHECKING:
     from pyarrow import Table

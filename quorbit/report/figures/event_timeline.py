@@ -11,9 +11,9 @@ from quorbit.emulate.event_times import later_rows, rows_in
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import FloatArray
 from quorbit.network.space.constants import SECOND_NS
-from quorbit.report.digits import time_text
 from quorbit.report.figures.canvas import DIM, FINAL, FULL_IN, LOST, blank, entitle, name_faults, segments, styled
 from quorbit.report.figures.scales import MUCH_LONGER, around_same, number_axis, with_unit
+from quorbit.report.number_format import time_text
 from quorbit.time_units import clock_unit, unit_of
 
 if TYPE_CHECKING:

@@ -9,8 +9,8 @@ import numpy as np
 
 from quorbit.report.figures.block_times import is_mined
 from quorbit.report.figures.canvas import FULL_IN, HALF_IN
-from quorbit.report.figures.curves import finality, finality_summary, propagation, propagation_summary
 from quorbit.report.figures.laser_map import has_busy_lasers, lasers, lasers_summary, links, links_summary
+from quorbit.report.figures.latency_curves import finality, finality_summary, propagation, propagation_summary
 from quorbit.report.figures.message_diagram import messages, messages_summary
 from quorbit.report.figures.themed_svg import themed_svg
 from quorbit.report.figures.timeline import block_durations, blocks, blocks_summary, forks, forks_summary

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import numpy as np
 
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
-from quorbit.report.digits import number, rate
 from quorbit.report.figures.canvas import (
     FULL_IN,
     HELD,
@@ -24,6 +23,7 @@ from quorbit.report.figures.canvas import (
     styled,
 )  # fmt: skip
 from quorbit.report.figures.scales import number_axis
+from quorbit.report.number_format import number, rate
 from quorbit.scenario import WalkerDelta, WalkerStar
 from quorbit.scenario.places import ORBIT, place_of
 

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
-from quorbit.report.digits import time_text
 from quorbit.report.figures.block_times import is_mined
 from quorbit.report.figures.canvas import (
     DIM,
@@ -28,6 +27,7 @@ from quorbit.report.figures.canvas import (
 )  # fmt: skip
 from quorbit.report.figures.message_log import MessageLog, message_log
 from quorbit.report.figures.scales import number_axis
+from quorbit.report.number_format import time_text
 from quorbit.time_units import TimeUnit, clock_unit, unit_of
 
 if TYPE_CHECKING:

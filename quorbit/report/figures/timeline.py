@@ -12,7 +12,6 @@ from quorbit.measure.metrics import is_stale
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 from quorbit.network.space.constants import SECOND_NS
-from quorbit.report.digits import counted, lasting, times_between
 from quorbit.report.figures.block_times import at_shares, block_times, is_mined
 from quorbit.report.figures.canvas import (
     DIM,
@@ -29,6 +28,7 @@ from quorbit.report.figures.canvas import (
     styled,
 )  # fmt: skip
 from quorbit.report.figures.scales import MUCH_LONGER, around_same, number_axis, with_unit
+from quorbit.report.number_format import counted, lasting, times_between
 from quorbit.time_units import clock_unit, format_duration, unit_of
 
 if TYPE_CHECKING:

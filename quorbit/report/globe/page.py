@@ -15,8 +15,8 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
 
 from quorbit.report.answer import violation_text
-from quorbit.report.digits import counted
 from quorbit.report.globe.scene import Scene, scene_of
+from quorbit.report.number_format import counted
 from quorbit.time_units import UNITS, format_duration
 
 if TYPE_CHECKING:

@@ -22,9 +22,9 @@ from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.frames import Epoch
 from quorbit.network.space.sunlight import sun_itrs_km
 from quorbit.network.space.terrestrial import MILLISECOND_NS
-from quorbit.report.digits import targeted
 from quorbit.report.globe.drawn_network import MOST_CHOICES, DrawnNetwork, StandingLinks
 from quorbit.report.globe.packed_columns import LARGEST_CODE, PackedColumns
+from quorbit.report.number_format import targeted
 from quorbit.report.protocol_notes import ProtocolNotes, stored_notes, voting_of
 from quorbit.result.columns import COLUMNS
 from quorbit.scenario.quantities import seconds

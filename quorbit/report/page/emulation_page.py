@@ -18,11 +18,11 @@ from rich.text import Text
 from quorbit.emulate.event_times import later_rows, rows_in
 from quorbit.escaping import command_line
 from quorbit.measure.statistics import MS, percentile
-from quorbit.report.digits import counted, counted_in, in_unit, number, targeted, times_between
 from quorbit.report.figures.event_timeline import CAPTION, event_summary, event_timeline
 from quorbit.report.figures.themed_svg import themed_svg
 from quorbit.report.globe.page import page_of
 from quorbit.report.globe.scene import Scene, SeenRun, Stage, empty_table, shown_s, why_no_globe
+from quorbit.report.number_format import counted, counted_in, in_unit, number, targeted, times_between
 from quorbit.report.page.run_page import page_template, report_style
 from quorbit.report.run_tables import BAD
 from quorbit.report.summary import status_marks

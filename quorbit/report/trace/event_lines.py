@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from quorbit.consensus.messages import Message, Vote
 from quorbit.consensus.types import ReplicaId
-from quorbit.report.digits import named_replicas, names, time_text
+from quorbit.report.number_format import named_replicas, names, time_text
 from quorbit.report.trace.event_words import Phrase, phrase
 from quorbit.report.trace.transcript import CRASHED, RESTARTED, Happening
 from quorbit.time_units import format_timestamps

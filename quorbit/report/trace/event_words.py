@@ -11,7 +11,7 @@ import msgspec
 from quorbit.consensus.effects import Adopted, Committed, Entered, Held, Rejected
 from quorbit.consensus.messages import GENESIS, Block, Certificate, Message, QuorumCertificate, Timeout, Vote
 from quorbit.consensus.replica import NUMBERED, ViewNames
-from quorbit.report.digits import NAMED, names
+from quorbit.report.number_format import NAMED, names
 from quorbit.report.trace.transcript import CRASHED, RESTARTED, Occurrence
 
 DIGITS: Final = 8

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, NamedTuple
 from quorbit.consensus.effects import Adopted, Held
 from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import Lottery
-from quorbit.report.repeating import Witness
-from quorbit.report.trace.causes import causes
+from quorbit.report.replay import Witness
 from quorbit.report.trace.event_lines import Line, lines_of
 from quorbit.report.trace.transcript import Happening
+from quorbit.report.trace.violation_causes import causes
 from quorbit.scenario.quantities import MAX_TIME_S, seconds
 from quorbit.time_units import format_timestamps
 

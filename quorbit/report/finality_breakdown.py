@@ -19,7 +19,7 @@ from quorbit.bounds.ignored_faults import bound_ignores
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import BoolArray, FloatArray
 from quorbit.network.clock import TimeStandsStillError
-from quorbit.report.repeating import finds_routes, setup_of
+from quorbit.report.replay import finds_routes, setup_of
 from quorbit.scenario.transport_keys import TransportTable
 from quorbit.virtual.simulation import Progress, simulate
 from quorbit.world.run_settings import cpu_of

@@ -10,7 +10,6 @@ from matplotlib.ticker import PercentFormatter
 
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import BoolArray, FloatArray
-from quorbit.report.digits import time_text
 from quorbit.report.figures.block_times import at_shares, block_times
 from quorbit.report.figures.canvas import (
     DASHES,
@@ -27,7 +26,8 @@ from quorbit.report.figures.canvas import (
     thinned,
 )  # fmt: skip
 from quorbit.report.figures.scales import number_axis, span_times, with_unit
-from quorbit.report.repeating import finds_routes
+from quorbit.report.number_format import time_text
+from quorbit.report.replay import finds_routes
 from quorbit.scenario.places import place_of
 from quorbit.time_units import unit_of
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from textwrap import shorten
 from typing import Any
 
-from quorbit.report.digits import counted
+from quorbit.report.number_format import counted
 from quorbit.scenario import Scenario
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.toml_line_numbers import KeyPath

@@ -12,8 +12,8 @@ from quorbit.consensus.effects import Adopted, Committed, Entered, Held, Reason,
 from quorbit.consensus.messages import Ancestors, Fetch, Message, Vote
 from quorbit.consensus.replica import Chained, Lockstep, Lottery
 from quorbit.report.answer import violation_text
-from quorbit.report.digits import targeted
-from quorbit.report.repeating import Witness
+from quorbit.report.number_format import targeted
+from quorbit.report.replay import Witness
 from quorbit.report.trace.event_lines import Line, lines_of
 from quorbit.report.trace.transcript import CRASHED, RESTARTED, Happening
 from quorbit.scenario.fault_kinds import FAULTS
