@@ -26,6 +26,8 @@ PAGES: Final = tuple(
     )
 )
 PICTURES: Final = ROOT / "docs/pictures"
+PHONE_WIDTH_MM: Final = "105"
+"""The width of the claims' charts, at which their labels stay readable on a phone."""
 BLOCK: Final = re.compile(
     r"(<!-- (\w+): printed by (quorbit sweep [\w/]+|python -m benchmarks\.\w+)[^\n]*-->\n).*?(<!-- /\2 -->)", re.DOTALL
 )
@@ -62,6 +64,8 @@ def printed(command: str) -> str:
 def draw(study: str) -> None:
     """Draw a study's chart for the pages that show it."""
     command = [sys.executable, "-m", "quorbit", "plot", f"studies/{study}", "-o", str(PICTURES / f"{study}.svg")]
+    if (ROOT / f"scenarios/claims/{study}.toml").is_file():
+        command += ["--width", PHONE_WIDTH_MM]
     subprocess.run(command, check=True, cwd=ROOT)
 
 
