@@ -21,7 +21,7 @@ from quorbit import make_scenario, simulate
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.consensus.messages import Block
 from quorbit.consensus.types import ReplicaId
-from quorbit.fuzz.draw import is_bearable
+from quorbit.fuzz.draw import is_within_fault_bound
 from quorbit.fuzz.search import play_search
 from quorbit.network.arrays import IntArray
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
@@ -90,7 +90,7 @@ def tables_of(name: str, network: int, fault: Tables | None) -> Tables:
     if facts.by_plane:
         # Without planes it would be PBFT. Replica 0 represents its plane, where a faulty one does most harm.
         tables["committee"][0]["count"], tables["consensus"]["parameters"] = n * n, {"plane_size": n}
-    elif not is_bearable(tables, facts):
+    elif not is_within_fault_bound(tables, facts):
         tables["committee"][0]["count"] = n + 1
     if fault is None:
         del tables["fault"]

@@ -118,13 +118,13 @@ def _fuzz_protocol(
     from quorbit.fuzz.campaign import STEPS_PER_SCENARIO, run_campaign
     from quorbit.fuzz.twins.enumeration import has_schedules
 
-    replica = _fit(protocol)
+    replica = _load_fuzzable(protocol)
     schedules = schedules if has_schedules(replica) else 0
     if steps is None and runs is not None:
         steps = STEPS_PER_SCENARIO * runs
     check_writable(out, "--out")
     seconds = None if minutes is None else 60 * minutes
-    with _watched(runs, minutes) as watch:
+    with _show_progress(runs, minutes) as watch:
         campaign = run_campaign(
             protocol, seed=seed, runs=runs, seconds=seconds, schedules=schedules, steps=steps, progress=watch
         )
@@ -145,7 +145,7 @@ def _fuzz_protocol(
             what = "scenario" if campaign.first_kind == "drawn" or campaign.failures else "schedule"
             print(f"a run of the same {what}, {found['scenario']}, does not fail: is it random?", file=sys.stderr)
         return FAILED
-    return _ended(campaign)
+    return _exit_code(campaign)
 
 
 def _fuzz_engine(
@@ -155,35 +155,35 @@ def _fuzz_engine(
 
     If `protocol` is None, each scenario uses a random built-in protocol.
     """
-    from quorbit.commands.fuzz_findings import campaign_table, engine_report, written_failure
+    from quorbit.commands.fuzz_findings import campaign_table, engine_report, write_failure
     from quorbit.fuzz.engine import DETERMINISM, HASH_SEEDS, run_engine_campaign
     from quorbit.node.protocol_menu import PROTOCOLS
 
     if protocol is not None:
-        _fit(protocol)
+        _load_fuzzable(protocol)
     check_writable(out, "--out")
     seconds = None if minutes is None else 60 * minutes
     protocols = [*PROTOCOLS] if protocol is None else [protocol]
-    with _watched(runs, minutes) as watch:
+    with _show_progress(runs, minutes) as watch:
         campaign, first = run_engine_campaign(protocols, seed=seed, runs=runs, seconds=seconds, progress=watch)
     with uninterrupted():
         found = None
         if first is not None:
             (number,) = campaign.failures
-            found = written_failure(campaign, out / f"fuzz-engine-{seed}-{number}.toml", number, *first)
+            found = write_failure(campaign, out / f"fuzz-engine-{seed}-{number}.toml", number, *first)
         if as_json:
             print_json({**engine_report(campaign), "failure": found})
         else:
             print_table(campaign_table(campaign, sorted(campaign.features)))
     if found is None:
-        return _ended(campaign)
+        return _exit_code(campaign)
     print(f"the engine FAILED: {'; '.join(found['sentences'])}", file=sys.stderr)
     twice = f", with PYTHONHASHSEED={' and '.join(HASH_SEEDS)}" if DETERMINISM in found["checks"] else ""
     print(f"repeat with: {command_line('quorbit', 'run', found['scenario'])}{twice}", file=sys.stderr)
     return FAILED
 
 
-def _ended(campaign: "Campaign") -> int:
+def _exit_code(campaign: "Campaign") -> int:
     """Return the exit code of a campaign without failures, and print a note if Ctrl-C interrupted it."""
     if not campaign.interrupted:
         return DONE
@@ -191,7 +191,7 @@ def _ended(campaign: "Campaign") -> int:
     return INTERRUPTED
 
 
-def _fit(protocol: str) -> "type[Replica]":
+def _load_fuzzable(protocol: str) -> "type[Replica]":
     """Load the class of `protocol`. Raises `typer.BadParameter` if it is unknown or has a parameter without a
     default."""
     from quorbit.node.protocol_menu import load_protocol
@@ -208,7 +208,7 @@ def _fit(protocol: str) -> "type[Replica]":
 
 
 @contextmanager
-def _watched(runs: int | None, minutes: float | None) -> "Iterator[Callable[[Campaign], None] | None]":
+def _show_progress(runs: int | None, minutes: float | None) -> "Iterator[Callable[[Campaign], None] | None]":
     """Show a progress line, and yield the callback that updates it. Yield None if stderr is not a terminal."""
     if not sys.stderr.isatty():
         yield None
@@ -217,12 +217,12 @@ def _watched(runs: int | None, minutes: float | None) -> "Iterator[Callable[[Cam
     with ProgressLine("fuzzing") as line:
 
         def watch(campaign: "Campaign") -> None:
-            line.text = lambda: how_far(campaign, runs, minutes, time.monotonic() - began_s)
+            line.text = lambda: format_progress(campaign, runs, minutes, time.monotonic() - began_s)
 
         yield watch
 
 
-def how_far(campaign: "Campaign", runs: int | None, minutes: float | None, passed_s: float) -> str:
+def format_progress(campaign: "Campaign", runs: int | None, minutes: float | None, passed_s: float) -> str:
     """Format a campaign's progress line, such as `5,200 Twins schedules   12 / 150 scenarios   96 blocks   1.2 min`."""
     schedules = campaign.twins.schedules + campaign.aimed.schedules if campaign.twins.schedules else 0
     parts = [

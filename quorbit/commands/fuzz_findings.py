@@ -10,9 +10,9 @@ import tomli_w
 
 from quorbit.atomic_files import write_atomically
 from quorbit.commands.step_scripts import SUFFIX
-from quorbit.fuzz.campaign import Campaign, shrunk, shrunk_schedule, shrunk_search
+from quorbit.fuzz.campaign import Campaign, shrink_scenario, shrink_schedule, shrink_stall
 from quorbit.fuzz.draw import Tables
-from quorbit.fuzz.search import Stop
+from quorbit.fuzz.search import Stall
 from quorbit.fuzz.steps.replay import shrink_script
 from quorbit.fuzz.steps.run import FEATURES as STEP_FEATURES
 from quorbit.fuzz.steps.script import format_script
@@ -45,7 +45,7 @@ class Failure(TypedDict):
 def first_failure(campaign: Campaign, out: Path) -> Failure | None:
     """Shrink the campaign's first failure, write it to the folder `out`, and return its description; None if nothing
     failed."""
-    kinds: dict[str, tuple[str, str, Mapping[int, Outcome | Trial | Stop]]] = {
+    kinds: dict[str, tuple[str, str, Mapping[int, Outcome | Trial | Stall]]] = {
         "twins": ("twins", "Twins schedule", campaign.twins.failures),
         "aimed": (f"{campaign.seed}-aimed", "aimed schedule", campaign.aimed.failures),
         "drawn": (str(campaign.seed), "scenario", campaign.failures),
@@ -60,13 +60,13 @@ def first_failure(campaign: Campaign, out: Path) -> Failure | None:
     first = failures[number]
     print(f"{what} {number} fails; making it smaller …", file=sys.stderr)
     if isinstance(first, Outcome):
-        tables, trial = shrunk_schedule(campaign.protocol, first)
+        tables, trial = shrink_schedule(campaign.protocol, first)
     elif isinstance(first, Trial):
-        tables, trial = shrunk(campaign, number)
+        tables, trial = shrink_scenario(campaign, number)
     else:
-        tables, trial = shrunk_search(campaign, number)
+        tables, trial = shrink_stall(campaign, number)
     file = out / f"fuzz-{campaign.protocol.rpartition(':')[2]}-{kind}-{number}.toml"
-    found = written_failure(campaign, file, number, tables, trial)
+    found = write_failure(campaign, file, number, tables, trial)
     return found if trial.failed else {**found, "sentences": list(first.sentences)}
 
 
@@ -87,7 +87,7 @@ def _script_failure(campaign: Campaign, out: Path) -> Failure:
     return {"number": number, "checks": list(trial.failed), "sentences": list(sentences), "scenario": str(file)}
 
 
-def written_failure(campaign: Campaign, file: Path, number: int, tables: Tables, trial: Trial) -> Failure:
+def write_failure(campaign: Campaign, file: Path, number: int, tables: Tables, trial: Trial) -> Failure:
     """Write the failing scenario `tables` to `file`, and return the description of the failure."""
     file.parent.mkdir(parents=True, exist_ok=True)
     write_atomically(file, _scenario_text(campaign, tables, trial))

@@ -14,31 +14,31 @@ from heapq import merge
 from itertools import count
 from typing import NamedTuple
 
-from quorbit.fuzz.draw import Tables, draw_for_campaign, is_bearable
+from quorbit.fuzz.draw import Tables, draw_for_campaign, is_within_fault_bound
 from quorbit.fuzz.search import Search, play_search
 from quorbit.fuzz.shrink import shrink
 from quorbit.fuzz.steps.scheduler import StepResults, play_steps
 from quorbit.fuzz.trial import Trial, attempt
 from quorbit.fuzz.twins.arena import Arena
 from quorbit.fuzz.twins.checks import Outcome
-from quorbit.fuzz.twins.enumeration import AIMED_STRETCH, STRETCH, Enumeration, play_aimed, play_stretch, space_of
+from quorbit.fuzz.twins.enumeration import AIMED_BATCH, BATCH, Enumeration, play_aimed, play_enumerated, space_of
 from quorbit.fuzz.twins.to_scenario import schedule_tables
 from quorbit.launch.worker_process import begin_worker, pool_size, shield_children_from_ctrl_c
 from quorbit.node.contract import ProtocolError
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.scenario import ScenarioError
 
-TURN = {"steps": 180, "drawn": 40, "aimed": 12, "twins": 3, "search": 1}
+TASK_SHARES = {"steps": 180, "drawn": 40, "aimed": 12, "twins": 3, "search": 1}
 """The proportions in which the tasks of the strategies are interleaved. Every strategy has a task at the start. Step
 schedules get about 60 % of the time, because they find the most bugs."""
-STEPS_STRETCH = 10
+STEPS_BATCH = 10
 """Number of step schedules in one task of a worker process."""
 STEPS_PER_SCENARIO = 20
 """Default number of step schedules to play per scenario."""
 SHRINKING_DELIVERIES = 200_000
 """Limit on the total message deliveries spent on shrinking a scenario. Unlike a time limit, it is the same on every
 machine."""
-SEARCH_STRETCH = 50
+SEARCH_BATCH = 50
 """Number of runs of the liveness search in one task. Each run may build on the earlier runs of its task."""
 
 
@@ -68,7 +68,7 @@ class Campaign:
     first_task: int | None = None
     """The number of the first task that found a failure. It does not depend on the number of cores."""
     first_kind: str = ""
-    """The strategy of the first task that found a failure: a key of `TURN`."""
+    """The strategy of the first task that found a failure: a key of `TASK_SHARES`."""
 
     def add(self, number: int, trial: Trial) -> None:
         """Add the `trial` of scenario `number` to the counts, and keep it if it failed."""
@@ -129,9 +129,9 @@ def run_campaign(
     """
     campaign = Campaign(protocol, seed)
     deadline_s = None if seconds is None else time.monotonic() + seconds
-    tasks = enumerate(_in_turns(campaign, schedules, runs, steps))
+    tasks = enumerate(_interleave_tasks(campaign, schedules, runs, steps))
     processes = pool_size(processes)
-    with ProcessPoolExecutor(processes, initializer=_prepare, initargs=(list(sys.path),)) as pool:
+    with ProcessPoolExecutor(processes, initializer=_initialise_worker, initargs=(list(sys.path),)) as pool:
         pending: dict[Future[object], tuple[int, Task]] = {}
         try:
             while True:
@@ -158,80 +158,84 @@ def run_campaign(
             raise ProtocolError(sentence) from None
 
 
-def _in_turns(campaign: Campaign, schedules: int, runs: int | None, steps: int | None) -> Iterator[Task]:
-    """Yield the tasks of all strategies, mixed in the proportions of `TURN`."""
+def _interleave_tasks(campaign: Campaign, schedules: int, runs: int | None, steps: int | None) -> Iterator[Task]:
+    """Yield the tasks of all strategies, mixed in the proportions of `TASK_SHARES`."""
     strategies: tuple[Iterable[Task], ...] = (
-        _stepped(campaign, steps),
-        _drawn(campaign, count() if runs is None else range(runs)),
-        _aimed(campaign, schedules),
-        _enumerated(campaign, schedules),
-        _searched(campaign) if schedules and runs is None else (),
+        _step_tasks(campaign, steps),
+        _scenario_tasks(campaign, count() if runs is None else range(runs)),
+        _aimed_tasks(campaign, schedules),
+        _twins_tasks(campaign, schedules),
+        _search_tasks(campaign) if schedules and runs is None else (),
     )
-    for _, task in merge(*map(enumerate, strategies), key=lambda each: each[0] / TURN[each[1].kind]):
+    for _, task in merge(*map(enumerate, strategies), key=lambda each: each[0] / TASK_SHARES[each[1].kind]):
         yield task
 
 
-def _stepped(campaign: Campaign, steps: int | None) -> Iterator[Task]:
-    for begin in count(0, STEPS_STRETCH) if steps is None else range(0, steps, STEPS_STRETCH):
-        end = begin + STEPS_STRETCH if steps is None else min(begin + STEPS_STRETCH, steps)
+def _step_tasks(campaign: Campaign, steps: int | None) -> Iterator[Task]:
+    for begin in count(0, STEPS_BATCH) if steps is None else range(0, steps, STEPS_BATCH):
+        end = begin + STEPS_BATCH if steps is None else min(begin + STEPS_BATCH, steps)
         yield Task("steps", campaign.steps.add, play_steps, (campaign.protocol, campaign.seed, begin, end))
 
 
-def _enumerated(campaign: Campaign, schedules: int) -> Iterator[Task]:
-    for begin in range(0, schedules, STRETCH):
-        end = min(begin + STRETCH, schedules)
-        yield Task("twins", campaign.twins.add, play_stretch, (campaign.protocol, begin, end))
+def _twins_tasks(campaign: Campaign, schedules: int) -> Iterator[Task]:
+    for begin in range(0, schedules, BATCH):
+        end = min(begin + BATCH, schedules)
+        yield Task("twins", campaign.twins.add, play_enumerated, (campaign.protocol, begin, end))
 
 
-def _aimed(campaign: Campaign, schedules: int) -> Iterator[Task]:
-    for begin in range(0, schedules, AIMED_STRETCH):
-        end = min(begin + AIMED_STRETCH, schedules)
+def _aimed_tasks(campaign: Campaign, schedules: int) -> Iterator[Task]:
+    for begin in range(0, schedules, AIMED_BATCH):
+        end = min(begin + AIMED_BATCH, schedules)
         yield Task("aimed", campaign.aimed.add, play_aimed, (campaign.protocol, campaign.seed, begin, end))
 
 
-def _drawn(campaign: Campaign, numbers: count[int] | range) -> Iterator[Task]:
+def _scenario_tasks(campaign: Campaign, numbers: count[int] | range) -> Iterator[Task]:
     for number in numbers:
         yield Task("drawn", partial(campaign.add, number), _attempt_drawn, (campaign.protocol, campaign.seed, number))
 
 
-def _searched(campaign: Campaign) -> Iterator[Task]:
+def _search_tasks(campaign: Campaign) -> Iterator[Task]:
     for number in count():
-        stretch = number * SEARCH_STRETCH, (number + 1) * SEARCH_STRETCH
+        stretch = number * SEARCH_BATCH, (number + 1) * SEARCH_BATCH
         yield Task("search", campaign.search.add, play_search, (campaign.protocol, campaign.seed, *stretch))
 
 
-def shrunk(campaign: Campaign, number: int) -> tuple[Tables, Trial]:
+def shrink_scenario(campaign: Campaign, number: int) -> tuple[Tables, Trial]:
     """Shrink the failed scenario `number` of a campaign, and return the smaller scenario with its trial."""
     tables = draw_for_campaign(campaign.protocol, campaign.seed, number)
     facts = load_protocol(campaign.protocol).facts
-    return _shrunk(tables, set(campaign.failures[number].failed), lambda candidate: is_bearable(candidate, facts))
+    return _shrink_failure(
+        tables, set(campaign.failures[number].failed), lambda candidate: is_within_fault_bound(candidate, facts)
+    )
 
 
-def shrunk_search(campaign: Campaign, number: int) -> tuple[Tables, Trial]:
+def shrink_stall(campaign: Campaign, number: int) -> tuple[Tables, Trial]:
     """Shrink the scenario that stalled in run `number` of the liveness search, and return it with its trial."""
     stop, facts = campaign.search.failures[number], load_protocol(campaign.protocol).facts
-    return _shrunk(stop.tables, set(stop.trial.failed), lambda candidate: is_bearable(candidate, facts))
+    return _shrink_failure(
+        stop.tables, set(stop.trial.failed), lambda candidate: is_within_fault_bound(candidate, facts)
+    )
 
 
-def shrunk_schedule(protocol: str, outcome: Outcome) -> tuple[Tables, Trial]:
+def shrink_schedule(protocol: str, outcome: Outcome) -> tuple[Tables, Trial]:
     """Convert a failed Twins schedule to a scenario, shrink that, and return it with its trial.
 
     If the scenario fails no check in the full simulator, it is returned unshrunk.
     """
     arena = Arena(load_protocol(protocol), space_of(load_protocol(protocol)))
     tables = schedule_tables(arena, protocol, outcome)
-    return _shrunk(tables, set(attempt(tables).failed), lambda candidate: True)
+    return _shrink_failure(tables, set(attempt(tables).failed), lambda candidate: True)
 
 
-def _shrunk(tables: Tables, wanted: set[str], may_be: Callable[[Tables], bool]) -> tuple[Tables, Trial]:
-    """Return the smallest scenario found that passes the filter `may_be` and fails a check in `wanted`, with
+def _shrink_failure(tables: Tables, wanted: set[str], is_allowed: Callable[[Tables], bool]) -> tuple[Tables, Trial]:
+    """Return the smallest scenario found that passes the filter `is_allowed` and fails a check in `wanted`, with
     its trial."""
     deliveries = 0
 
     def fails(candidate: Tables) -> bool:
         nonlocal deliveries
         try:
-            trial = attempt(candidate) if deliveries < SHRINKING_DELIVERIES and may_be(candidate) else Trial((), ())
+            trial = attempt(candidate) if deliveries < SHRINKING_DELIVERIES and is_allowed(candidate) else Trial((), ())
         except ScenarioError:
             return False
         deliveries += trial.deliveries
@@ -245,7 +249,7 @@ def _attempt_drawn(protocol: str, seed: int, number: int) -> Trial:
     return attempt(draw_for_campaign(protocol, seed, number))
 
 
-def _prepare(path: list[str]) -> None:
+def _initialise_worker(path: list[str]) -> None:
     """Initialise a worker process with the parent's `sys.path`, so that it can import the user's protocols."""
     begin_worker()
     sys.path[:] = path

@@ -28,7 +28,7 @@ from quorbit.scenario.reference import JsonSchema, scenario_schema
 from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.world.build import World, build_world
 
-DiceOf = Callable[[str], random.Random]
+RngFactory = Callable[[str], random.Random]
 """Returns a separate random generator for each name, so that drawing a new key leaves all other draws unchanged."""
 
 IN_ORBIT = 0.6
@@ -39,7 +39,7 @@ long."""
 MINING = 5
 TRANSPORTS = ("tcp", "tcp", "quic", *[None] * 7)
 """The choices for a scenario's transport. With None, the transport is drawn from the schema like any other key."""
-SETTLED = ("seed", "duration_s", "consensus", "client", "fault", "expect", "mqtt")
+NOT_FROM_SCHEMA = ("seed", "duration_s", "consensus", "client", "fault", "expect", "mqtt")
 """Top-level scenario keys that are not filled from the schema: other code draws them, or they are left out."""
 SHARES = (0.05, 0.2, 0.5)
 """The choices for the fraction of keys that a scenario sets. Some scenarios set few keys, because one feature may hide
@@ -72,28 +72,28 @@ def combine(protocols: Sequence[str], seed: int, number: int) -> Tables:
     progress.
     """
 
-    def dice_of(name: str) -> random.Random:
+    def rng_for(name: str) -> random.Random:
         return python_random(seed, f"fuzz/engine/{number}/{name}")
 
-    protocol = dice_of("protocol").choice(protocols)
+    protocol = rng_for("protocol").choice(protocols)
     tables = draw(protocol, seed, number, IN_ORBIT)
     tables["title"] = f"fuzz --engine, seed {seed}, scenario {number}"
-    # `_mend` later removes the faults that begin after this new end.
-    deltas = dice_of("duration").uniform(*LENGTHS) * (MINING if is_lottery(protocol) else 1)
+    # `_repair` later removes the faults that begin after this new end.
+    deltas = rng_for("duration").uniform(*LENGTHS) * (MINING if is_lottery(protocol) else 1)
     tables["duration_s"] = round(deltas * min(tables["consensus"]["delta_ms"], ORBITS_MS) / 1e3, 3)
     del tables["workload"], tables["compute"], tables["expect"]
     if "shell" in tables:
-        _add_places(dice_of("places"), tables)
-    _choose_network(dice_of("network"), tables["network"])
-    if (kind := dice_of("transport").choice(TRANSPORTS)) is not None:
+        _add_locations(rng_for("places"), tables)
+    _choose_network(rng_for("network"), tables["network"])
+    if (kind := rng_for("transport").choice(TRANSPORTS)) is not None:
         tables["network"]["transport"] = {"kind": kind}
-    _add_clients(dice_of("clients"), tables)
-    _add_faults(dice_of, tables)
-    _add_censor(dice_of("censor"), tables)
-    _follow_orbit(dice_of("orbit"), tables)
-    share = dice_of("share").choice(SHARES)
-    _set_keys(dice_of, share, tables)
-    world = _mend(dice_of("mending"), tables)
+    _add_clients(rng_for("clients"), tables)
+    _add_faults(rng_for, tables)
+    _add_censor(rng_for("censor"), tables)
+    _add_orbital_fault(rng_for("orbit"), tables)
+    share = rng_for("share").choice(SHARES)
+    _set_keys(rng_for, share, tables)
+    world = _repair(rng_for("mending"), tables)
     tables["consensus"]["delta_ms"] = max(tables["consensus"]["delta_ms"], _broadcast_ms(world))
     return {"workload": {}, "compute": {}, **tables, "expect": {}}
 
@@ -101,25 +101,25 @@ def combine(protocols: Sequence[str], seed: int, number: int) -> Tables:
 # Shells, stations, clients and faults, which cannot be drawn from the schema alone
 
 
-def _add_places(dice: random.Random, tables: Tables) -> None:
+def _add_locations(rng: random.Random, tables: Tables) -> None:
     """Randomly add a second shell, ground stations, replicas on fibre and operators to a scenario with one shell."""
     first = tables["shell"][0]
-    if dice.random() < 0.4:
-        links_to = [first["name"]] if dice.random() < 0.7 else []
+    if rng.random() < 0.4:
+        links_to = [first["name"]] if rng.random() < 0.7 else []
         second = {**first, "name": "s2", "altitude_km": first["altitude_km"] + 100, "links_to": links_to}
         tables["shell"].append(second)
-        if dice.random() < 0.5:
-            tables["committee"].append({"on": "s2", "count": dice.randint(1, 3)})
-    if dice.random() < 0.5:
-        tables.setdefault("ground_station", [_station(name) for name in dice.sample(sorted(STATIONS), 2)])
-        if dice.random() < 0.5:
+        if rng.random() < 0.5:
+            tables["committee"].append({"on": "s2", "count": rng.randint(1, 3)})
+    if rng.random() < 0.5:
+        tables.setdefault("ground_station", [_station(name) for name in rng.sample(sorted(STATIONS), 2)])
+        if rng.random() < 0.5:
             tables["committee"].append({"on": "terrestrial"})
             tables["network"] |= {"terrestrial": "fibre", "hybrid": True}
     for place in (*tables["shell"], *tables.get("ground_station", ())):
-        if dice.random() < 0.3:
-            place["operator"] = dice.choice(["a", "b"])
+        if rng.random() < 0.3:
+            place["operator"] = rng.choice(["a", "b"])
     for block in tables["committee"]:
-        block["select"] = dice.choice(["spread", "random", "first"]) if "count" in block else "all"
+        block["select"] = rng.choice(["spread", "random", "first"]) if "count" in block else "all"
 
 
 def _station(name: str) -> Tables:
@@ -127,75 +127,75 @@ def _station(name: str) -> Tables:
     return {"name": name, "latitude_deg": latitude_deg, "longitude_deg": longitude_deg}
 
 
-def _choose_network(dice: random.Random, network: Tables) -> None:
+def _choose_network(rng: random.Random, network: Tables) -> None:
     """Draw a delay model for the `network` table, and often a dissemination method too.
 
     A laboratory model is replaced by a laboratory model, and a geometric one by a geometric one. Models that need a
     file are never drawn.
     """
     laboratory = MODELS[network.get("model", "latency")].laboratory
-    model = dice.choice([each for each in MODELS.values() if each.laboratory == laboratory and each.file is None])
+    model = rng.choice([each for each in MODELS.values() if each.laboratory == laboratory and each.file is None])
     network["model"] = model.name
     # In ascending order, as the ends of an interval must be.
-    values_ms = sorted(round(dice.uniform(*RANGES["_ms"]), 1) for _ in model.keys)
+    values_ms = sorted(round(rng.uniform(*RANGES["_ms"]), 1) for _ in model.keys)
     network |= {key.name: value_ms for key, value_ms in zip(model.keys, values_ms, strict=True)}
-    way = dice.choice([*DISSEMINATIONS.values()])
-    if dice.random() < 0.6:
-        network |= {"dissemination": way.name}
-        if keys := way.draw(dice):
-            network[way.name] = keys
+    dissemination = rng.choice([*DISSEMINATIONS.values()])
+    if rng.random() < 0.6:
+        network |= {"dissemination": dissemination.name}
+        if keys := dissemination.draw(rng):
+            network[dissemination.name] = keys
 
 
-def _add_clients(dice: random.Random, tables: Tables) -> None:
-    if dice.random() < 0.4:
+def _add_clients(rng: random.Random, tables: Tables) -> None:
+    if rng.random() < 0.4:
         places = _endpoints(tables)
         tables["client"] = [
             {
-                "at": dice.choice(places),
-                "to": dice.choice(["nearest", "replica/0"]),
-                "transactions_per_s": dice.randint(1, 200),
+                "at": rng.choice(places),
+                "to": rng.choice(["nearest", "replica/0"]),
+                "transactions_per_s": rng.randint(1, 200),
             }
-            for _ in range(dice.randint(1, 4))
+            for _ in range(rng.randint(1, 4))
         ]
 
 
-def _add_faults(dice_of: DiceOf, tables: Tables) -> None:
+def _add_faults(rng_for: RngFactory, tables: Tables) -> None:
     """Add each kind of network fault with probability 1/4, with a random target and time window."""
     endpoints = _endpoints(tables)
     for kind in FAULTS.values():
-        dice = dice_of(f"fault/{kind.name}")
-        if kind.harms == "replicas" or dice.random() > 0.25:
+        rng = rng_for(f"fault/{kind.name}")
+        if kind.harms == "replicas" or rng.random() > 0.25:
             continue
-        begin_s, end_s = sorted(round(dice.uniform(0, tables["duration_s"]), 3) for _ in range(2))
+        begin_s, end_s = sorted(round(rng.uniform(0, tables["duration_s"]), 3) for _ in range(2))
         fault = {
             "kind": kind.name,
-            "target": [dice.choice([*_groups(tables), *dice.sample(endpoints, 2), f"link/{'~'.join(endpoints[:2])}"])],
-            "window_s": [begin_s, end_s] if dice.random() < 0.7 else [begin_s],
-            **kind.draw(dice, tables["consensus"]["delta_ms"], in_time=False),
+            "target": [rng.choice([*_groups(tables), *rng.sample(endpoints, 2), f"link/{'~'.join(endpoints[:2])}"])],
+            "window_s": [begin_s, end_s] if rng.random() < 0.7 else [begin_s],
+            **kind.draw(rng, tables["consensus"]["delta_ms"], in_time=False),
         }
         tables["fault"].append(fault)
 
 
-def _add_censor(dice: random.Random, tables: Tables) -> None:
+def _add_censor(rng: random.Random, tables: Tables) -> None:
     """Randomly make a replica that is already Byzantine censor one client's transactions."""
     byzantine = [fault["target"] for fault in tables["fault"] if fault["kind"] == "byzantine"]
-    if byzantine and "client" in tables and dice.random() < 0.5:
-        victims = dice.choice(tables["client"])["at"]
-        target = dice.choice(byzantine)
+    if byzantine and "client" in tables and rng.random() < 0.5:
+        victims = rng.choice(tables["client"])["at"]
+        target = rng.choice(byzantine)
         tables["fault"].append({"kind": "byzantine", "behaviour": "censor", "target": target, "victims": victims})
 
 
-def _follow_orbit(dice: random.Random, tables: Tables) -> None:
+def _add_orbital_fault(rng: random.Random, tables: Tables) -> None:
     """Randomly add a copy of one fault that applies during an orbital condition, such as an eclipse or the radiation
     belt."""
-    if "shell" not in tables or not tables["fault"] or dice.random() > 0.5:
+    if "shell" not in tables or not tables["fault"] or rng.random() > 0.5:
         return
-    fault = {**dice.choice(tables["fault"]), "during": dice.choice(sorted(CONDITIONS))}
-    if (fault["kind"], fault["during"]) == ("crash", "belt") and dice.random() < 0.5:
+    fault = {**rng.choice(tables["fault"]), "during": rng.choice(sorted(CONDITIONS))}
+    if (fault["kind"], fault["during"]) == ("crash", "belt") and rng.random() < 0.5:
         # Runs are short, so computers have to crash much more often than real ones.
-        fault |= {"crashes_per_day": 10.0 ** dice.randint(4, 7), "reboot_s": round(dice.uniform(0.1, 5), 3)}
-    elif dice.random() < 0.5:
-        fault["after_s"] = round(dice.uniform(0, 1_000), 3)
+        fault |= {"crashes_per_day": 10.0 ** rng.randint(4, 7), "reboot_s": round(rng.uniform(0.1, 5), 3)}
+    elif rng.random() < 0.5:
+        fault["after_s"] = round(rng.uniform(0, 1_000), 3)
     tables["fault"].append(fault)
 
 
@@ -226,81 +226,81 @@ def _schema() -> JsonSchema:
     return scenario_schema()
 
 
-def _resolved(schema: JsonSchema) -> JsonSchema:
+def _resolve_reference(schema: JsonSchema) -> JsonSchema:
     """Return the definition that `schema` refers to with `$ref`, or `schema` itself if it is not a reference."""
     found: JsonSchema = _schema()["$defs"][schema["$ref"].rpartition("/")[2]] if "$ref" in schema else schema
     return found
 
 
-def _set_keys(dice_of: DiceOf, share: float, tables: Tables) -> None:
+def _set_keys(rng_for: RngFactory, share: float, tables: Tables) -> None:
     """Give each unset key of the scenario a random value with probability `share`, including the protocol's
     parameters."""
     by_stake = load_protocol(tables["consensus"]["protocol"]).facts.by_stake
     for key, schema in _schema()["properties"].items():
-        if key in SETTLED:
+        if key in NOT_FROM_SCHEMA:
             continue
         for number, item in enumerate(tables.get(key, ()) if schema.get("type") == "array" else ()):
             known = _item_schema(schema["items"], item)
             if by_stake:  # `draw` sets the stakes, which keeps the faulty replicas within the bound
                 known = {"properties": {name: each for name, each in known["properties"].items() if name != "weight"}}
-            _fill(dice_of, share, item, known, f"{key}/{number}")
+            _fill_table(rng_for, share, item, known, f"{key}/{number}")
         if "$ref" in schema:
-            _fill(dice_of, share, tables.setdefault(key, {}), _resolved(schema), key)
+            _fill_table(rng_for, share, tables.setdefault(key, {}), _resolve_reference(schema), key)
     consensus = tables["consensus"]
     consensus["parameters"] = {}
     (parameters,) = msgspec.json.schema_components([load_protocol(consensus["protocol"]).Parameters])[1].values()
-    _fill(dice_of, share, consensus["parameters"], parameters, "parameters")
+    _fill_table(rng_for, share, consensus["parameters"], parameters, "parameters")
 
 
 def _item_schema(items: JsonSchema, item: Tables) -> JsonSchema:
     """Return the schema of `item`, one table of a list. For a shell, the schema depends on its `pattern`."""
-    kinds = [_resolved(kind) for kind in items.get("oneOf", [items])]
+    kinds = [_resolve_reference(kind) for kind in items.get("oneOf", [items])]
     return next(kind for kind in kinds if len(kinds) == 1 or kind["properties"]["pattern"]["const"] == item["pattern"])
 
 
-def _fill(dice_of: DiceOf, share: float, table: Tables, schema: JsonSchema, path: str) -> None:
+def _fill_table(rng_for: RngFactory, share: float, table: Tables, schema: JsonSchema, path: str) -> None:
     for key, each in schema["properties"].items():
-        inner = _resolved(each)
-        dice = dice_of(f"{path}/{key}")
+        inner = _resolve_reference(each)
+        rng = rng_for(f"{path}/{key}")
         if "properties" in inner:
-            _fill(dice_of, share, table.setdefault(key, {}), inner, f"{path}/{key}")
-        elif dice.random() < share and key not in table and (value := _value(dice, key, inner)) is not None:
+            _fill_table(rng_for, share, table.setdefault(key, {}), inner, f"{path}/{key}")
+        elif rng.random() < share and key not in table and (value := _draw_value(rng, key, inner)) is not None:
             table[key] = value
 
 
-def _value(dice: random.Random, key: str, schema: JsonSchema) -> object:
+def _draw_value(rng: random.Random, key: str, schema: JsonSchema) -> object:
     """Draw a value for `key` from its schema. Return None for strings, lists and files, which depend on other keys."""
     if "enum" in schema:
-        return dice.choice(schema["enum"])
+        return rng.choice(schema["enum"])
     for alternative in schema.get("anyOf", ()):
-        if (value := _value(dice, key, alternative)) is not None:
+        if (value := _draw_value(rng, key, alternative)) is not None:
             return value
     kind = schema.get("type")
     if kind == "boolean":
-        return dice.random() < 0.5
-    return _number(dice, key, schema) if kind in ("integer", "number") else None
+        return rng.random() < 0.5
+    return _draw_number(rng, key, schema) if kind in ("integer", "number") else None
 
 
-def _number(dice: random.Random, key: str, schema: JsonSchema) -> float:
+def _draw_number(rng: random.Random, key: str, schema: JsonSchema) -> float:
     """Draw a number for `key`, log-uniformly from the range that suits its unit and within the schema's limits."""
     if schema["type"] == "integer" and "minimum" not in schema and not schema.get("default"):
-        return dice.randint(-1, 1)
+        return rng.randint(-1, 1)
     low: float
     high: float
     low, high = next((RANGES[unit] for unit in RANGES if key.endswith(unit) or f"{unit}_per" in key), PLAIN)
     if schema.get("maximum") == 1:
         low, high = SHARE
     low, high = max(low, schema.get("minimum", low)), min(high, schema.get("maximum", high))
-    value = math.exp(dice.uniform(math.log(low), math.log(high)))
+    value = math.exp(rng.uniform(math.log(low), math.log(high)))
     if schema["type"] == "integer":
         return round(value)
-    return math.inf if dice.random() < UNLIMITED else float(f"{value:.3g}")
+    return math.inf if rng.random() < UNLIMITED else float(f"{value:.3g}")
 
 
 # Repairing invalid combinations
 
 
-def _mend(dice: random.Random, tables: Tables) -> World:
+def _repair(rng: random.Random, tables: Tables) -> World:
     """Make the scenario valid by removing rejected keys and drawing missing ones, and return its world.
 
     Raises `ScenarioError` if the scenario is still invalid after `ATTEMPTS` repairs.
@@ -316,11 +316,11 @@ def _mend(dice: random.Random, tables: Tables) -> World:
             wholes = ("fault", "client")
             for path in reversed(dict.fromkeys(path[:2] if path[0] in wholes else path for path in error.keys)):
                 with suppress(KeyError):  # the key's table was already removed
-                    _mend_key(dice, tables, path, late=attempt % 8 > 5)
+                    _repair_key(rng, tables, path, late=attempt % 8 > 5)
     raise wrong
 
 
-def _mend_key(dice: random.Random, tables: Tables, path: KeyPath, *, late: bool) -> None:
+def _repair_key(rng: random.Random, tables: Tables, path: KeyPath, *, late: bool) -> None:
     """Remove the rejected key at `path`, or draw a value for it if it is unset.
 
     If `late` is true, an unset key gets its default instead. The rejected value may come from a preset, which only an
@@ -338,8 +338,10 @@ def _mend_key(dice: random.Random, tables: Tables, path: KeyPath, *, late: bool)
     if isinstance(key, int) or key in table:
         del table[key]
     else:
-        schema = _resolved(_schema()["properties"][path[0]])["properties"][key]
-        table[key] = schema["default"] if late and schema.get("default") is not None else _value(dice, str(key), schema)
+        schema = _resolve_reference(_schema()["properties"][path[0]])["properties"][key]
+        table[key] = (
+            schema["default"] if late and schema.get("default") is not None else _draw_value(rng, str(key), schema)
+        )
 
 
 def _broadcast_ms(world: World) -> float:

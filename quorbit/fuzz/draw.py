@@ -40,14 +40,14 @@ ALONE_BYZANTINE = 0.15
 TUNED = 0.3
 """The fraction of scenarios in which the protocol's parameters are drawn at random instead of left at their
 defaults."""
-PROMISES = ("family", "free_jumps")
+FIXED_PARAMETERS = ("family", "free_jumps")
 """Protocol parameters that are never drawn, because they change the protocol's guarantees."""
 STAKED = 0.15
 """The fraction of scenarios for which unequal stakes are drawn. Stakes that break the fault bound are discarded."""
 ELECTED = 0.25
 """The fraction of scenarios in which leaders are chosen from recent voters, if the protocol supports that."""
 STATIONS = {"quito": (-0.2, -78.5), "nairobi": (-1.3, 36.8), "tokyo": (35.7, 139.7), "lisbon": (38.7, -9.1)}
-SURE_LINKS = {"isl_max_range_km": 8000, "isl_grazing_altitude_km": 0}
+CONNECTED_LINKS = {"isl_max_range_km": 8000, "isl_grazing_altitude_km": 0}
 """Network settings under which every shell that this module draws is connected."""
 SLEEPERS = 25
 """Every `SLEEPERS`-th scenario has a replica that is down for a long time. Such scenarios are much slower to run."""
@@ -66,40 +66,48 @@ def draw(protocol: str, seed: int, number: int, in_orbit: float = 0.25) -> Table
     With probability `in_orbit` the scenario has satellites; otherwise it has a laboratory network.
     """
     facts = load_protocol(protocol).facts
-    dice = python_random(seed, f"fuzz/{protocol}/{number}")
+    rng = python_random(seed, f"fuzz/{protocol}/{number}")
     lottery = isinstance(facts.shape, Lottery)
-    plane_size, n = dice.choice(PLANES) if facts.by_plane else (None, dice.choice(SIZES[facts.resilience]))
-    place, delta_ms = _orbit(dice, n) if dice.random() < in_orbit else _laboratory(dice, n)
+    plane_size, n = rng.choice(PLANES) if facts.by_plane else (None, rng.choice(SIZES[facts.resilience]))
+    place, delta_ms = _draw_shell(rng, n) if rng.random() < in_orbit else _draw_laboratory(rng, n)
     if "shell" in place:
-        place["network"] |= (load := _load(python_random(seed, f"fuzz/{protocol}/{number}/load")))
+        place["network"] |= (load := _draw_link_model(python_random(seed, f"fuzz/{protocol}/{number}/load")))
         delta_ms *= delays_needed(load.get("dissemination", "unicast"), load.get("compact", {}).get("enabled", False))
     consensus: Tables = {"protocol": protocol, "delta_ms": delta_ms}
-    rng = python_random(seed, f"fuzz/{protocol}/{number}/parameters")
-    if not lottery and rng.random() < TUNED and (parameters := draw_parameters(rng, load_protocol(protocol), delta_ms)):
+    tuning_rng = python_random(seed, f"fuzz/{protocol}/{number}/parameters")
+    if (
+        not lottery
+        and tuning_rng.random() < TUNED
+        and (parameters := draw_parameters(tuning_rng, load_protocol(protocol), delta_ms))
+    ):
         consensus["parameters"] = parameters
     if plane_size is not None:
         consensus["parameters"] = consensus.get("parameters", {}) | {"plane_size": plane_size}
     if facts.recent_voters and python_random(seed, f"fuzz/{protocol}/{number}/leaders").random() < ELECTED:
         consensus["leaders"] = "recent_voters"
-    patience_s = delta_ms / 1e3 * (facts.timeout_deltas or 4)
+    timeout_s = delta_ms / 1e3 * (facts.timeout_deltas or 4)
     if lottery:
         # With this many confirmations and blocks this rare, no confirmed honest block is reversed.
         consensus["parameters"] = {"block_interval_s": round(delta_ms / 20, 3), "confirmations": 20}
-        patience_s = delta_ms / 1e3
-    heal_s = round(patience_s * dice.uniform(*TIMEOUTS), 3)
-    faulty = _faulty(dice, facts, n) if plane_size is None else _faulty_by_plane(dice, _planes(n, plane_size))
+        timeout_s = delta_ms / 1e3
+    heal_s = round(timeout_s * rng.uniform(*TIMEOUTS), 3)
+    faulty = _draw_faulty(rng, facts, n) if plane_size is None else _draw_faulty_by_plane(rng, _planes(n, plane_size))
     if facts.by_stake:
-        dice_of_stakes = python_random(seed, f"fuzz/{protocol}/{number}/stakes")
-        place["committee"] = _staked(dice_of_stakes, place | {"consensus": consensus}, facts, faulty)
+        stakes_rng = python_random(seed, f"fuzz/{protocol}/{number}/stakes")
+        place["committee"] = _draw_stakes(stakes_rng, place | {"consensus": consensus}, facts, faulty)
     faults = [
-        _trouble(dice, kind, n, heal_s, delta_ms, lottery)
-        for dice, kind in _kinds(dice, lambda name: python_random(seed, f"fuzz/{protocol}/{number}/{name}"), lottery)
+        _draw_temporary_fault(rng, kind, n, heal_s, delta_ms, lottery)
+        for rng, kind in _draw_fault_kinds(
+            rng, lambda name: python_random(seed, f"fuzz/{protocol}/{number}/{name}"), lottery
+        )
     ]
     for replica in faulty:
-        faults += _adversary(dice, facts, replica, n, heal_s)
+        faults += _draw_adversary(rng, facts, replica, n, heal_s)
     if faulty and not (lottery or facts.crashes_only):
-        faults += _alone(lambda name: python_random(seed, f"fuzz/{protocol}/{number}/{name}"), faults, faulty)
-    end_s = heal_s + max(3 * heal_s, RECOVERY * patience_s)
+        faults += _draw_extra_behaviours(
+            lambda name: python_random(seed, f"fuzz/{protocol}/{number}/{name}"), faults, faulty
+        )
+    end_s = heal_s + max(3 * heal_s, RECOVERY * timeout_s)
     if lottery:
         end_s = heal_s + 60 * delta_ms / 20
     expect: Tables = (
@@ -109,11 +117,11 @@ def draw(protocol: str, seed: int, number: int, in_orbit: float = 0.25) -> Table
         expect["reversals_at_most"] = 0
     return {
         "title": f"fuzz {protocol}, seed {seed}, scenario {number}",
-        "seed": dice.randrange(2**31),
+        "seed": rng.randrange(2**31),
         "duration_s": round(end_s, 3),
         "consensus": consensus,
         **place,
-        "workload": {"transactions_per_s": 100 if patience_s < 2 else 10},
+        "workload": {"transactions_per_s": 100 if timeout_s < 2 else 10},
         "compute": {"signatures": "modelled", "sign_us": 0, "verify_us": 0},
         "fault": faults,
         "expect": expect,
@@ -128,7 +136,7 @@ def draw_sleeper(protocol: str, seed: int, number: int) -> Tables:
     """
     facts, rng = load_protocol(protocol).facts, python_random(seed, f"fuzz/{protocol}/{number}/sleeper")
     n = max(facts.resilience + 1, facts.shape.chain + 2 if isinstance(facts.shape, Chained) else 0)
-    place, delta_ms = _orbit(rng, n)
+    place, delta_ms = _draw_shell(rng, n)
     place = {"committee": [{"on": "s1", "select": "spread", "count": n}], "shell": place["shell"]}
     rate_mbps = rng.choice([5, 10, 20])
     bytes_per_s, delta_s = rate_mbps * 1e6 / 8, delta_ms / 1e3
@@ -139,7 +147,7 @@ def draw_sleeper(protocol: str, seed: int, number: int) -> Tables:
         "duration_s": round(1 + 3 * sleep_s + RECOVERY * delta_s * (facts.timeout_deltas or 4), 1),
         "consensus": {"protocol": protocol, "delta_ms": delta_ms},
         **place,
-        "network": {**SURE_LINKS, "model": "links", "isl_rate_gbps": rate_mbps / 1e3},
+        "network": {**CONNECTED_LINKS, "model": "links", "isl_rate_gbps": rate_mbps / 1e3},
         "workload": {
             "transaction_bytes": 1000,
             "transactions_per_s": round(bytes_per_s * rng.uniform(0.05, 0.12) / 1000),
@@ -156,7 +164,7 @@ def draw_flapping(protocol: str, seed: int, number: int) -> Tables:
     """Draw a scenario in which one replica misses several blocks, and crashes again while it catches up, repeatedly."""
     facts, rng = load_protocol(protocol).facts, python_random(seed, f"fuzz/{protocol}/{number}/flapping")
     n = max(facts.resilience + 1, facts.shape.chain + 2 if isinstance(facts.shape, Chained) else 0)
-    place, delta_ms = _laboratory(rng, n)
+    place, delta_ms = _draw_laboratory(rng, n)
     delta_s, target = delta_ms / 1e3, [f"replica/{rng.randrange(n)}"]
     timeout_s = delta_s * (facts.timeout_deltas or 4)
     faults, begin_s = [], rng.uniform(0, 2) * timeout_s
@@ -188,7 +196,7 @@ def draw_for_campaign(protocol: str, seed: int, number: int) -> Tables:
     return draw(protocol, seed, number)
 
 
-def size(tables: Tables) -> int:
+def committee_size(tables: Tables) -> int:
     """Return the number of replicas in a scenario."""
     return len(_weights(tables))
 
@@ -219,7 +227,7 @@ def _planes(n: int, size: int) -> Planes:
     return tuple(everybody[first : first + size] for first in range(0, n, size))
 
 
-def given_up(tables: Tables) -> frozenset[int]:
+def faulty_replicas(tables: Tables) -> frozenset[int]:
     """Return the replicas of a scenario that are Byzantine at any time or crash permanently."""
     return frozenset(
         int(name.removeprefix("replica/"))
@@ -229,76 +237,78 @@ def given_up(tables: Tables) -> frozenset[int]:
     )
 
 
-def is_bearable(tables: Tables, facts: ProtocolFacts) -> bool:
+def is_within_fault_bound(tables: Tables, facts: ProtocolFacts) -> bool:
     """Return True if the scenario stays within the protocol's fault bound, and expects progress only where the protocol
     guarantees it."""
-    faulty = given_up(tables)
+    faulty = faulty_replicas(tables)
     if facts.crashes_only and any(fault["kind"] == "byzantine" for fault in tables["fault"]):
         return False
-    few = _are_few(faulty, committee_of(tables, facts), facts)
+    few = _tolerates(faulty, committee_of(tables, facts), facts)
     return few and ("progress_after_s" not in tables["expect"] or must_recover(tables, facts, faulty))
 
 
-def _are_few(faulty: Collection[int], committee: Committee, facts: ProtocolFacts) -> bool:
+def _tolerates(faulty: Collection[int], committee: Committee, facts: ProtocolFacts) -> bool:
     """Return True if the replicas in `faulty` are within the protocol's fault bound."""
     replicas = [ReplicaId(replica) for replica in faulty]
-    return committee.bears(replicas) if facts.by_plane else committee.votes(replicas) <= _bearable(committee, facts)
+    return (
+        committee.bears(replicas) if facts.by_plane else committee.votes(replicas) <= _tolerated_votes(committee, facts)
+    )
 
 
-def _bearable(committee: Committee, facts: ProtocolFacts) -> int:
+def _tolerated_votes(committee: Committee, facts: ProtocolFacts) -> int:
     """Return the total votes of permanently faulty replicas that the protocol tolerates."""
     return committee.spare if facts.crashes_only else committee.f
 
 
-def _staked(dice: random.Random, place: Tables, facts: ProtocolFacts, faulty: Sequence[int]) -> list[Tables]:
+def _draw_stakes(rng: random.Random, place: Tables, facts: ProtocolFacts, faulty: Sequence[int]) -> list[Tables]:
     """Return the committee's tables, with random stakes in a fraction `STAKED` of the calls.
 
     The stakes are discarded if `faulty` would exceed the fault bound, or one replica alone would be a quorum.
     """
     groups: list[Tables] = place["committee"]
-    if dice.random() >= STAKED:
+    if rng.random() >= STAKED:
         return groups
     if groups[0]["on"] == LABORATORY:
         groups = [{"on": LABORATORY, "count": 1} for _ in range(groups[0]["count"])]
-    staked = [group | {"weight": float(dice.randint(1, 5))} for group in groups]
+    staked = [group | {"weight": float(rng.randint(1, 5))} for group in groups]
     committee = committee_of(place | {"committee": staked}, facts)
     alone = max(committee.stakes or [0]) >= committee.quorum
-    return staked if _are_few(faulty, committee, facts) and not alone else groups
+    return staked if _tolerates(faulty, committee, facts) and not alone else groups
 
 
-def _laboratory(dice: random.Random, n: int) -> tuple[Tables, float]:
+def _draw_laboratory(rng: random.Random, n: int) -> tuple[Tables, float]:
     """Draw a laboratory network of `n` replicas. Return its tables and a Δ in ms that is at least the longest delay,
     and sometimes equals it."""
-    low_ms = dice.randint(1, 30)
-    high_ms = low_ms + dice.randint(1, 60)
-    model = dice.choice(["fixed", "fixed", "uniform", "uniform", "pairs", "pairs", "pairs"])
+    low_ms = rng.randint(1, 30)
+    high_ms = low_ms + rng.randint(1, 60)
+    model = rng.choice(["fixed", "fixed", "uniform", "uniform", "pairs", "pairs", "pairs"])
     network: Tables = {"model": model, "delay_low_ms": low_ms, "delay_high_ms": high_ms}
     if model == "fixed":
         network = {"model": model, "delay_ms": high_ms}
-    elif dice.random() < 0.5:
+    elif rng.random() < 0.5:
         network["delay_low_ms"] = round(high_ms * 0.9, 1)
-    loose_ms = round(high_ms * dice.uniform(1.0, 2.0)) + 1
-    delta_ms = float(dice.choice([loose_ms, loose_ms, loose_ms, high_ms + 0.001, high_ms]))
+    loose_ms = round(high_ms * rng.uniform(1.0, 2.0)) + 1
+    delta_ms = float(rng.choice([loose_ms, loose_ms, loose_ms, high_ms + 0.001, high_ms]))
     return {"committee": [{"on": "laboratory", "count": n}], "network": network}, delta_ms
 
 
-def _orbit(dice: random.Random, n: int) -> tuple[Tables, float]:
+def _draw_shell(rng: random.Random, n: int) -> tuple[Tables, float]:
     """Draw a small shell with `n` replicas on satellites and ground stations. Return its tables and its delay bound in
     ms."""
     shell: Tables = {
         "name": "s1",
-        "pattern": dice.choice(["walker_delta", "walker_star"]),
-        "planes": dice.randint(6, 9),
-        "satellites_per_plane": dice.randint(8, 12),
+        "pattern": rng.choice(["walker_delta", "walker_star"]),
+        "planes": rng.randint(6, 9),
+        "satellites_per_plane": rng.randint(8, 12),
         "phasing": 1,
-        "altitude_km": dice.choice([780, 1200, 1600]),
-        "inclination_deg": dice.choice([53.0, 70.0, 86.4]),
+        "altitude_km": rng.choice([780, 1200, 1600]),
+        "inclination_deg": rng.choice([53.0, 70.0, 86.4]),
     }
-    cities = dice.sample(sorted(STATIONS), dice.randint(0, min(n - 1, len(STATIONS))))
+    cities = rng.sample(sorted(STATIONS), rng.randint(0, min(n - 1, len(STATIONS))))
     tables: Tables = {
         "committee": [{"on": "s1", "select": "spread", "count": n - len(cities)}],
         "shell": [shell],
-        "network": dict(SURE_LINKS),
+        "network": dict(CONNECTED_LINKS),
     }
     if cities:
         tables["committee"].append({"on": "ground"})
@@ -309,44 +319,44 @@ def _orbit(dice: random.Random, n: int) -> tuple[Tables, float]:
     return tables, ORBITS_MS
 
 
-def _load(dice: random.Random) -> Tables:
+def _draw_link_model(rng: random.Random) -> Tables:
     """Draw network keys for links with limited rates and a dissemination method, or return none to model only
     delays."""
-    if dice.random() < 0.6:
+    if rng.random() < 0.6:
         return {}
-    way = dice.choice(list(DISSEMINATIONS.values()))
+    dissemination = rng.choice(list(DISSEMINATIONS.values()))
     network: Tables = {
         "model": "links",
-        "dissemination": way.name,
-        "isl_rate_gbps": dice.choice([0.1, 100]),
-        "vanished_links": dice.choice(["lose", "reroute"]),
+        "dissemination": dissemination.name,
+        "isl_rate_gbps": rng.choice([0.1, 100]),
+        "vanished_links": rng.choice(["lose", "reroute"]),
     }
-    if keys := way.draw(dice):
-        network[way.name] = keys
-    if way.compacts:
-        network["compact"] = {"enabled": dice.random() < 0.5, "misses": 0.5}
+    if keys := dissemination.draw(rng):
+        network[dissemination.name] = keys
+    if dissemination.compacts:
+        network["compact"] = {"enabled": rng.random() < 0.5, "misses": 0.5}
     return network
 
 
-def _faulty(dice: random.Random, facts: ProtocolFacts, n: int) -> list[int]:
+def _draw_faulty(rng: random.Random, facts: ProtocolFacts, n: int) -> list[int]:
     """Draw up to f permanently faulty replicas. They are adjacent, because chained protocols need consecutive honest
     leaders."""
-    count = dice.randint(0, _bearable(Committee.of(n, resilience=facts.resilience), facts))
-    first = dice.randrange(n)
+    count = rng.randint(0, _tolerated_votes(Committee.of(n, resilience=facts.resilience), facts))
+    first = rng.randrange(n)
     return sorted((first + i) % n for i in range(count))
 
 
-def _faulty_by_plane(dice: random.Random, planes: Planes) -> list[int]:
+def _draw_faulty_by_plane(rng: random.Random, planes: Planes) -> list[int]:
     """Draw permanently faulty replicas for a protocol that agrees plane by plane.
 
     Up to f planes may have any faulty replicas. In each other plane fewer than a third are faulty, and never its
     representative.
     """
-    lost = dice.sample(planes, dice.randint(0, Committee.of(len(planes)).f))
+    lost = rng.sample(planes, rng.randint(0, Committee.of(len(planes)).f))
     faulty: list[int] = []
     for plane in planes:
-        others, few = plane[1:], dice.randint(0, (len(plane) - 1) // 3)
-        faulty += dice.sample(plane, dice.randint(1, len(plane))) if plane in lost else dice.sample(others, few)
+        others, few = plane[1:], rng.randint(0, (len(plane) - 1) // 3)
+        faulty += rng.sample(plane, rng.randint(1, len(plane))) if plane in lost else rng.sample(others, few)
     return sorted(faulty)
 
 
@@ -365,8 +375,8 @@ def must_recover(tables: Tables, facts: ProtocolFacts, faulty: Collection[int]) 
     return "." * (facts.shape.chain + 1) in live
 
 
-def _kinds(
-    dice: random.Random, dice_of: Callable[[str], random.Random], lottery: bool
+def _draw_fault_kinds(
+    rng: random.Random, rng_for: Callable[[str], random.Random], lottery: bool
 ) -> Iterator[tuple[random.Random, type[FaultKind]]]:
     """Yield the kinds of temporary fault for a scenario, each with the random generator from which to draw its details.
 
@@ -377,64 +387,64 @@ def _kinds(
     kinds = [kind for kind in FAULTS.values() if not (lottery and kind.divides)]
     # Crashes sort last. This order must stay, so that a seed keeps drawing the same scenarios.
     shared = sorted((kind for kind in kinds if kind.drawn == "with the others"), key=lambda kind: kind.harms)
-    for _ in range(dice.randint(0, 4)):
-        yield dice, dice.choice(shared)
+    for _ in range(rng.randint(0, 4)):
+        yield rng, rng.choice(shared)
     for kind in kinds:
-        own = dice_of(kind.name)
+        own = rng_for(kind.name)
         if kind.drawn == "alone" and own.random() < ALONE:
             yield own, kind
 
 
-def _trouble(
-    dice: random.Random, kind: type[FaultKind], n: int, heal_s: float, delta_ms: float, lottery: bool
+def _draw_temporary_fault(
+    rng: random.Random, kind: type[FaultKind], n: int, heal_s: float, delta_ms: float, lottery: bool
 ) -> Tables:
     """Draw a network fault or crash of this `kind` that ends by `heal_s`."""
-    begin_s = round(dice.uniform(0, heal_s * 0.9), 3)
-    end_s = round(min(heal_s, begin_s + dice.expovariate(4 / heal_s) + 0.001), 3)
-    members = dice.sample(range(n), 1 if kind.harms == "replicas" else dice.randint(1, n // 2))
+    begin_s = round(rng.uniform(0, heal_s * 0.9), 3)
+    end_s = round(min(heal_s, begin_s + rng.expovariate(4 / heal_s) + 0.001), 3)
+    members = rng.sample(range(n), 1 if kind.harms == "replicas" else rng.randint(1, n // 2))
     return {
         "kind": kind.name,
         "target": [f"replica/{i}" for i in sorted(members)],
         "window_s": [begin_s, max(end_s, round(begin_s + 0.001, 3))],
-        **kind.draw(dice, delta_ms, in_time=lottery),
+        **kind.draw(rng, delta_ms, in_time=lottery),
     }
 
 
-def _adversary(dice: random.Random, facts: ProtocolFacts, replica: int, n: int, heal_s: float) -> list[Tables]:
+def _draw_adversary(rng: random.Random, facts: ProtocolFacts, replica: int, n: int, heal_s: float) -> list[Tables]:
     """Draw the faults of one permanently faulty replica: one or two Byzantine behaviours, or a permanent crash."""
     target = [f"replica/{replica}"]
-    if facts.crashes_only or dice.random() < 0.15:
-        return [{"kind": "crash", "target": target, "window_s": [round(dice.uniform(0, heal_s), 3)]}]
+    if facts.crashes_only or rng.random() < 0.15:
+        return [{"kind": "crash", "target": target, "window_s": [round(rng.uniform(0, heal_s), 3)]}]
     shared = {name: each for name, each in BEHAVIOURS.items() if not each.drawn_alone and not each.only_aimed}
     # Behaviours that target clients are left to the engine campaign, whose scenarios have clients.
     menu = [name for name, each in shared.items() if each.suits in _suits(facts) and each.aims_at == "replicas"]
     faults = []
     # A flood is used alone, because it hides other behaviours and is slow to simulate.
-    chosen = dice.sample(menu, dice.choice([1, 1, 2]))
+    chosen = rng.sample(menu, rng.choice([1, 1, 2]))
     for behaviour in chosen if "flood" not in chosen else ["flood"]:
-        begin_s = 0.0 if dice.random() < 0.7 else round(dice.uniform(0, heal_s), 3)
+        begin_s = 0.0 if rng.random() < 0.7 else round(rng.uniform(0, heal_s), 3)
         fault: Tables = {"kind": "byzantine", "behaviour": behaviour, "target": target, "window_s": [begin_s]}
-        if "victims" in BEHAVIOURS[behaviour].takes and dice.random() < 0.7:
+        if "victims" in BEHAVIOURS[behaviour].takes and rng.random() < 0.7:
             others = [i for i in range(n) if i != replica]
-            victims = dice.sample(others, dice.randint(1, len(others)))
+            victims = rng.sample(others, rng.randint(1, len(others)))
             fault["victims"] = [f"replica/{i}" for i in sorted(victims)]
         faults.append(fault)
     return faults
 
 
-def _alone(
-    dice_of: Callable[[str], random.Random], faults: Sequence[Tables], faulty: Sequence[int]
+def _draw_extra_behaviours(
+    rng_for: Callable[[str], random.Random], faults: Sequence[Tables], faulty: Sequence[int]
 ) -> Iterator[Tables]:
     """Randomly yield an extra fault for each `drawn_alone` behaviour, on a replica that is already Byzantine."""
     for behaviour in (name for name, each in BEHAVIOURS.items() if each.drawn_alone):
-        dice = dice_of(behaviour)
-        target = [f"replica/{dice.choice(faulty)}"]
+        rng = rng_for(behaviour)
+        target = [f"replica/{rng.choice(faulty)}"]
         others = [fault.get("behaviour") for fault in faults if fault["target"] == target]
-        if dice.random() < ALONE_BYZANTINE and any(others) and "flood" not in others:
+        if rng.random() < ALONE_BYZANTINE and any(others) and "flood" not in others:
             yield {"kind": "byzantine", "behaviour": behaviour, "target": target, "window_s": [0.0]}
 
 
-def draw_parameters(dice: random.Random, protocol: type[Replica], delta_ms: float) -> Tables:
+def draw_parameters(rng: random.Random, protocol: type[Replica], delta_ms: float) -> Tables:
     """Draw other values for some of a protocol's parameters.
 
     Of a user's protocol, only parameters that one of ours has too are drawn: the valid range of others is unknown.
@@ -446,12 +456,12 @@ def draw_parameters(dice: random.Random, protocol: type[Replica], delta_ms: floa
             continue
         value: object = None
         if field.default in (True, False) and field.type is bool:
-            value = dice.random() < 0.5
+            value = rng.random() < 0.5
         elif field.name.endswith("_ms"):
-            value = round(delta_ms * (dice.uniform(0, 1) if field.default == 0 else dice.uniform(0.5, 4)), 3)
+            value = round(delta_ms * (rng.uniform(0, 1) if field.default == 0 else rng.uniform(0.5, 4)), 3)
         elif isinstance(field.default, int | float):
-            value = type(field.default)(dice.choice([1, 2, 4, field.default]))
-        if dice.random() < 0.5 and value is not None and field.name not in PROMISES:
+            value = type(field.default)(rng.choice([1, 2, 4, field.default]))
+        if rng.random() < 0.5 and value is not None and field.name not in FIXED_PARAMETERS:
             chosen[field.name] = value
     try:
         msgspec.convert(chosen, protocol.Parameters)

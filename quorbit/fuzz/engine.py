@@ -14,7 +14,7 @@ from itertools import count
 
 from quorbit.fuzz.campaign import Campaign
 from quorbit.fuzz.combine import combine
-from quorbit.fuzz.draw import Tables, is_bearable
+from quorbit.fuzz.draw import Tables, is_within_fault_bound
 from quorbit.fuzz.hash_worker import HashWorker
 from quorbit.fuzz.shrink import shrink
 from quorbit.fuzz.trial import Trial
@@ -24,11 +24,11 @@ from quorbit.scenario import ScenarioError, make_scenario
 HASH_SEEDS = ("1", "2")
 DETERMINISM = "determinism"
 """The name of the check that both runs of a scenario give the same result."""
-PATIENCE = 200
+MAX_CANDIDATES = 200
 """The maximum number of candidates tried while shrinking. Each candidate runs twice."""
 
 
-class Pair:
+class WorkerPair:
     """Two worker processes with different hash seeds, which run the same scenarios."""
 
     def __init__(self) -> None:
@@ -37,7 +37,7 @@ class Pair:
     def submit(self, tables: Tables) -> Callable[[], Trial]:
         """Start a scenario in both processes. Return a function that waits for both and returns the compared trial."""
         one, other = (worker.submit(tables) for worker in self._workers)
-        return lambda: _compared(one.result(), other.result())
+        return lambda: _compare_trials(one.result(), other.result())
 
     def close(self) -> None:
         """End both processes."""
@@ -45,15 +45,15 @@ class Pair:
             worker.close()
 
 
-def _compared(one: Trial, other: Trial) -> Trial:
+def _compare_trials(one: Trial, other: Trial) -> Trial:
     """Return the trial `one`, with a failed determinism check added if it differs from `other`."""
     if (one.failed, one.digest, one.deliveries) == (other.failed, other.digest, other.deliveries):
         return one
-    told = " and ".join(
+    digests = " and ".join(
         f"{trial.digest[:16] or trial.failed[0]} with PYTHONHASHSEED={seed}"
         for trial, seed in zip((one, other), HASH_SEEDS, strict=True)
     )
-    return replace(one, failed=(*one.failed, DETERMINISM), sentences=(*one.sentences, f"{DETERMINISM}: {told}"))
+    return replace(one, failed=(*one.failed, DETERMINISM), sentences=(*one.sentences, f"{DETERMINISM}: {digests}"))
 
 
 def run_engine_campaign(
@@ -71,14 +71,16 @@ def run_engine_campaign(
     """
     campaign = Campaign("the engine", seed)
     deadline_s = None if seconds is None else time.monotonic() + seconds
-    pairs = [Pair() for _ in range(max(1, (os.cpu_count() or 1) // len(HASH_SEEDS)))]
+    pairs = [WorkerPair() for _ in range(max(1, (os.cpu_count() or 1) // len(HASH_SEEDS)))]
     try:
-        for number, tables, trial in _played(pairs, protocols, seed, iter(count() if runs is None else range(runs))):
-            campaign.add(number, replace(trial, features=combined(tables)))
+        for number, tables, trial in _run_in_order(
+            pairs, protocols, seed, iter(count() if runs is None else range(runs))
+        ):
+            campaign.add(number, replace(trial, features=features_of(tables)))
             if progress is not None:
                 progress(campaign)
             if trial.failed:
-                return campaign, _shrunk(pairs[0], tables, trial)
+                return campaign, _shrink_failure(pairs[0], tables, trial)
             if deadline_s is not None and time.monotonic() >= deadline_s:
                 break
     except KeyboardInterrupt:
@@ -89,8 +91,8 @@ def run_engine_campaign(
     return campaign, None
 
 
-def _played(
-    pairs: Sequence[Pair], protocols: Sequence[str], seed: int, numbers: Iterator[int]
+def _run_in_order(
+    pairs: Sequence[WorkerPair], protocols: Sequence[str], seed: int, numbers: Iterator[int]
 ) -> Iterator[tuple[int, Tables, Trial]]:
     """Yield the number, tables and trial of each scenario in order, while the next scenarios already run."""
     under_way: deque[tuple[int, Tables, Callable[[], Trial]]] = deque()
@@ -104,7 +106,7 @@ def _played(
         yield begun, tables, outcome()
 
 
-def _shrunk(pair: Pair, tables: Tables, trial: Trial) -> tuple[Tables, Trial]:
+def _shrink_failure(pair: WorkerPair, tables: Tables, trial: Trial) -> tuple[Tables, Trial]:
     facts = load_protocol(tables["consensus"]["protocol"]).facts
 
     def fails(candidate: Tables) -> bool:
@@ -112,13 +114,15 @@ def _shrunk(pair: Pair, tables: Tables, trial: Trial) -> tuple[Tables, Trial]:
             make_scenario(candidate)
         except ScenarioError:
             return False
-        return is_bearable(candidate, facts) and bool(set(trial.failed) & set(pair.submit(candidate)().failed))
+        return is_within_fault_bound(candidate, facts) and bool(
+            set(trial.failed) & set(pair.submit(candidate)().failed)
+        )
 
-    smallest = shrink(tables, fails, PATIENCE, keys_too=True)
+    smallest = shrink(tables, fails, MAX_CANDIDATES, keys_too=True)
     return smallest, pair.submit(smallest)()
 
 
-def combined(tables: Tables) -> frozenset[str]:
+def features_of(tables: Tables) -> frozenset[str]:
     """Return the features that a scenario uses, as strings such as `network.model = "links"`."""
     network = tables["network"]
     chosen = [

@@ -24,7 +24,7 @@ from quorbit.consensus.byzantine.message_assembler import Habit
 from quorbit.consensus.messages import Block
 from quorbit.consensus.replica import Replica
 from quorbit.consensus.types import ReplicaId
-from quorbit.fuzz.draw import Tables, is_bearable
+from quorbit.fuzz.draw import Tables, is_within_fault_bound
 from quorbit.fuzz.trial import Trial, attempt
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.node.random_streams import python_random
@@ -45,7 +45,7 @@ SHORT, LONG = 10, 60
 SILENCE = 2
 """A short run is repeated as a long one if an honest replica committed nothing after its first `SILENCE` view
 timeouts."""
-DEAREST = 12_000
+MAX_DELIVERIES = 12_000
 """The number of message deliveries after which a short run is abandoned as too expensive."""
 POOL, BEST = 12, 6
 """The number of best runs that are kept, and the number of those from which the next run is mutated."""
@@ -53,7 +53,7 @@ NEW = 0.3
 """The fraction of runs that are drawn afresh instead of mutated from an earlier run."""
 
 
-class Stop(NamedTuple):
+class Stall(NamedTuple):
     """A scenario in which an honest replica stalled, and its trial."""
 
     tables: Tables
@@ -75,7 +75,7 @@ class Search:
     replica."""
     worst: Tables | None = None
     """The scenario of the run that set `slowest`."""
-    failures: dict[int, Stop] = field(default_factory=dict)
+    failures: dict[int, Stall] = field(default_factory=dict)
     """The confirmed stalls, by run number."""
 
     def add(self, other: Search) -> None:
@@ -86,7 +86,7 @@ class Search:
         self.failures |= other.failures
 
 
-class Pace(Observer):
+class CommitCounter(Observer):
     """An observer that counts each replica's commits and records the time of its last one."""
 
     def __init__(self, n: int) -> None:
@@ -97,7 +97,7 @@ class Pace(Observer):
         self.last_ns[replica] = now_ns
 
 
-class Played(NamedTuple):
+class ShortRun(NamedTuple):
     """The measurements of one short run of the liveness search."""
 
     commits: float
@@ -112,109 +112,115 @@ def play_search(name: str, seed: int, begin: int, end: int) -> Search:
 
     Each call starts with an empty pool of runs to mutate.
     """
-    protocol, dice, seen = load_protocol(name), python_random(seed, f"fuzz/{name}/search/{begin}"), Search()
+    protocol, rng, seen = load_protocol(name), python_random(seed, f"fuzz/{name}/search/{begin}"), Search()
     pool: list[tuple[float, Tables]] = []
     beside_silence = cache(lambda text: _play(json.loads(text), protocol))
     for number in range(begin, end):
-        fresh = len(pool) < POOL or dice.random() < NEW
-        tables = _new(dice, name, protocol) if fresh else _varied(dice, protocol, dice.choice(pool[:BEST])[1])
+        fresh = len(pool) < POOL or rng.random() < NEW
+        tables = (
+            _draw_scenario(rng, name, protocol)
+            if fresh
+            else _mutate_scenario(rng, protocol, rng.choice(pool[:BEST])[1])
+        )
         seen.runs += 1
-        played, silent = _play(tables, protocol), beside_silence(json.dumps(_silenced(tables)))
+        played, silent = _play(tables, protocol), beside_silence(json.dumps(_with_silent_replica(tables)))
         if played.silent_for > SHORT - SILENCE > silent.silent_for:
-            longer = _longer(tables)
-            if (trial := attempt(longer)).failed and not attempt(_silenced(longer)).failed:
-                seen.failures[number] = Stop(longer, trial)
+            longer = _extend_scenario(tables)
+            if (trial := attempt(longer)).failed and not attempt(_with_silent_replica(longer)).failed:
+                seen.failures[number] = Stall(longer, trial)
                 return seen
-        if played.deliveries < DEAREST:
+        if played.deliveries < MAX_DELIVERIES:
             share = played.commits / max(1.0, silent.commits)
             if share < seen.slowest:
                 seen.slowest, seen.worst = share, tables
             # Penalise deliveries, or the search would converge on flooding.
-            pool.append((share + played.deliveries / (2 * DEAREST), tables))
+            pool.append((share + played.deliveries / (2 * MAX_DELIVERIES), tables))
             pool = sorted(pool, key=lambda each: each[0])[:POOL]
     return seen
 
 
-def _new(dice: random.Random, name: str, protocol: type[Replica]) -> Tables:
+def _draw_scenario(rng: random.Random, name: str, protocol: type[Replica]) -> Tables:
     """Draw a scenario with the smallest committee that tolerates one Byzantine replica, and give that replica random
     habits."""
     n = protocol.facts.resilience + 1
-    evil = dice.randrange(n)
+    byzantine = rng.randrange(n)
     tables: Tables = {
         "title": f"fuzz {name}, search",
-        "seed": dice.randrange(2**31),
-        "duration_s": _patience_s(protocol) * SHORT,
+        "seed": rng.randrange(2**31),
+        "duration_s": _view_timeout_s(protocol) * SHORT,
         "consensus": {"protocol": name, "delta_ms": DELTA_MS},
         "committee": [{"on": "laboratory", "count": n}],
         "network": {"model": "fixed", "delay_ms": NEAR_MS},
         "workload": {"transactions_per_s": 10},
         "compute": {"signatures": "modelled", "sign_us": 0, "verify_us": 0},
-        "fault": [{"kind": "byzantine", "behaviour": "assembler", "target": [f"replica/{evil}"], "window_s": [0.0]}],
+        "fault": [
+            {"kind": "byzantine", "behaviour": "assembler", "target": [f"replica/{byzantine}"], "window_s": [0.0]}
+        ],
         "expect": {"progress_after_s": 0.0},
     }
-    if not is_bearable(tables, protocol.facts):
+    if not is_within_fault_bound(tables, protocol.facts):
         n = tables["committee"][0]["count"] = n + 1
-    tables["fault"][0]["habits"] = [str(Habit.drawn(dice, protocol.messages)) for _ in range(dice.randint(1, 2))]
-    far_ms = dice.choice(FAR_MS)
-    for one, other in combinations((each for each in range(n) if each != evil), 2):
+    tables["fault"][0]["habits"] = [str(Habit.drawn(rng, protocol.messages)) for _ in range(rng.randint(1, 2))]
+    far_ms = rng.choice(FAR_MS)
+    for one, other in combinations((each for each in range(n) if each != byzantine), 2):
         target = [f"link/lab/{one}~lab/{other}"]
-        delay_ms = float(dice.randint(*far_ms))
+        delay_ms = float(rng.randint(*far_ms))
         tables["fault"].append({"kind": "slow", "target": target, "window_s": [0.0], "delay_ms": delay_ms})
     return tables
 
 
-def _varied(dice: random.Random, protocol: type[Replica], tables: Tables) -> Tables:
+def _mutate_scenario(rng: random.Random, protocol: type[Replica], tables: Tables) -> Tables:
     """Return a copy of a scenario with one random change to the Byzantine replica's habits or to a link's delay."""
     varied = deepcopy(tables)
     habits = [*map(Habit.read, varied["fault"][0]["habits"])]
-    number, other = dice.randrange(len(habits)), Habit.drawn(dice, protocol.messages)
-    what = dice.choice(["habit", "detail", "detail", "detail", "more", "less", "delays"])
+    number, other = rng.randrange(len(habits)), Habit.drawn(rng, protocol.messages)
+    what = rng.choice(["habit", "detail", "detail", "detail", "more", "less", "delays"])
     if what == "habit":
         habits[number] = other
     elif what == "detail":
-        name = dice.choice(other.__struct_fields__)
+        name = rng.choice(other.__struct_fields__)
         habits[number] = replace(habits[number], **{name: getattr(other, name)})
     elif what == "more":
         habits = [*habits, other][-3:]
     elif what == "less":
         habits = habits[1:] or [other]
     else:
-        dice.choice(varied["fault"][1:])["delay_ms"] = float(dice.randint(*dice.choice(FAR_MS)))
+        rng.choice(varied["fault"][1:])["delay_ms"] = float(rng.randint(*rng.choice(FAR_MS)))
     varied["fault"][0]["habits"] = [*map(str, habits)]
     return varied
 
 
-def _silenced(tables: Tables) -> Tables:
+def _with_silent_replica(tables: Tables) -> Tables:
     fault = {key: value for key, value in tables["fault"][0].items() if key != "habits"}
     return tables | {"fault": [fault | {"behaviour": "silent"}, *tables["fault"][1:]]}
 
 
-def _longer(tables: Tables) -> Tables:
+def _extend_scenario(tables: Tables) -> Tables:
     """Return the scenario extended to `LONG` view timeouts, with the expectation that replicas commit after its first
     quarter."""
     duration_s = tables["duration_s"] / SHORT * LONG
     return tables | {"duration_s": duration_s, "expect": {"progress_after_s": duration_s / 4}}
 
 
-def _patience_s(protocol: type[Replica]) -> float:
+def _view_timeout_s(protocol: type[Replica]) -> float:
     return (protocol.facts.timeout_deltas or 4) * DELTA_MS / 1e3
 
 
-def _play(tables: Tables, protocol: type[Replica]) -> Played:
+def _play(tables: Tables, protocol: type[Replica]) -> ShortRun:
     """Run a scenario and measure its commits. No full result is built, which would double the cost."""
     scenario = make_scenario(tables)
     n, end_ns = scenario.committee[0].count or 0, round(scenario.duration_s * 1e9)
-    pace = Pace(n)
+    pace = CommitCounter(n)
     machine = assemble(build_world(scenario), protocol, [pace])
     try:
         with gc_disabled(), watched(machine.hosts, patience_s(os.environ)):
-            while machine.clock.delivered < DEAREST and machine.clock.run(end_ns, DEAREST // 8):
+            while machine.clock.delivered < MAX_DELIVERIES and machine.clock.run(end_ns, MAX_DELIVERIES // 8):
                 pass
     except (KeyboardInterrupt, MemoryError):
         raise
     except Exception:  # an exception counts as a stall; the longer run then reports it
-        return Played(0, math.inf, 0)
+        return ShortRun(0, math.inf, 0)
     honest = [each for each in range(n) if f"replica/{each}" not in tables["fault"][0]["target"]]
     silent_ns = machine.clock.now_ns - min(pace.last_ns[each] for each in honest)
     commits = sum(pace.commits[each] for each in honest) / len(honest)
-    return Played(commits, silent_ns / 1e9 / _patience_s(protocol), machine.clock.delivered)
+    return ShortRun(commits, silent_ns / 1e9 / _view_timeout_s(protocol), machine.clock.delivered)

@@ -10,18 +10,18 @@ from itertools import chain
 from operator import getitem
 from typing import Any, TypeVar
 
-from quorbit.fuzz.draw import Tables, size
+from quorbit.fuzz.draw import Tables, committee_size
 
 _NAMES = ("target", "victims")
 Item = TypeVar("Item")
 _LEFT_ALONE = ("title", "seed", "duration_s", "consensus", "committee", "fault", "expect")
 """Top-level keys that `_without_keys` keeps, because they are required or are shrunk by other rules."""
-PATIENCE = 300
+MAX_CANDIDATES = 300
 """The default limit on the number of candidates tried while shrinking."""
 
 
 def shrink(
-    tables: Tables, fails: Callable[[Tables], bool], patience: int = PATIENCE, *, keys_too: bool = False
+    tables: Tables, fails: Callable[[Tables], bool], max_candidates: int = MAX_CANDIDATES, *, keys_too: bool = False
 ) -> Tables:
     """Return the smallest scenario found for which `fails` is still true.
 
@@ -30,11 +30,11 @@ def shrink(
     """
     tried = 0
     smaller = True
-    while smaller and tried < patience:
+    while smaller and tried < max_candidates:
         smaller = False
-        for candidate in chain(_smaller(tables), _without_keys(tables) if keys_too else ()):
+        for candidate in chain(_simplify_scenario(tables), _without_keys(tables) if keys_too else ()):
             tried += 1
-            if tried > patience:
+            if tried > max_candidates:
                 break
             if fails(candidate):
                 tables, smaller = candidate, True
@@ -42,7 +42,7 @@ def shrink(
     return tables
 
 
-def _smaller(tables: Tables) -> Iterator[Tables]:
+def _simplify_scenario(tables: Tables) -> Iterator[Tables]:
     """Yield variants of a scenario with one simplification each, such as a fault or replica removed, the
     largest first."""
     for index in range(len(tables["fault"])):
@@ -50,13 +50,13 @@ def _smaller(tables: Tables) -> Iterator[Tables]:
         del copy["fault"][index]
         yield copy
     if "shell" in tables or tables["network"].get("model") != "fixed" or len(tables["committee"]) > 1:
-        yield _plain(tables)
-    if len(tables["committee"]) == 1 and size(tables) > 1:
-        yield from _without_one(tables)
+        yield _on_laboratory_network(tables)
+    if len(tables["committee"]) == 1 and committee_size(tables) > 1:
+        yield from _without_one_replica(tables)
     if tables["workload"].get("transactions_per_s"):
         yield {**tables, "workload": {"transactions_per_s": 0}}
     for index, fault in enumerate(tables["fault"]):
-        for lesser in _lesser(fault):
+        for lesser in _weaken_fault(fault):
             faults = tables["fault"]
             yield {**tables, "fault": [*faults[:index], lesser, *faults[index + 1 :]]}
     if "progress_after_s" not in tables["expect"] and tables["duration_s"] > 1:
@@ -69,13 +69,13 @@ def _without_keys(tables: Tables) -> Iterator[Tables]:
     paths: deque[tuple[Any, ...]] = deque((key,) for key in tables if key not in _LEFT_ALONE)
     paths.extend(("consensus", key) for key in tables["consensus"] if key == "parameters")
     while paths:
-        *way, key = path = paths.popleft()
+        *parents, key = path = paths.popleft()
         copy = deepcopy(tables)
-        table: Any = reduce(getitem, way, copy)
+        table: Any = reduce(getitem, parents, copy)
         value = table[key]
         if isinstance(value, dict | list):
             paths.extend((*path, inner) for inner in (value if isinstance(value, dict) else range(len(value))))
-        if way:
+        if parents:
             del table[key]
         elif value:
             table[key] = type(value)()
@@ -84,16 +84,16 @@ def _without_keys(tables: Tables) -> Iterator[Tables]:
         yield copy
 
 
-def _without_one(tables: Tables) -> Iterator[Tables]:
+def _without_one_replica(tables: Tables) -> Iterator[Tables]:
     """Yield the scenario without the last replica that no fault names, if there is one. Later replicas are
     renumbered."""
     named = {name for fault in tables["fault"] for key in _NAMES for name in fault.get(key, ())}
-    spare = [i for i in range(size(tables)) if f"replica/{i}" not in named]
+    spare = [i for i in range(committee_size(tables)) if f"replica/{i}" not in named]
     if not spare:
         return
     copy = deepcopy(tables)
     copy["committee"][0]["count"] -= 1
-    lower = {f"replica/{i}": f"replica/{i - (i > spare[-1])}" for i in range(size(tables))}
+    lower = {f"replica/{i}": f"replica/{i - (i > spare[-1])}" for i in range(committee_size(tables))}
     for fault in copy["fault"]:
         for key in _NAMES:
             if key in fault:
@@ -101,7 +101,7 @@ def _without_one(tables: Tables) -> Iterator[Tables]:
     yield copy
 
 
-def _lesser(fault: Tables) -> Iterator[Tables]:
+def _weaken_fault(fault: Tables) -> Iterator[Tables]:
     """Yield weaker variants of `fault`: with one replica, habit, round or partition removed, or with half its time
     window."""
     for names in (*_NAMES, "habits"):
@@ -130,11 +130,11 @@ def _without(listed: Sequence[Item], number: int, *instead: Item) -> list[Item]:
     return [*listed[:number], *instead, *listed[number + 1 :]]
 
 
-def _plain(tables: Tables) -> Tables:
+def _on_laboratory_network(tables: Tables) -> Tables:
     """Return a copy of a scenario with as many replicas on a laboratory network, with equal delays and equal stakes."""
     copy = deepcopy(tables)
     for key in ("shell", "ground_station"):
         copy.pop(key, None)
-    copy["committee"] = [{"on": "laboratory", "count": size(tables)}]
+    copy["committee"] = [{"on": "laboratory", "count": committee_size(tables)}]
     copy["network"] = {"model": "fixed", "delay_ms": round(copy["consensus"]["delta_ms"] / 2, 3)}
     return copy

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from quorbit.consensus.messages import Block, Message, Vote, votes_in
 from quorbit.consensus.replica import Replica
 from quorbit.consensus.types import ReplicaId, View
-from quorbit.fuzz.draw import Tables, given_up, size
+from quorbit.fuzz.draw import Tables, committee_size, faulty_replicas
 from quorbit.network.arrays import IntArray
 from quorbit.node.trace import Observer
 from quorbit.node.watchdog import patience_s
@@ -29,11 +29,11 @@ class RunFeatures(Observer):
     """An observer that records whether a run had view changes, locks, equivocations and restarts, and whether it
     recovered."""
 
-    def __init__(self, heal_ns: int | None, everybody: frozenset[int]) -> None:
-        """Wait for each replica in `everybody` to commit after the time `heal_ns`. If `heal_ns` is None, no commit
+    def __init__(self, heal_ns: int | None, awaited: frozenset[int]) -> None:
+        """Wait for each replica in `awaited` to commit after the time `heal_ns`. If `heal_ns` is None, no commit
         counts."""
         self._heal_ns = heal_ns
-        self._stuck = set(everybody)
+        self._stuck = set(awaited)
         self.view_changes = False
         self.locks = False
         """True if a replica gave up a view in which it had voted, and so may be locked on that block."""
@@ -66,7 +66,7 @@ class RunFeatures(Observer):
         if self._heal_ns is not None and now_ns > self._heal_ns:
             self._stuck.discard(replica)
 
-    def all_went_on(self) -> bool:
+    def all_recovered(self) -> bool:
         """Return True once every awaited replica has committed after the network healed."""
         return not self._stuck
 
@@ -92,16 +92,20 @@ def attempt(tables: Tables, protocol: type[Replica] | None = None) -> Trial:
     Raises `ScenarioError` if the scenario is invalid.
     """
     scenario = make_scenario(tables)
-    story = RunFeatures(*_awaited(tables))
+    observed = RunFeatures(*_awaited(tables))
     try:
         result = simulate(
-            scenario, protocol=protocol, observers=[story], enough=story.all_went_on, patience_s=patience_s(os.environ)
+            scenario,
+            protocol=protocol,
+            observers=[observed],
+            enough=observed.all_recovered,
+            patience_s=patience_s(os.environ),
         )
     except (KeyboardInterrupt, MemoryError):
         raise
     except Exception as error:  # any exception of a protocol is a finding
         return Trial((f"error: {type(error).__name__}",), (f"{type(error).__name__}: {error}",))
-    return _judged(tables, result, story)
+    return _make_trial(tables, result, observed)
 
 
 def _awaited(tables: Tables) -> tuple[int | None, frozenset[int]]:
@@ -112,11 +116,11 @@ def _awaited(tables: Tables) -> tuple[int | None, frozenset[int]]:
     heal_s = tables["expect"].get("progress_after_s")
     if heal_s is None:
         return None, frozenset({-1})
-    return seconds(heal_s), frozenset(range(size(tables))) - given_up(tables)
+    return seconds(heal_s), frozenset(range(committee_size(tables))) - faulty_replicas(tables)
 
 
-def _judged(tables: Tables, result: Result, story: RunFeatures) -> Trial:
-    ignored = set() if _idle(result) else {IDLE}
+def _make_trial(tables: Tables, result: Result, observed: RunFeatures) -> Trial:
+    ignored = set() if _has_idle_fault(result) else {IDLE}
     if "progress_after_s" not in tables.get("expect", {}):
         ignored.add("progress")
     failed = tuple(check.name for check in result.safety.checks if not check.ok and check.name not in ignored)
@@ -126,10 +130,10 @@ def _judged(tables: Tables, result: Result, story: RunFeatures) -> Trial:
         if table["kind"] == "byzantine" and fault.effect.count
     )
     happened = {
-        "view changes": story.view_changes,
-        "locks": story.locks,
-        "equivocations": story.equivocations,
-        "restarts": story.restarts,
+        "view changes": observed.view_changes,
+        "locks": observed.locks,
+        "equivocations": observed.equivocations,
+        "restarts": observed.restarts,
         "partitions": any(fault.kind == "partition" and fault.effect.count for fault in result.faults),
         "fetches": any(kind.startswith("fetch") for kind in result.network.by_kind),
         "adversaries": bool(behaviours),
@@ -146,7 +150,7 @@ def _judged(tables: Tables, result: Result, story: RunFeatures) -> Trial:
     )
 
 
-def _idle(result: Result) -> bool:
+def _has_idle_fault(result: Result) -> bool:
     """Return True if a fault that should always have an effect had none, and is the only such fault of its kind."""
     # A fault that depends on the orbit or on randomness may affect no replica.
     certain = [fault for fault in result.faults if FAULTS[fault.kind].certain and fault.struck_s is None]

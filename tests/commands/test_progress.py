@@ -11,7 +11,7 @@ import pytest
 from quorbit.checks.observers import Watch
 from quorbit.cli import main
 from quorbit.commands import progress
-from quorbit.commands.fuzz import how_far
+from quorbit.commands.fuzz import format_progress
 from quorbit.commands.progress import Forecast, ProgressLine
 from quorbit.fuzz.campaign import Campaign
 from quorbit.scenario import make_scenario
@@ -98,9 +98,11 @@ def test_a_run_tells_that_it_is_over_while_its_result_is_worked_out(monkeypatch:
 
 def test_a_campaign_tells_what_it_has_tried() -> None:
     campaign = Campaign("pbft", 1, runs=12, blocks=1096)
-    assert how_far(campaign, 150, None, 75.0) == "12 / 150 scenarios   1,096 blocks   1.2 min"
+    assert format_progress(campaign, 150, None, 75.0) == "12 / 150 scenarios   1,096 blocks   1.2 min"
     campaign.twins.schedules = campaign.aimed.schedules = 2600
-    assert how_far(campaign, None, 5, 75.0) == ("5,200 Twins schedules   12 scenarios   1,096 blocks   1.2 / 5 min")
+    assert format_progress(campaign, None, 5, 75.0) == (
+        "5,200 Twins schedules   12 scenarios   1,096 blocks   1.2 / 5 min"
+    )
 
 
 @pytest.mark.parametrize("command", ["run", "sky"])

@@ -22,8 +22,8 @@ import pytest
 from quorbit import Result
 from quorbit.cli import main
 from quorbit.fuzz import campaign as campaign_module
-from quorbit.fuzz.campaign import _prepare, run_campaign
-from quorbit.fuzz.draw import draw, size
+from quorbit.fuzz.campaign import _initialise_worker, run_campaign
+from quorbit.fuzz.draw import committee_size, draw
 from quorbit.fuzz.shrink import shrink
 from quorbit.fuzz.trial import attempt
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
@@ -103,7 +103,7 @@ def test_a_broken_rule_is_found_and_repeats_with_one_command(
     text = Path(failure["scenario"]).read_text()
     tables = tomllib.loads(text)
     assert len(tables.get("fault", [])) <= 3
-    assert size(tables) <= 7
+    assert committee_size(tables) <= 7
     assert "shell" not in tables
     assert f"repeat with: quorbit run {failure['scenario']}" in err
     assert tables["question"].startswith(f"What breaks {name}?")
@@ -242,7 +242,7 @@ def test_ctrl_c_cuts_no_scenario_of_a_campaign_short() -> None:
     """It would look like a protocol that has come to a stop."""
     with ProcessPoolExecutor(1) as pool:
         assert pool.submit(cut_short).result()
-    with ProcessPoolExecutor(1, initializer=_prepare, initargs=(list(sys.path),)) as pool:
+    with ProcessPoolExecutor(1, initializer=_initialise_worker, initargs=(list(sys.path),)) as pool:
         assert not pool.submit(cut_short).result()
 
 

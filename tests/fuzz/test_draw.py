@@ -11,7 +11,7 @@ import pytest
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.consensus.protocols.hotstuff import HotStuff
 from quorbit.consensus.protocols.raft import Raft
-from quorbit.fuzz.draw import draw, draw_for_campaign, given_up, is_bearable, size
+from quorbit.fuzz.draw import committee_size, draw, draw_for_campaign, faulty_replicas, is_within_fault_bound
 from quorbit.fuzz.trial import attempt
 from quorbit.fuzz.twins.enumeration import has_schedules
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
@@ -33,7 +33,7 @@ def test_all_are_scenarios_that_the_protocol_must_bear(drawn: tuple[str, list[di
     facts = load_protocol(protocol).facts
     for tables in scenarios:
         assert make_scenario(tables).consensus.protocol == protocol
-        assert is_bearable(tables, facts)
+        assert is_within_fault_bound(tables, facts)
         heal_s = tables["expect"].get("progress_after_s", tables["duration_s"])
         lasting = {"byzantine", "crash"}
         assert all(fault["kind"] in lasting or fault["window_s"][1] <= heal_s for fault in tables["fault"])
@@ -65,8 +65,8 @@ def test_together_they_try_everything(drawn: tuple[str, list[dict[str, Any]]]) -
     assert {"shell" in tables for tables in scenarios} == {True, False}
     models = {tables["network"].get("model", "latency") for tables in scenarios}
     assert models == {"latency", "links", "fixed", "uniform", "pairs"}
-    assert len({size(tables) for tables in scenarios}) >= 4
-    assert {len(given_up(tables)) for tables in scenarios} >= {0, 1}
+    assert len({committee_size(tables) for tables in scenarios}) >= 4
+    assert {len(faulty_replicas(tables)) for tables in scenarios} >= {0, 1}
     assert sum("progress_after_s" in tables["expect"] for tables in scenarios) > MANY // 2
 
 
@@ -93,7 +93,7 @@ def test_a_protocol_that_bears_crashes_only_meets_no_adversary() -> None:
     assert "crash" in kinds
     assert "byzantine" not in kinds
     # A minority of replicas never comes back.
-    assert {len(given_up(tables)) for tables in scenarios} >= {0, 1, 2}
+    assert {len(faulty_replicas(tables)) for tables in scenarios} >= {0, 1, 2}
 
 
 def test_who_bears_crashes_only_need_not_bear_a_liar_nor_a_majority_that_is_down() -> None:
@@ -101,9 +101,9 @@ def test_who_bears_crashes_only_need_not_bear_a_liar_nor_a_majority_that_is_down
         fault = {"kind": kind, "target": [f"replica/{i}" for i in faulty], "window_s": [0.0]}
         return {"committee": [{"on": "laboratory", "count": 5}], "fault": [fault], "expect": {}}
 
-    assert is_bearable(tables("crash", 1, 2), Raft.facts)
-    assert not is_bearable(tables("crash", 1, 2, 3), Raft.facts)
-    assert not is_bearable(tables("byzantine", 1), Raft.facts)
+    assert is_within_fault_bound(tables("crash", 1, 2), Raft.facts)
+    assert not is_within_fault_bound(tables("crash", 1, 2, 3), Raft.facts)
+    assert not is_within_fault_bound(tables("byzantine", 1), Raft.facts)
 
 
 def test_hotstuff_is_not_asked_for_what_it_cannot_do() -> None:
@@ -118,13 +118,13 @@ def test_hotstuff_is_not_asked_for_what_it_cannot_do() -> None:
         }
 
     facts = HotStuff.facts
-    assert not is_bearable(tables(4, 1), facts)
-    assert is_bearable(tables(5, 1), facts)
-    assert is_bearable(tables(7, 3, 4), facts)
-    assert not is_bearable(tables(7, 0, 3), facts)
-    assert not is_bearable(tables(7, 3, 4, 5), facts)
-    assert is_bearable({**tables(4, 1), "expect": {}}, facts)
-    assert not is_bearable({**tables(7, 3, 4), "consensus": {"leaders": "recent_voters"}}, facts)
+    assert not is_within_fault_bound(tables(4, 1), facts)
+    assert is_within_fault_bound(tables(5, 1), facts)
+    assert is_within_fault_bound(tables(7, 3, 4), facts)
+    assert not is_within_fault_bound(tables(7, 0, 3), facts)
+    assert not is_within_fault_bound(tables(7, 3, 4, 5), facts)
+    assert is_within_fault_bound({**tables(4, 1), "expect": {}}, facts)
+    assert not is_within_fault_bound({**tables(7, 3, 4), "consensus": {"leaders": "recent_voters"}}, facts)
 
 
 def test_a_campaign_has_a_replica_that_crashes_again_while_it_catches_up() -> None:

@@ -14,8 +14,8 @@ from quorbit.cli import main
 from quorbit.fuzz import combine as combine_module
 from quorbit.fuzz import engine as engine_module
 from quorbit.fuzz.combine import combine
-from quorbit.fuzz.draw import Tables, is_bearable
-from quorbit.fuzz.engine import combined, run_engine_campaign
+from quorbit.fuzz.draw import Tables, is_within_fault_bound
+from quorbit.fuzz.engine import features_of, run_engine_campaign
 from quorbit.fuzz.hash_worker import HashWorker
 from quorbit.fuzz.shrink import shrink
 from quorbit.fuzz.trial import Trial, attempt
@@ -43,8 +43,8 @@ def test_everything_on_the_menus_is_combined_within_what_protocols_must_bear() -
     for number in range(MANY):
         tables = combine([*PROTOCOLS], 6, number)
         make_scenario(tables)
-        assert is_bearable(tables, facts_of(tables))
-        seen.update(combined(tables))
+        assert is_within_fault_bound(tables, facts_of(tables))
+        seen.update(features_of(tables))
         seen.update(fault["behaviour"] for fault in tables["fault"] if "behaviour" in fault)
         seen.update(fault["during"] for fault in tables["fault"] if "during" in fault)
         keys |= tables["network"].keys() | tables["workload"].keys() | tables["compute"].keys()
@@ -62,7 +62,7 @@ def test_everything_on_the_menus_is_combined_within_what_protocols_must_bear() -
 def test_stations_that_no_shell_talks_to_keep_their_places_in_the_committee() -> None:
     tables = combine(sorted(PROTOCOLS), 77, 51)
     assert {"on": "ground", "select": "all"} in tables["committee"]
-    assert is_bearable(tables, facts_of(tables))
+    assert is_within_fault_bound(tables, facts_of(tables))
 
 
 def test_a_new_key_is_drawn_by_itself_and_changes_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -71,7 +71,7 @@ def test_a_new_key_is_drawn_by_itself_and_changes_no_other(monkeypatch: pytest.M
     before: Tables = {}
     after: Tables = {}
     for table, keys in ((before, schema), (after, newer)):
-        combine_module._fill(lambda name: python_random(1, name), 1.0, table, keys, "network")
+        combine_module._fill_table(lambda name: python_random(1, name), 1.0, table, keys, "network")
     assert before.keys() == {"old_ms", "seam"}
     assert after == {**before, "new_us": after["new_us"]}
     assert 5 <= after["new_us"] <= 2_000
@@ -81,7 +81,7 @@ def test_a_new_key_is_drawn_by_itself_and_changes_no_other(monkeypatch: pytest.M
 def test_a_run_that_depends_on_the_order_of_a_set_is_found(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(engine_module, "PATIENCE", 2)
+    monkeypatch.setattr(engine_module, "MAX_CANDIDATES", 2)
     protocol = "tests.fuzz.mutants:HashingHotStuff"
     assert main(["fuzz", protocol, "--engine", "--seed", "3", "--runs", "1", "--out", str(tmp_path), "--json"]) == 1
     out, err = capsys.readouterr()
@@ -109,7 +109,7 @@ class Here(HashWorker):
 @pytest.mark.validate
 def test_an_engine_whose_nodes_never_crash_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(engine_module, "HashWorker", Here)
-    monkeypatch.setattr(engine_module, "PATIENCE", 5)
+    monkeypatch.setattr(engine_module, "MAX_CANDIDATES", 5)
     monkeypatch.setattr(Host, "_crash", lambda host, nothing, due_ns: None)
     campaign, found = run_engine_campaign(["hotstuff"], seed=43, runs=1)
     assert min(campaign.failures) == 0

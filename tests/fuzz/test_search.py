@@ -12,7 +12,7 @@ import pytest
 from quorbit.cli import main
 from quorbit.consensus.byzantine.message_assembler import Habit
 from quorbit.fuzz import campaign as campaign_module
-from quorbit.fuzz.search import Search, Stop, play_search
+from quorbit.fuzz.search import Search, Stall, play_search
 from quorbit.fuzz.trial import attempt
 
 NAME = "tests.fuzz.mutants:SecretiveStreamlet"
@@ -78,12 +78,12 @@ def test_a_habit_reads_as_it_is_written() -> None:
 def test_the_campaign_writes_down_what_the_search_has_found(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    found = Search(1, failures={0: Stop(STOPPED, attempt(STOPPED))})
+    found = Search(1, failures={0: Stall(STOPPED, attempt(STOPPED))})
 
     def tasks(campaign: campaign_module.Campaign, *_: object) -> Any:
         yield campaign_module.Task("search", campaign.search.add, _same, (found,))
 
-    monkeypatch.setattr(campaign_module, "_in_turns", tasks)
+    monkeypatch.setattr(campaign_module, "_interleave_tasks", tasks)
     assert main(["fuzz", NAME, "--out", str(tmp_path), "--json"]) == 1
     failure = json.loads(capsys.readouterr().out)["failure"]
     assert tomllib.loads(Path(failure["scenario"]).read_text())["fault"][0]["habits"]

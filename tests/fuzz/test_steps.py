@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from quorbit.cli import main
 from quorbit.consensus.protocols.jolteon import Jolteon
 from quorbit.consensus.protocols.pbft import Pbft, PrePrepare, StableCheckpoint
-from quorbit.fuzz.campaign import TURN, Campaign, _in_turns
+from quorbit.fuzz.campaign import TASK_SHARES, Campaign, _interleave_tasks
 from quorbit.fuzz.steps.mutations import draw_changes, mutate
 from quorbit.fuzz.steps.replay import describe, replay, shrink_script
 from quorbit.fuzz.steps.run import Run
@@ -226,8 +226,8 @@ def test_a_wrong_script_is_one_sentence(text, sentence, tmp_path, capsys):
 
 
 def test_every_strategy_has_a_task_at_the_start():
-    tasks = _in_turns(Campaign("pbft", 1), 2600, None, None)
-    assert {next(tasks).kind for _ in TURN} == set(TURN)
+    tasks = _interleave_tasks(Campaign("pbft", 1), 2600, None, None)
+    assert {next(tasks).kind for _ in TASK_SHARES} == set(TASK_SHARES)
 
 
 @pytest.mark.parametrize(("verb", "views"), [("duplicate", {1}), ("echo", {1, 2})])

@@ -23,15 +23,15 @@ from quorbit.fuzz.twins.arena import Arena
 from quorbit.fuzz.twins.branching import RECOVERING, play_all
 from quorbit.fuzz.twins.checks import FEATURES, LOCKS, Outcome
 from quorbit.fuzz.twins.enumeration import (
+    AIMED_BATCH,
     AIMED_ROUNDS,
-    AIMED_STRETCH,
+    BATCH,
     MISBEHAVIOURS,
     ROUNDS,
-    STRETCH,
     Enumeration,
     has_schedules,
     play_aimed,
-    play_stretch,
+    play_enumerated,
     space_of,
 )
 from quorbit.fuzz.twins.play import Play
@@ -165,7 +165,7 @@ def test_nothing_breaks_a_protocol_and_much_happens(name: str) -> None:
     facts = load_protocol(name).facts
     # Rounds of several views take as many times as long, and lanes talk ten times as much.
     campaign = CAMPAIGN // (10 if isinstance(facts.shape, LaneCuts) else facts.views_per_turn)
-    seen = play_stretch(name, 0, campaign)
+    seen = play_enumerated(name, 0, campaign)
     assert not seen.failures
     assert seen.schedules == campaign
     assert seen.features["recoveries"] == -(-campaign // RECOVERING)
@@ -189,7 +189,7 @@ def test_nothing_breaks_a_protocol_and_much_happens(name: str) -> None:
     ],
 )
 def test_a_mutant_is_found(mutant: str, begin: int, end: int, sentence: str) -> None:
-    seen = play_stretch(f"{MUTANTS}:{mutant}", begin, end)
+    seen = play_enumerated(f"{MUTANTS}:{mutant}", begin, end)
     assert seen.failures
     assert seen.failures[min(seen.failures)].sentences[0].startswith(sentence)
 
@@ -263,7 +263,7 @@ def test_a_rule_that_only_a_lie_at_the_right_moment_tests_is_found_broken(
     mutant: str, behaviour: str, sentence: str
 ) -> None:
     turn = next(turn for turn, behaviours in enumerate(MISBEHAVIOURS) if behaviours[:1] == (behaviour,))
-    begin, end = turn * AIMED_STRETCH, (turn + 1) * AIMED_STRETCH
+    begin, end = turn * AIMED_BATCH, (turn + 1) * AIMED_BATCH
     seen = (play_aimed(f"{MUTANTS}:{mutant}", seed, begin, end) for seed in range(8))
     # An earlier schedule may trip another check first, such as the one for double votes.
     outcomes = (outcome for each in seen for outcome in each.failures.values())
@@ -274,8 +274,8 @@ def test_a_rule_that_only_a_lie_at_the_right_moment_tests_is_found_broken(
 @pytest.mark.parametrize("name", WITH_VIEWS)
 def test_no_aimed_schedule_breaks_a_protocol(name: str) -> None:
     """As many of each kind as there are scenarios to draw, with the same seed: see the Makefile."""
-    seed, length = int(os.environ.get("FUZZ_SEED", "2026")), min(AIMED_STRETCH, int(os.environ.get("FUZZ_RUNS", "300")))
-    for begin in range(0, len(MISBEHAVIOURS) * AIMED_STRETCH, AIMED_STRETCH):
+    seed, length = int(os.environ.get("FUZZ_SEED", "2026")), min(AIMED_BATCH, int(os.environ.get("FUZZ_RUNS", "300")))
+    for begin in range(0, len(MISBEHAVIOURS) * AIMED_BATCH, AIMED_BATCH):
         assert not play_aimed(name, seed, begin, begin + length).failures, f"repeat with FUZZ_SEED={seed}"
 
 
@@ -306,8 +306,10 @@ def test_what_is_found_is_small_and_repeats_with_one_command(
     if check.startswith("error"):  # elsewhere a busy machine could take longer
         monkeypatch.setenv("QUORBIT_PATIENCE_S", "0.4")
     # Only Twins schedules are played, because the drawn scenario would find some of these mutants first.
-    tasks = campaigns._in_turns
-    monkeypatch.setattr(campaigns, "_in_turns", lambda *given: (task for task in tasks(*given) if task.kind == "twins"))
+    tasks = campaigns._interleave_tasks
+    monkeypatch.setattr(
+        campaigns, "_interleave_tasks", lambda *given: (task for task in tasks(*given) if task.kind == "twins")
+    )
     name = f"{MUTANTS}:{mutant}"
     assert main(["fuzz", name, "--runs", "1", "--steps", "0", "--twins", "520", "--json"]) == 1
     out, err = capsys.readouterr()
@@ -331,7 +333,7 @@ def test_what_is_found_is_small_and_repeats_with_one_command(
 
 @pytest.mark.validate
 def test_the_schedule_that_breaks_a_mutant_does_not_break_the_protocol() -> None:
-    seen = play_stretch(f"{MUTANTS}:FastJolteon", 0, 400)
+    seen = play_enumerated(f"{MUTANTS}:FastJolteon", 0, 400)
     (outcome,) = seen.failures.values()
     where = arena("jolteon", ROUNDS)
     assert "agreement" in attempt(schedule_tables(where, f"{MUTANTS}:FastJolteon", outcome)).failed
@@ -341,11 +343,11 @@ def test_the_schedule_that_breaks_a_mutant_does_not_break_the_protocol() -> None
 
 @pytest.mark.validate
 def test_stretches_make_a_whole(capsys: pytest.CaptureFixture[str]) -> None:
-    arguments = ["fuzz", "jolteon", "--runs", "1", "--twins", f"{STRETCH + 100}", "--json"]
+    arguments = ["fuzz", "jolteon", "--runs", "1", "--twins", f"{BATCH + 100}", "--json"]
     assert main(arguments) == 0
     report = json.loads(capsys.readouterr().out)["twins"]
-    whole = play_stretch("jolteon", 0, STRETCH + 100)
-    assert report["schedules"] == whole.schedules == STRETCH + 100
+    whole = play_enumerated("jolteon", 0, BATCH + 100)
+    assert report["schedules"] == whole.schedules == BATCH + 100
     assert report["schedules_with"] == dict(whole.features)
 
 
@@ -358,9 +360,9 @@ def test_a_protocol_without_views_has_no_schedules(capsys: pytest.CaptureFixture
 @pytest.mark.validate
 def test_a_protocol_from_elsewhere_may_keep_anything_and_draw_by_chance() -> None:
     name, count = f"{MUTANTS}:OwnJolteon", 60
-    seen = play_stretch(name, 0, count)
+    seen = play_enumerated(name, 0, count)
     assert seen.schedules == count
-    assert seen == play_stretch(name, 0, count)
+    assert seen == play_enumerated(name, 0, count)
     where = Arena(load_protocol(name), space_of(load_protocol(name)), branching=False)
     schedules = list(islice(where.space.spread(), count))
     assert list(play_all(where, schedules[::-1]))[::-1][-1] == Play(where, schedules[-1]).run()

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from quorbit.fuzz.combine import _resolved, _schema, _value
+from quorbit.fuzz.combine import _draw_value, _resolve_reference, _schema
 from quorbit.scenario import ScenarioError, make_scenario
 from quorbit.virtual import assemble, simulation
 from quorbit.virtual.batched_mining import engine as mining
@@ -59,15 +59,15 @@ BASES = {
 
 def schema_keys(schema, prefix=""):
     """Each key as `--set` names it, with its schema; for a list of tables, those of the first table."""
-    for name, entry in _resolved(schema)["properties"].items():
+    for name, entry in _resolve_reference(schema)["properties"].items():
         items = entry.get("items", {})
         for table in (entry, *items.get("oneOf", [items])):
-            if "properties" in _resolved(table):
+            if "properties" in _resolve_reference(table):
                 yield from schema_keys(table, f"{prefix}{name}." if table is entry else f"{prefix}{name}.0.")
-        yield f"{prefix}{name}", _resolved(entry)
+        yield f"{prefix}{name}", _resolve_reference(entry)
 
 
-KEYS = {key: schema for key, schema in schema_keys(_schema()) if _value(random.Random(0), key, schema) is not None}
+KEYS = {key: schema for key, schema in schema_keys(_schema()) if _draw_value(random.Random(0), key, schema) is not None}
 
 
 def values_of(key, rng):
@@ -75,7 +75,7 @@ def values_of(key, rng):
     schema = KEYS[key]
     if schema.get("type") == "boolean":
         return [False, True]
-    drawn = (_value(rng, key, schema) for _ in range(100))
+    drawn = (_draw_value(rng, key, schema) for _ in range(100))
     return schema.get("enum") or [next(value for value in drawn if value != math.inf)]
 
 

@@ -55,14 +55,14 @@ class Arena:
         """The function that returns a view's leader in the current schedule. Each play sets it."""
         self.restarting = False
         """True if schedules may contain restarts, so plays must keep the replicas' persisted state."""
-        chance, parameters = random.Random(0), protocol.Parameters()
+        rng, parameters = random.Random(0), protocol.Parameters()
         self.seats = [
             Seat(
                 me=me,
                 committee=committee,
                 delta_ns=DELTA_NS,
                 timeout_ns=None,
-                random=chance,
+                random=rng,
                 payloads=_payload if node < committee.n else all_but_last(_payload),
                 block_max_bytes=1,
                 parameters=parameters,

@@ -35,40 +35,40 @@ def play_all(arena: Arena, schedules: Iterable[Choices]) -> Iterator[Outcome]:
     """
     remaining = ((choices, number % RECOVERING == 0) for number, choices in enumerate(schedules))
     while batch := list(islice(remaining, _BATCH)):
-        yield from play_alike(arena, batch)
+        yield from play_similar(arena, batch)
 
 
-def play_alike(arena: Arena, scripts: Sequence[Script]) -> Iterator[Outcome]:
+def play_similar(arena: Arena, scripts: Sequence[Script]) -> Iterator[Outcome]:
     """Play `scripts` and yield their outcomes, sharing common prefixes if the arena allows branching."""
     if arena.branching:
-        yield from _grow(arena, None, scripts)
+        yield from _play_branches(arena, None, scripts)
     else:
         yield from (Play(arena, choices).run(recover) for choices, recover in scripts)
 
 
-def _grow(arena: Arena, trunk: Play | None, scripts: Sequence[Script]) -> Iterator[Outcome]:
+def _play_branches(arena: Arena, trunk: Play | None, scripts: Sequence[Script]) -> Iterator[Outcome]:
     """Play `scripts` from copies of `trunk`, and yield their outcomes. They must agree on all rounds that the trunk has
     used."""
     (first, recover), *others = scripts
-    play = _from(arena, trunk, first)
+    play = _start_play(arena, trunk, first)
     yield play.run(recover)
-    forks = [(common, list(branch)) for common, branch in groupby(others, key=partial(_common, first))]
+    forks = [(common, list(branch)) for common, branch in groupby(others, key=partial(_common_rounds, first))]
     trunks = {}
     for common in sorted({common for common, _ in forks}):
         events = play.in_common(common)
         if trunk is None or trunk.events < events:
-            trunk = _from(arena, trunk, first)
+            trunk = _start_play(arena, trunk, first)
             trunk.run_to(events)
         trunks[common] = trunk
     for common, branch in forks:
-        yield from _grow(arena, trunks[common], branch)
+        yield from _play_branches(arena, trunks[common], branch)
 
 
-def _from(arena: Arena, trunk: Play | None, choices: Choices) -> Play:
+def _start_play(arena: Arena, trunk: Play | None, choices: Choices) -> Play:
     return Play(arena, choices) if trunk is None else trunk.branch(choices)
 
 
-def _common(one: Choices, script: Script) -> int:
+def _common_rounds(one: Choices, script: Script) -> int:
     """Return the number of leading rounds that two schedules have in common."""
     other, _ = script
     return next((number for number, (a, b) in enumerate(zip(one, other, strict=True)) if a != b), len(one))

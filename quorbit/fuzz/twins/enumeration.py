@@ -23,9 +23,9 @@ from quorbit.node.watchdog import give_up, interrupt, patience_s, wakeable
 from quorbit.virtual.simulation import gc_disabled
 
 ROUNDS = 8
-STRETCH = 5 * math.prod(FANS)
+BATCH = 5 * math.prod(FANS)
 """The number of enumerated schedules in one task of a worker process. It is a multiple of the size of a family."""
-AIMED_STRETCH = STRETCH // 2
+AIMED_BATCH = BATCH // 2
 """The number of aimed schedules in one task of a worker process. They share one entry of `MISBEHAVIOURS`."""
 AIMED_ROUNDS = 12
 """The number of rounds of an aimed schedule: enough for a three-phase protocol to commit both before and after the
@@ -76,7 +76,7 @@ def space_of(protocol: type[Replica]) -> Space:
     return Space(committee, ROUNDS)
 
 
-def play_stretch(name: str, begin: int, end: int) -> Enumeration:
+def play_enumerated(name: str, begin: int, end: int) -> Enumeration:
     """Play schedules `begin` to `end` - 1 of a protocol, in the order of `Space.spread`, up to the first that fails.
 
     It must run in the main thread, which is interrupted when a handler does not return.
@@ -89,20 +89,20 @@ def play_stretch(name: str, begin: int, end: int) -> Enumeration:
 def play_aimed(name: str, seed: int, begin: int, end: int) -> Enumeration:
     """Play aimed schedules `begin` to `end` - 1 of the campaign with this `seed`, up to the first that fails.
 
-    Like `play_stretch`, it must run in the main thread.
+    Like `play_enumerated`, it must run in the main thread.
     """
     protocol = load_protocol(name)
     space = Space(space_of(protocol).committee, AIMED_ROUNDS, most_groups=3)
-    behaviours = MISBEHAVIOURS[begin // AIMED_STRETCH % len(MISBEHAVIOURS)]
+    behaviours = MISBEHAVIOURS[begin // AIMED_BATCH % len(MISBEHAVIOURS)]
     arena = Arena(protocol, space, branching=name in PROTOCOLS, behaviours=behaviours)
     return _count(islice(search(arena, python_random(seed, f"fuzz/{name}/aimed/{begin}")), end - begin), begin)
 
 
 def _count(outcomes: Iterable[Outcome], begin: int) -> Enumeration:
     seen = Enumeration()
-    with wakeable(), _Patience(patience_s(os.environ)) as patience, gc_disabled():
+    with wakeable(), _Watchdog(patience_s(os.environ)) as watchdog, gc_disabled():
         for number, outcome in enumerate(outcomes, begin):
-            patience.renew()
+            watchdog.renew()
             seen.schedules += 1
             seen.features.update(outcome.features)
             if outcome.failed:
@@ -111,7 +111,7 @@ def _count(outcomes: Iterable[Outcome], begin: int) -> Enumeration:
     return seen
 
 
-class _Patience(threading.Thread):
+class _Watchdog(threading.Thread):
     """A watchdog that interrupts the main thread when a schedule takes too long, and ends the process if that fails."""
 
     def __init__(self, patience_s: float) -> None:
@@ -132,7 +132,7 @@ class _Patience(threading.Thread):
             if self._ticks >= 2 * _TICKS:
                 give_up("a handler has not returned, and could not be interrupted")
 
-    def __enter__(self) -> _Patience:
+    def __enter__(self) -> _Watchdog:
         self.start()
         return self
 

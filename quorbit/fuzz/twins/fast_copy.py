@@ -32,7 +32,7 @@ Value = TypeVar("Value")
 Key = TypeVar("Key")
 
 
-def copied(value: Value, memo: Memo) -> Value:
+def deep_copy(value: Value, memo: Memo) -> Value:
     """Return a deep copy of `value`. Immutable values are shared, and objects found in `memo` are not copied again."""
     kind = type(value)
     if kind in _SHARED:
@@ -60,7 +60,7 @@ def _never_changes(kind: type) -> bool:
 def _dict(value: dict[Key, Value], memo: Memo) -> dict[Key, Value]:
     if _all_shared(map(type, value.values())):
         return value.copy()
-    return {key: each if type(each) in _SHARED else copied(each, memo) for key, each in value.items()}
+    return {key: each if type(each) in _SHARED else deep_copy(each, memo) for key, each in value.items()}
 
 
 def _bounded(value: BoundedDict[Key, Value], memo: Memo) -> BoundedDict[Key, Value]:
@@ -70,15 +70,15 @@ def _bounded(value: BoundedDict[Key, Value], memo: Memo) -> BoundedDict[Key, Val
 
 
 def _list(value: list[Value], memo: Memo) -> list[Value]:
-    return value.copy() if _all_shared(map(type, value)) else [copied(each, memo) for each in value]
+    return value.copy() if _all_shared(map(type, value)) else [deep_copy(each, memo) for each in value]
 
 
 def _deque(value: deque[Value], memo: Memo) -> deque[Value]:
-    return value.copy() if _all_shared(map(type, value)) else deque([copied(each, memo) for each in value])
+    return value.copy() if _all_shared(map(type, value)) else deque([deep_copy(each, memo) for each in value])
 
 
 def _tuple(value: tuple[Value, ...], memo: Memo) -> tuple[Value, ...]:
-    return value if _all_shared(map(type, value)) else tuple([copied(each, memo) for each in value])
+    return value if _all_shared(map(type, value)) else tuple([deep_copy(each, memo) for each in value])
 
 
 def _set(value: set[Value], memo: Memo) -> set[Value]:
@@ -88,7 +88,7 @@ def _set(value: set[Value], memo: Memo) -> set[Value]:
 
 
 def _method(value: MethodType, memo: Memo) -> MethodType:
-    return MethodType(value.__func__, copied(value.__self__, memo))
+    return MethodType(value.__func__, deep_copy(value.__self__, memo))
 
 
 def _object(value: Value, memo: Memo) -> Value:
@@ -101,11 +101,11 @@ def _object(value: Value, memo: Memo) -> Value:
     slots, has_dict = _attributes(kind)
     for name in slots:
         if hasattr(value, name):
-            setattr(new, name, copied(getattr(value, name), memo))
+            setattr(new, name, deep_copy(getattr(value, name), memo))
     if has_dict:
         # Set attributes one by one: accessing the copy's `__dict__` would slow down all later attribute reads.
         for name, each in value.__dict__.items():
-            setattr(new, name, each if type(each) in _SHARED else copied(each, memo))
+            setattr(new, name, each if type(each) in _SHARED else deep_copy(each, memo))
     return new
 
 

@@ -27,13 +27,13 @@ from quorbit.consensus.replica import StateMachine
 from quorbit.consensus.types import ReplicaId, View
 from quorbit.fuzz.twins.arena import Arena
 from quorbit.fuzz.twins.checks import Outcome, TwinsWatch
-from quorbit.fuzz.twins.fast_copy import Memo, copied
+from quorbit.fuzz.twins.fast_copy import Memo, deep_copy
 from quorbit.fuzz.twins.reachability import Hearing, Machines
 from quorbit.fuzz.twins.schedules import Choices
 from quorbit.node.contract import PROTOCOL_EXCEPTIONS
 from quorbit.node.watchdog import TIMEOUT_VARIABLE, OverdueError
 
-PATIENCE = 16
+RECOVERY_TIMEOUTS = 16
 """The number of view timeouts after the schedule's end within which every replica should commit a new block.
 
 A replica that has not is stalled if another has by then advanced the same number of rounds past the end. Otherwise all
@@ -55,10 +55,10 @@ Delivery = tuple[int, int, int, Message, Machines | None, int]
 None if they depend on the replicas' rounds at the time of arrival."""
 
 
-def _is_first(alarm: Alarm, letter: Delivery) -> bool:
+def _is_first(alarm: Alarm, delivery: Delivery) -> bool:
     """Return True if the alarm is due before the message arrives. A tie goes to the one that was created first."""
-    due_ns, arrives_ns = alarm[0], letter[0]
-    return due_ns < arrives_ns or (due_ns == arrives_ns and alarm[1] < letter[1])
+    due_ns, arrives_ns = alarm[0], delivery[0]
+    return due_ns < arrives_ns or (due_ns == arrives_ns and alarm[1] < delivery[1])
 
 
 class Play:
@@ -129,7 +129,7 @@ class Play:
         # These containers hold immutable entries, so detach them and copy them shallowly, which is faster.
         queue, alarms, hearing, voting = self.queue, self.alarms, self.hearing, self.voting
         self.queue, self.alarms, self.hearing, self.voting = deque(), [], [], []
-        branch: Play = copied(self, memo)
+        branch: Play = deep_copy(self, memo)
         self.queue, self.alarms, self.hearing, self.voting = queue, alarms, hearing, voting
         branch.queue, branch.alarms = queue.copy(), alarms.copy()
         branch.follow(choices)
@@ -179,11 +179,11 @@ class Play:
         waiting = self.watch.waiting
         healed_ns = self.length * self.round_ns
         # Even timeouts that have doubled in each round are over by `late_ns`.
-        soon_ns, late_ns = healed_ns + PATIENCE * self.view_ns, healed_ns + (self.view_ns << (self.length + 2))
+        soon_ns, late_ns = healed_ns + RECOVERY_TIMEOUTS * self.view_ns, healed_ns + (self.view_ns << (self.length + 2))
         self.arena.leads = self.leader
         try:
             while (waiting if recover else not self.over) and self.now_ns <= late_ns:
-                stuck = self.now_ns > soon_ns and self.furthest > self.length + PATIENCE
+                stuck = self.now_ns > soon_ns and self.furthest > self.length + RECOVERY_TIMEOUTS
                 if stuck or not self._step():
                     break
         except OverdueError:
@@ -208,10 +208,14 @@ class Play:
         elif not alarms and not queue:
             return False
         elif alarms and (not queue or _is_first(alarms[0], queue[0])):
-            self._ring(*heappop(alarms))
+            self._fire_alarm(*heappop(alarms))
         else:
-            self.now_ns, _, speaker, message, machines, to = queue.popleft()
-            self._hear(self._listening(speaker, to) if machines is None else machines, self.identity[speaker], message)
+            self.now_ns, _, sending_node, message, machines, to = queue.popleft()
+            self._deliver(
+                self._receivers(sending_node, to) if machines is None else machines,
+                self.identity[sending_node],
+                message,
+            )
         return True
 
     def _start(self) -> None:
@@ -220,11 +224,11 @@ class Play:
         self.receives = [replica.receive for replica in self.replicas]
         self.stores = [{} for _ in self.identity]
         for node in sorted(range(len(self.replicas)), key=lambda node: (self.identity[node], node)):
-            self._carry(node, self.replicas[node].start({}, 0))
+            self._execute(node, self.replicas[node].start({}, 0))
             if node != self.twin:
-                self._hear_own()
+                self._deliver_to_self()
 
-    def _ring(self, due_ns: int, serial: int, node: int, timer: str) -> None:
+    def _fire_alarm(self, due_ns: int, serial: int, node: int, timer: str) -> None:
         """Fire a timer, unless it was cancelled or replaced after this alarm was set."""
         if self.timers[node].get(timer) == serial:
             del self.timers[node][timer]
@@ -232,10 +236,10 @@ class Play:
             if timer == _RESTART:
                 self._restart(node)
             elif timer == _SPEAK:
-                self._speak()
+                self._send_held_back()
             else:
-                self._carry(node, self.replicas[node].fire(timer, due_ns))
-            self._hear_own()
+                self._execute(node, self.replicas[node].fire(timer, due_ns))
+            self._deliver_to_self()
 
     def _restart(self, node: int) -> None:
         """Crash the replica of `node`, and start a new one from its persisted state."""
@@ -244,9 +248,9 @@ class Play:
         self.views[node] = self.finals[node] = 0
         self.replicas[node] = replica = self.arena.spawn(node)
         self.receives[node] = replica.receive
-        self._carry(node, replica.start(dict(self.stores[node]), self.now_ns))
+        self._execute(node, replica.start(dict(self.stores[node]), self.now_ns))
 
-    def _hear(self, machines: Machines, sender: ReplicaId, message: Message) -> None:
+    def _deliver(self, machines: Machines, sender: ReplicaId, message: Message) -> None:
         """Deliver `message` to the nodes of each machine, followed by the messages that those nodes send to
         themselves."""
         receives, now_ns, own = self.receives, self.now_ns, self.own
@@ -254,65 +258,65 @@ class Play:
             for node in machine:
                 effects = receives[node](sender, message, now_ns)
                 if effects:
-                    self._carry(node, effects)
+                    self._execute(node, effects)
             if own:
-                self._hear_own()
+                self._deliver_to_self()
 
-    def _hear_own(self) -> None:
+    def _deliver_to_self(self) -> None:
         """Deliver the messages that nodes have sent to themselves, until none is left."""
         own = self.own
         while own:
-            speaker, message, machines = own.popleft()
-            self._hear(machines, self.identity[speaker], message)
+            sending_node, message, machines = own.popleft()
+            self._deliver(machines, self.identity[sending_node], message)
 
     # Effects
 
-    def _carry(self, node: int, effects: Sequence[Effect]) -> None:
+    def _execute(self, node: int, effects: Sequence[Effect]) -> None:
         """Execute the `effects` that the replica of `node` returned, and report its commits and views to the checks."""
         if self.late and self.identity[node] == self.twin:
-            effects = self._in_time(node, effects)
+            effects = self._hold_back_late(node, effects)
         for effect in effects:
             if type(effect) is Persist:
                 if self.keeps:
                     self.stores[node][effect.key] = effect.value
             elif type(effect) is Broadcast:
                 for to in (_TO_ALL,) if effect.to is None else effect.to:
-                    self._say(node, effect.message, to)
+                    self._send(node, effect.message, to)
             elif type(effect) is Send:
-                self._say(node, effect.message, effect.to)
+                self._send(node, effect.message, effect.to)
             elif type(effect) is SetTimer:
                 self._set_alarm(self.now_ns + effect.delay_ns, node, effect.timer)
             elif type(effect) is Entered:
                 self.views[node] = effect.view
-                self._moved(node)
+                self._note_progress(node)
                 self.watch.entered(node, effect)
             elif type(effect) is Committed:
                 self.finals[node] = effect.block.height
-                self._moved(node)
+                self._note_progress(node)
                 self.watch.committed(node, effect.block, self.now_ns)
             elif type(effect) is CancelTimer:
                 self.timers[node].pop(effect.timer, None)
 
-    def _in_time(self, node: int, effects: Sequence[Effect]) -> Sequence[Effect]:
+    def _hold_back_late(self, node: int, effects: Sequence[Effect]) -> Sequence[Effect]:
         """Return the effects of a twin's copy to execute now. From its first message of the late round on, its messages
         are held back."""
-        words = [effect for effect in effects if isinstance(effect, Broadcast | Send)]
-        if not words or not (self.held_back or any(self._round_of(node, each.message) == self.late for each in words)):
+        sends = [effect for effect in effects if isinstance(effect, Broadcast | Send)]
+        if not sends or not (self.held_back or any(self._round_of(node, each.message) == self.late for each in sends)):
             return effects
         self._use(self.late)
         self.watch.outcome.held_back[self.now_ns] = 0
-        self.held_back += [(node, each) for each in words]
+        self.held_back += [(node, each) for each in sends]
         return [effect for effect in effects if not isinstance(effect, Broadcast | Send)]
 
-    def _speak(self) -> None:
+    def _send_held_back(self) -> None:
         """Send the messages that the copies have held back."""
         held_back, self.held_back = self.held_back, []
         self.spoken, self.late = self.late, 0
         self.watch.outcome.held_back = dict.fromkeys(self.watch.outcome.held_back, self.now_ns)
         for node, effect in held_back:
-            self._carry(node, (effect,))
+            self._execute(node, (effect,))
 
-    def _moved(self, node: int) -> None:
+    def _note_progress(self, node: int) -> None:
         """Update the progress of the schedule after `node` entered a view or committed. Only honest replicas advance
         the schedule."""
         if self.identity[node] != self.twin:
@@ -356,7 +360,7 @@ class Play:
 
     # Messages
 
-    def _say(self, node: int, message: Message, to: int) -> None:
+    def _send(self, node: int, message: Message, to: int) -> None:
         """Send `message` from `node` to the replica `to`, or to all (`_TO_ALL`), subject to the partition of its round.
 
         A partition applies to the twin's messages at the time of sending, and to other messages at the time of arrival.
@@ -391,18 +395,18 @@ class Play:
             return self._round_at(node) if self.identity[node] == self.twin else _RECEIVERS
         return number
 
-    def _listening(self, speaker: int, to: int) -> Machines:
+    def _receivers(self, sending_node: int, to: int) -> Machines:
         """Return the receivers of a message that names no round. The partition of each receiver's current round
         applies."""
         everybody = self.hearing[0]
-        meant = everybody.all[speaker] if to == _TO_ALL else everybody.one[speaker][to]
-        heard = (tuple(node for node in machine if self._is_near(node, speaker)) for machine in meant)
+        meant = everybody.all[sending_node] if to == _TO_ALL else everybody.one[sending_node][to]
+        heard = (tuple(node for node in machine if self._is_near(node, sending_node)) for machine in meant)
         return tuple(machine for machine in heard if machine)
 
-    def _is_near(self, node: int, speaker: int) -> bool:
-        """Return True if `node` can receive from `speaker` under the partition of the round that `node` is in."""
+    def _is_near(self, node: int, sending_node: int) -> bool:
+        """Return True if `node` can receive from `sending_node` under the partition of the round that `node` is in."""
         number = self._round_at(node)
         in_force = 0 < number <= self.length and self.now_ns < number * self.round_ns
         if in_force:
             self._use(number)
-        return not in_force or node in self.hearing[number].near[speaker]
+        return not in_force or node in self.hearing[number].near[sending_node]

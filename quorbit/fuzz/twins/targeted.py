@@ -13,7 +13,7 @@ from itertools import count
 
 from quorbit.consensus.byzantine import Partition
 from quorbit.fuzz.twins.arena import Arena
-from quorbit.fuzz.twins.branching import play_alike
+from quorbit.fuzz.twins.branching import play_similar
 from quorbit.fuzz.twins.checks import Outcome
 from quorbit.fuzz.twins.play import Play
 from quorbit.fuzz.twins.schedules import Choices, Round, Space
@@ -24,27 +24,27 @@ ATTACK_EVERY = 3
 """Every `ATTACK_EVERY`-th iteration of `search` plays each attack template once, instead of one random schedule."""
 
 
-def search(arena: Arena, dice: random.Random) -> Iterator[Outcome]:
+def search(arena: Arena, rng: random.Random) -> Iterator[Outcome]:
     """Play aimed schedules and yield their outcomes, without end."""
     arena.restarting = True
     # Each group has its own generator, so that adding a group does not change the draws of the others.
-    trouble, attacks, forks, silences = (Aim(arena.space, each) for each in (dice, *(_same(dice) for _ in range(3))))
+    trouble, attacks, forks, silences = (Aim(arena.space, each) for each in (rng, *(_copy_rng(rng) for _ in range(3))))
     for turn in count(1):
         if turn % ATTACK_EVERY:
-            yield from _explored(arena, trouble, trouble.schedule(()))
+            yield from _play_with_continuations(arena, trouble, trouble.schedule(()))
         else:
             for attack in (*attacks.attacks, forks.attack_by_two_blocks, silences.attack_after_silence):
                 yield Play(arena, attack()).run(recover=False)
 
 
-def _same(dice: random.Random) -> random.Random:
+def _copy_rng(rng: random.Random) -> random.Random:
     """Return a copy of a random generator, in the same state."""
     same = random.Random()
-    same.setstate(dice.getstate())
+    same.setstate(rng.getstate())
     return same
 
 
-def _explored(arena: Arena, aim: Aim, choices: Choices) -> Iterator[Outcome]:
+def _play_with_continuations(arena: Arena, aim: Aim, choices: Choices) -> Iterator[Outcome]:
     """Play a schedule and yield its outcome. If an honest replica committed alone, also play random continuations from
     that round."""
     outcome = Play(arena, choices).run(recover=False)
@@ -52,14 +52,14 @@ def _explored(arena: Arena, aim: Aim, choices: Choices) -> Iterator[Outcome]:
     if outcome.alone and not outcome.failed:
         begun = outcome.choices[: outcome.alone]
         others = sorted(aim.schedule(begun) for _ in range(CONTINUATIONS))
-        yield from play_alike(arena, [(each, False) for each in others])
+        yield from play_similar(arena, [(each, False) for each in others])
 
 
 class Aim:
     """Draws aimed Twins schedules from one `Space`."""
 
-    def __init__(self, space: Space, dice: random.Random) -> None:
-        self._space, self._dice = space, dice
+    def __init__(self, space: Space, rng: random.Random) -> None:
+        self._space, self._rng = space, rng
         self._everybody = tuple(range(space.committee.n + 1))
         self._honest = tuple(node for node in range(space.committee.n) if node != space.twin)
         self.attacks = (
@@ -74,45 +74,45 @@ class Aim:
     def schedule(self, begun: Choices) -> Choices:
         """Draw a schedule that starts with the rounds `begun`, continues with a few adversarial rounds, and ends with
         fault-free ones."""
-        dice = self._dice
-        rounds = list(begun) or [self._calm() for _ in range(dice.randint(0, 3))]
+        rng = self._rng
+        rounds = list(begun) or [self._draw_fault_free_round() for _ in range(rng.randint(0, 3))]
         last = begun[-1] if begun else None
-        for _ in range(dice.randint(1, 3) if begun else dice.randint(2, 4)):
-            last = self._trouble(last)
+        for _ in range(rng.randint(1, 3) if begun else rng.randint(2, 4)):
+            last = self._draw_adversarial_round(last)
             rounds.append(last)
-        return self._calmed(rounds)
+        return self._pad(rounds)
 
-    def _calmed(self, rounds: list[Round]) -> Choices:
-        calm = [self._calm() for _ in range(self._space.rounds - len(rounds))]
+    def _pad(self, rounds: list[Round]) -> Choices:
+        calm = [self._draw_fault_free_round() for _ in range(self._space.rounds - len(rounds))]
         return tuple([*rounds, *calm][: self._space.rounds])
 
-    def _calm(self) -> Round:
-        return Round(self._dice.choice(self._honest), (self._everybody,))
+    def _draw_fault_free_round(self) -> Round:
+        return Round(self._rng.choice(self._honest), (self._everybody,))
 
-    def _trouble(self, last: Round | None) -> Round:
+    def _draw_adversarial_round(self, last: Round | None) -> Round:
         """Draw an adversarial round to follow `last`. It shows all votes to one replica only, cuts off the
         best-informed one, or has a random partition."""
-        dice, space = self._dice, self._space
+        rng, space = self._rng, self._space
         groups: Partition = (self._everybody,)
         votes_reach: Partition = ()
         restarts: tuple[int, ...] = ()
         # The best-informed replica is the one that received all votes, or else the last leader, which may have
         # collected them.
         knower = None if last is None else last.votes_reach[0][0] if last.votes_reach else last.leader
-        chance = dice.random()
-        if knower is not None and last is not None and chance < (0.7 if last.votes_reach else 0.4):
+        sample = rng.random()
+        if knower is not None and last is not None and sample < (0.7 if last.votes_reach else 0.4):
             groups = self._without(knower)
-        elif chance < 0.85:
-            told = dice.choice(self._honest)
-            votes_reach = self._told(told)
-            if dice.random() < 0.5:
+        elif sample < 0.85:
+            told = rng.choice(self._honest)
+            votes_reach = self._votes_only_to(told)
+            if rng.random() < 0.5:
                 groups = self._without(told)
         else:
-            groups = dice.choice(space.partitions)
-        if dice.random() < 0.3:
+            groups = rng.choice(space.partitions)
+        if rng.random() < 0.3:
             restarts = tuple(node for node in self._honest if node != knower)
-        leader = space.twin if dice.random() < 0.5 else dice.choice(self._honest)
-        return Round(leader, groups, votes_reach, restarts, bool(restarts) and dice.random() < 0.5)
+        leader = space.twin if rng.random() < 0.5 else rng.choice(self._honest)
+        return Round(leader, groups, votes_reach, restarts, bool(restarts) and rng.random() < 0.5)
 
     def attack_on_lock(self) -> Choices:
         """Draw a schedule in which the twin hides a certificate, the others lock on another block, and the twin leads
@@ -123,40 +123,40 @@ class Aim:
         receives a quorum of votes, though not always for one block, so no node has to wait. A random adversarial round
         may replace one of these rounds.
         """
-        dice, twin, n = self._dice, self._space.twin, self._space.committee.n
-        informed, late = dice.sample(self._honest, 2)
-        hiding, other = dice.sample((twin, n), 2)
+        rng, twin, n = self._rng, self._space.twin, self._space.committee.n
+        informed, late = rng.sample(self._honest, 2)
+        hiding, other = rng.sample((twin, n), 2)
         leaders = [node for node in range(n) if node != late]
         only_one_decides = ((informed,), *self._without(informed, other)[1:], (other,))
-        restarts = tuple(node for node in self._honest if node != informed) if dice.random() < 0.3 else ()
+        restarts = tuple(node for node in self._honest if node != informed) if rng.random() < 0.3 else ()
         back = Round(twin, self._without(informed, other), only_one_decides, restarts)
         rounds = [
-            Round(dice.choice(leaders), self._without(late, other), self._without(hiding)),
-            Round(dice.choice(leaders), self._without(late, hiding), self._without(hiding)),
-            *[back] * dice.randint(2, 3),
+            Round(rng.choice(leaders), self._without(late, other), self._without(hiding)),
+            Round(rng.choice(leaders), self._without(late, hiding), self._without(hiding)),
+            *[back] * rng.randint(2, 3),
         ]
-        if dice.random() < 0.4:
-            number = dice.randrange(len(rounds))
-            rounds[number] = self._trouble(rounds[number - 1] if number else None)
-        return self._calmed([self._calm() for _ in range(dice.randint(0, 3))] + rounds)
+        if rng.random() < 0.4:
+            number = rng.randrange(len(rounds))
+            rounds[number] = self._draw_adversarial_round(rounds[number - 1] if number else None)
+        return self._pad([self._draw_fault_free_round() for _ in range(rng.randint(0, 3))] + rounds)
 
     def attack_by_reign(self) -> Choices:
         """Draw a schedule in which the twin leads long enough to build two chains.
 
         The others extend one chain, one replica commits it alone, and the twin returns with the other chain.
         """
-        dice, twin = self._dice, self._space.twin
-        late = dice.choice(self._honest)
+        rng, twin = self._rng, self._space.twin
+        late = rng.choice(self._honest)
         together, alone = (self._everybody,), self._without(late)
         others = [node for node in self._honest if node != late]
-        return self._calmed(
+        return self._pad(
             [
-                *[self._calm() for _ in range(dice.randint(0, 2))],
-                *[Round(twin, together)] * dice.randint(3, 5),
-                *[Round(dice.choice(others), together) for _ in range(dice.randint(1, 3))],
+                *[self._draw_fault_free_round() for _ in range(rng.randint(0, 2))],
+                *[Round(twin, together)] * rng.randint(3, 5),
+                *[Round(rng.choice(others), together) for _ in range(rng.randint(1, 3))],
                 Round(late, alone),
                 Round(twin, alone),
-                Round(dice.choice(others), alone),
+                Round(rng.choice(others), alone),
             ]
         )
 
@@ -165,20 +165,20 @@ class Aim:
 
         Only one of the others learns that the block is final. It is then cut off, and the first replica returns.
         """
-        dice = self._dice
-        keeper, late = dice.sample(self._honest, 2)
+        rng = self._rng
+        keeper, late = rng.sample(self._honest, 2)
         others = [node for node in self._honest if node not in (keeper, late)]
 
         def led(groups: Partition, votes_reach: Partition = ()) -> Round:
-            return Round(dice.choice([*others, self._space.twin]), groups, votes_reach)
+            return Round(rng.choice([*others, self._space.twin]), groups, votes_reach)
 
-        return self._calmed(
+        return self._pad(
             [
-                *[self._calm() for _ in range(dice.randint(0, 2))],
-                led((self._everybody,), self._told(keeper)),
-                *[led(self._without(keeper)) for _ in range(dice.randint(1, 2))],
-                led(self._without(late), self._told(late)),
-                *[led(self._without(late)) for _ in range(dice.randint(1, 3))],
+                *[self._draw_fault_free_round() for _ in range(rng.randint(0, 2))],
+                led((self._everybody,), self._votes_only_to(keeper)),
+                *[led(self._without(keeper)) for _ in range(rng.randint(1, 2))],
+                led(self._without(late), self._votes_only_to(late)),
+                *[led(self._without(late)) for _ in range(rng.randint(1, 3))],
             ]
         )
 
@@ -190,35 +190,39 @@ class Aim:
         one replica restarts earlier, is the first to see a quorum of timeouts, and leads the next view before the
         proposal arrives.
         """
-        dice, twin, honest = self._dice, self._space.twin, self._honest
+        rng, twin, honest = self._rng, self._space.twin, self._honest
         together = (self._everybody,)
-        rounds = [self._calm() for _ in range(dice.randint(0, 3))]
-        if dice.random() < 0.5:
-            told = Round(dice.choice(honest), together, self._told(*honest))
+        rounds = [self._draw_fault_free_round() for _ in range(rng.randint(0, 3))]
+        if rng.random() < 0.5:
+            told = Round(rng.choice(honest), together, self._votes_only_to(*honest))
             rounds += [told, Round(twin, together, (), honest, True, late=3)]
-            rounds.append(Round(twin, together, self._without(dice.choice(honest))))
+            rounds.append(Round(twin, together, self._without(rng.choice(honest))))
         else:
-            first = dice.choice(honest)
-            rounds += [self._calm(), Round(twin, together, (), (first,), late=5), Round(first, together)]
-        return self._calmed(rounds)
+            first = rng.choice(honest)
+            rounds += [
+                self._draw_fault_free_round(),
+                Round(twin, together, (), (first,), late=5),
+                Round(first, together),
+            ]
+        return self._pad(rounds)
 
     def attack_after_restart(self) -> Choices:
         """Draw a schedule in which one replica commits alone, the others restart, and the twin then leads.
 
         One copy of the twin was cut off before, so it has no lock and can support a conflicting block.
         """
-        dice, twin = self._dice, self._space.twin
-        away = dice.choice((twin, self._space.committee.n))
-        late = dice.choice(self._honest)
+        rng, twin = self._rng, self._space.twin
+        away = rng.choice((twin, self._space.committee.n))
+        late = rng.choice(self._honest)
         others = tuple(node for node in self._honest if node != late)
         rest = tuple(node for node in self._everybody if node not in (late, away))
-        return self._calmed(
+        return self._pad(
             [
-                *[self._calm() for _ in range(dice.randint(1, 3))],
-                *[Round(dice.choice(others), self._without(away)) for _ in range(2)],
-                Round(late, ((late,), (away,), rest), self._told(late)),
+                *[self._draw_fault_free_round() for _ in range(rng.randint(1, 3))],
+                *[Round(rng.choice(others), self._without(away)) for _ in range(2)],
+                Round(late, ((late,), (away,), rest), self._votes_only_to(late)),
                 Round(twin, self._without(late), (), others),
-                *[Round(dice.choice(others), self._without(late)) for _ in range(dice.randint(0, 3))],
+                *[Round(rng.choice(others), self._without(late)) for _ in range(rng.randint(0, 3))],
             ]
         )
 
@@ -228,19 +232,19 @@ class Aim:
         Only one other replica knows that the block is final. The copy's proposal can rely only on the two nodes that
         missed it.
         """
-        dice, twin = self._dice, self._space.twin
-        copy, other = dice.sample((twin, self._space.committee.n), 2)
-        late, missing = dice.sample(self._honest, 2)
+        rng, twin = self._rng, self._space.twin
+        copy, other = rng.sample((twin, self._space.committee.n), 2)
+        late, missing = rng.sample(self._honest, 2)
         rest = tuple(node for node in self._everybody if node not in (late, other))
         present = [node for node in self._honest if node != missing]
-        return self._calmed(
+        return self._pad(
             [
-                *[self._calm() for _ in range(dice.randint(0, 2))],
-                Round(dice.choice(self._honest), (self._everybody,), self._told(*self._honest)),
-                Round(dice.choice(present), self._without(missing, copy)),
-                Round(late, ((late,), (other,), rest), self._told(late)),
+                *[self._draw_fault_free_round() for _ in range(rng.randint(0, 2))],
+                Round(rng.choice(self._honest), (self._everybody,), self._votes_only_to(*self._honest)),
+                Round(rng.choice(present), self._without(missing, copy)),
+                Round(late, ((late,), (other,), rest), self._votes_only_to(late)),
                 Round(twin, self._without(late, other)),
-                *[Round(dice.choice(self._honest), self._without(late)) for _ in range(dice.randint(0, 2))],
+                *[Round(rng.choice(self._honest), self._without(late)) for _ in range(rng.randint(0, 2))],
             ]
         )
 
@@ -251,20 +255,20 @@ class Aim:
         one copy of the twin sees that. Then one replica commits the first block alone, and the others continue with the
         second.
         """
-        dice, twin, other = self._dice, self._space.twin, self._space.committee.n
-        early, late = dice.sample(self._honest, 2)
-        away = dice.choice([node for node in self._honest if node != early])
-        alone = dice.choice([node for node in self._honest if node != away])
+        rng, twin, other = self._rng, self._space.twin, self._space.committee.n
+        early, late = rng.sample(self._honest, 2)
+        away = rng.choice([node for node in self._honest if node != early])
+        alone = rng.choice([node for node in self._honest if node != away])
         others = [node for node in self._honest if node != alone]
-        return self._calmed(
+        return self._pad(
             [
-                *[self._calm() for _ in range(dice.randint(1, 3))],
-                Round(twin, self._without(late, other), self._told(early)),
+                *[self._draw_fault_free_round() for _ in range(rng.randint(1, 3))],
+                Round(twin, self._without(late, other), self._votes_only_to(early)),
                 Round(early, self._without(early)),
-                Round(late, (self._everybody,), self._told(other)),
-                Round(twin, self._without(away, other), self._told(alone)),
+                Round(late, (self._everybody,), self._votes_only_to(other)),
+                Round(twin, self._without(away, other), self._votes_only_to(alone)),
                 Round(alone, self._without(alone)),
-                *[Round(dice.choice(others), self._without(alone)) for _ in range(dice.randint(1, 3))],
+                *[Round(rng.choice(others), self._without(alone)) for _ in range(rng.randint(1, 3))],
             ]
         )
 
@@ -274,22 +278,22 @@ class Aim:
 
         The twin then leads, when all others know the newest certificate and have not voted since.
         """
-        dice = self._dice
-        late = dice.choice(self._honest)
+        rng = self._rng
+        late = rng.choice(self._honest)
         others, apart = [node for node in self._honest if node != late], self._without(late)
         silent = Round(late, apart)
-        return self._calmed(
+        return self._pad(
             [
-                *[self._calm() for _ in range(dice.randint(1, 3))],
-                Round(dice.choice(others), (self._everybody,), self._told(late)),
-                *[silent, Round(dice.choice(others), apart)] * dice.randint(1, 2),
+                *[self._draw_fault_free_round() for _ in range(rng.randint(1, 3))],
+                Round(rng.choice(others), (self._everybody,), self._votes_only_to(late)),
+                *[silent, Round(rng.choice(others), apart)] * rng.randint(1, 2),
                 silent,
                 Round(self._space.twin, apart),
-                *[Round(dice.choice(others), apart) for _ in range(dice.randint(1, 3))],
+                *[Round(rng.choice(others), apart) for _ in range(rng.randint(1, 3))],
             ]
         )
 
-    def _told(self, *nodes: int) -> Partition:
+    def _votes_only_to(self, *nodes: int) -> Partition:
         """Return the partition of votes in which `nodes` receive all votes, and every other node receives
         only its own."""
         return nodes, *((node,) for node in self._everybody if node not in nodes)
