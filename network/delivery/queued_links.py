@@ -203,7 +203,7 @@ class Fabric:
         # `due_ns` is when the packet that the next event waits for has left; `rest_ns` is how long the others take.
         due_ns, rest_ns = now_ns, 0
         if ns_per_byte:
-            # `whole_ns` is when the last byte has come in. What the link has not sent by then has to fit its buffer.
+            # `complete_ns` is when the last byte has come in. What the link has not sent by then has to fit its buffer.
             complete_ns = now_ns
             free_ns = start_ns + size * ns_per_byte
             due_ns = end_ns = round(free_ns)

@@ -47,6 +47,7 @@ def test_a_stable_load_by_hand() -> None:
         "backlog_growth_per_s": 0.0,
         "backlog_growth_se": 0.0,
         "stable": True,
+        "steady_transactions_per_s": 100.0,
     }
     assert report.to_replica_ms is not None
     assert report.in_mempool_ms is not None
