@@ -1,9 +1,9 @@
-"""`quorbit`: the menu of commands, and what holds for all of them.
+"""`quorbit`: the list of commands, argument handling and exit codes.
 
-A command is a function in `quorbit.commands`, with its options, its help and what it does. Its file is imported when
-the command is asked for, and loads what is heavy when it runs: `quorbit protocols` must not wait for numpy.
-Exit codes: 0 done and safe; 1 a safety or liveness check failed; 2 the user's mistake, one sentence on stderr;
-3 a run that finished but is invalid; 130 stopped by Ctrl-C.
+Each command is a function in `quorbit.commands`. Its module is imported only when the command is used, and imports
+heavy libraries only when it runs, so that quick commands do not load numpy. Exit codes: 0 done and safe; 1 a safety or
+liveness check failed; 2 the user's mistake, one sentence on stderr; 3 a run that finished but is invalid; 130 stopped
+by Ctrl-C.
 """
 
 import errno
@@ -35,23 +35,23 @@ GROUPS: Final = {
 """The commands as `quorbit --help` groups them. Each maps to the module in `quorbit/commands/` that defines a function
 of the same name."""
 FILES: Final = {name: file for group in GROUPS.values() for name, file in group.items()}
-NOBODY_READS: Final = 141
+BROKEN_PIPE: Final = 141
 """The exit code of a process that SIGPIPE ended, which is what `quorbit schema | head` expects."""
 
 
 @contextmanager
-def _ctrl_c_answered() -> Iterator[None]:
-    """End a command by Ctrl-C with a sentence, if it does not say one itself."""
+def _handle_ctrl_c() -> Iterator[None]:
+    """Turn a Ctrl-C that the command did not handle into a message and exit code 130."""
     try:
         yield
-    except (KeyboardInterrupt, ImportError, SystemError) as error:  # the last two come from what was half loaded
+    except (KeyboardInterrupt, ImportError, SystemError) as error:  # an interrupted import can raise the last two
         if not stopped(error):
             raise
         raise typer.Exit(INTERRUPTED) from None
 
 
 def command(name: str) -> Any:
-    """Import the file of a command, and read the options of its function."""
+    """Import a command's module and build the Typer command from its function."""
     file = import_module(f"quorbit.commands.{FILES[name]}")
     alone = typer.Typer(add_completion=False, rich_markup_mode=None)
     alone.command(name, **getattr(file, "SETTINGS", {}))(getattr(file, name))
@@ -59,7 +59,7 @@ def command(name: str) -> Any:
 
 
 class _Entry(TyperCommand):
-    """A command in the list of commands, which need not be imported for that."""
+    """A placeholder that lists a command in `--help` without importing its module."""
 
     def get_short_help_str(self, limit: int = 45) -> str:
         """Return the first line of the command's docstring, read from its source. It is never truncated."""
@@ -70,13 +70,13 @@ class _Entry(TyperCommand):
         return found[1].partition("\n")[0] if found is not None else ""
 
     def make_context(self, *args: Any, **extra: Any) -> Any:
-        """Read the words of the command itself, which is what runs from here on."""
+        """Import the real command and let it parse its arguments."""
         return command(str(self.name)).make_context(*args, **extra)
 
 
 class _Menu(TyperGroup):
     def __init__(self, **settings: Any) -> None:
-        """List all commands, and import none."""
+        """Register a placeholder for each command, without importing any."""
         super().__init__(**{**settings, "commands": {name: _Entry(name) for name in FILES}})
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
@@ -87,13 +87,13 @@ class _Menu(TyperGroup):
                 formatter.write_dl([(name.ljust(width), self.commands[name].get_short_help_str()) for name in names])
 
     def make_context(self, *args: Any, **extra: Any) -> Any:
-        """Read the words of a command line, which takes Typer long enough to be interrupted."""
-        with _ctrl_c_answered():
+        """Parse the command line, handling a Ctrl-C that arrives meanwhile."""
+        with _handle_ctrl_c():
             return super().make_context(*args, **extra)
 
     def invoke(self, ctx: Any) -> Any:
         """Run the command that was given."""
-        with _ctrl_c_answered():
+        with _handle_ctrl_c():
             return super().invoke(ctx)
 
 
@@ -118,14 +118,14 @@ def quorbit(
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run a command line and return its exit code; the user's mistakes become sentences on stderr."""
+    """Run a command line and return its exit code. Usage errors are printed as one line on stderr."""
     for stream in (sys.stdout, sys.stderr):
         speak_plainly(stream)
     # Before numpy is loaded: its idle threads spin for a fifth of a second, and no matrix here is large.
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     # Pydantic would look through all installed packages for plugins, of which tables of a scenario need none.
     os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")
-    # What is loaded stays: looking through it for garbage every 700 objects is a tenth of a short command.
+    # Collect garbage less often: at the default threshold of 700, it takes a tenth of a short command's time.
     gc.set_threshold(50_000)
     words = spread_options(sys.argv[1:] if arguments is None else list(arguments))
     try:
@@ -138,12 +138,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except (BrokenPipeError, SystemExit) as end:
         if isinstance(end, SystemExit) and not isinstance(end.__context__, BrokenPipeError):
             return end.code if isinstance(end.code, int) else 0  # tab completion ends like this
-        _forget_stdout()
-        return NOBODY_READS
+        _discard_stdout()
+        return BROKEN_PIPE
     except OSError as error:
         if error.errno != errno.ENOSPC:
             raise
-        _forget_stdout()
+        _discard_stdout()
         print(f"quorbit: the output cannot be written: {error.strerror}", file=sys.stderr)
         return MISTAKE
     code = code if isinstance(code, int) else 0
@@ -155,22 +155,22 @@ def main(arguments: Sequence[str] | None = None) -> int:
     return code
 
 
-def _forget_stdout() -> None:
-    """Nothing more can be written there, and the interpreter flushes once more."""
+def _discard_stdout() -> None:
+    """Redirect a broken stdout to the null device, so that the interpreter's final flush does not fail."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
 
 
 def spread_options(words: Sequence[str]) -> list[str]:
-    """`--set a=1 b=2` as `--set a=1 --set b=2`, and `--at 0 60` likewise: options that take several values. What comes
-    after -- is another program's."""
+    """Repeat options that take several values: `--set a=1 b=2` becomes `--set a=1 --set b=2`. Arguments after `--` are
+    unchanged."""
     spread: list[str] = []
     option = ""
     end = words.index("--") if "--" in words else len(words)
     for word in words[:end]:
-        if word in _SEVERAL:
+        if word in _MULTI_VALUE_OPTIONS:
             option = word
-        elif option and spread[-1] != option:  # the first value needs no help
-            if _SEVERAL[option](word):
+        elif option and spread[-1] != option:  # the first value already follows the option
+            if _MULTI_VALUE_OPTIONS[option](word):
                 spread.append(option)
             else:
                 option = ""
@@ -191,14 +191,14 @@ def _is_time(word: str) -> bool:
 
 
 def _is_place(word: str) -> bool:
-    """True unless the word is an option or means the scenario or the run."""
+    """Return True if an argument can be an endpoint name: it is not an option, a scenario or a run's folder."""
     from quorbit.example_menu import example_names
 
     means_scenario = word.endswith(".toml") or Path(word).exists() or word in example_names()
     return not word.startswith("-") and not means_scenario
 
 
-_SEVERAL: dict[str, Callable[[str], bool]] = {
+_MULTI_VALUE_OPTIONS: dict[str, Callable[[str], bool]] = {
     "--set": _is_setting,
     "--at": _is_time,
     "--between": _is_place,
