@@ -61,7 +61,7 @@ class StoredFormat:
             return self.unnamed(found)
         named = re.fullmatch(rf"quorbit/{self.kind}/([1-9]\d{{0,5}})", str(found["schema"]))
         if named is None:
-            raise ValueError(f"{place}: is no {self.kind} of Quorbit's, but {str(found['schema'])[:80]!r}")
+            raise ValueError(f"{place}: is not a Quorbit {self.kind}; its schema is {str(found['schema'])[:80]!r}")
         number = int(named[1])
         if number > self.number:
             raise NewerFormatError(place, found.get("quorbit"))

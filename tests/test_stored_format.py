@@ -36,7 +36,7 @@ def test_a_later_number_says_what_to_do():
 
 
 def test_another_kind_of_file_is_named():
-    with pytest.raises(ValueError, match="is no menu of Quorbit's, but 'quorbit/result/3'"):
+    with pytest.raises(ValueError, match="is not a Quorbit menu; its schema is 'quorbit/result/3'"):
         MENU.current({"schema": "quorbit/result/3"}, PLACE)
 
 

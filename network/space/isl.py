@@ -207,9 +207,9 @@ ISL_RULES: dict[str, IslRule] = {
         IslRule("plus_grid", "both neighbours in the plane, and one in each adjacent plane", _grid_pairs),
         IslRule(
             STRIDES,
-            "two in the plane, `in_plane_stride` places ahead and behind, and two that leave it: satellite after"
-            " satellite these reach another of the `cross_plane_strides`, then of the `altitude_strides`, and then the"
-            " shells in `links_to`",
+            "two in-plane links, `in_plane_stride` slots ahead and behind, and two cross-links. Consecutive satellites"
+            " take their cross-links in turn from three lists: `cross_plane_strides`, `altitude_strides` and"
+            " `links_to`",
             _strided_pairs,
         ),
         IslRule("ring", "both neighbours in the plane", _ring_pairs),

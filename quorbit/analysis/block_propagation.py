@@ -45,7 +45,7 @@ def plan_from(world: World, names: Sequence[str]) -> OrbitDelays:
     satellites."""
     plan = world.over(world.plan_between(names)).network.orbits
     if plan is None:
-        raise ValueError("needs satellites, and a place that speaks through them")
+        raise ValueError("needs satellites, and an endpoint that connects through them")
     return plan
 
 

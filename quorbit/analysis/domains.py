@@ -170,7 +170,7 @@ def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatch
     world = world.over(world.plan_between(world.plan.endpoints))
     plan, scenario = world.network.orbits, world.scenario
     if plan is None or not plan.endpoints:
-        raise ValueError("needs a committee that speaks through satellites")
+        raise ValueError("needs a committee that connects through satellites")
     protocol = protocol_of(scenario.consensus.protocol, scenario.consensus.protocol_folder)
     committee = committee_of(world, protocol)
     mined = isinstance(protocol.facts.shape, Lottery)

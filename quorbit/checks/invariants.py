@@ -434,7 +434,7 @@ class CertificateSoundness(Check):
         for signer in certificate.signers:
             voters[certificate.block] = voters.get(certificate.block, 0) | 1 << signer
         if len(voters) > 1 and max(map(self._votes_in, voters.values())) >= self._committee.quorum:
-            self.violate(f"{place} contradicts another one of the same place", now_ns, [sender], voters)
+            self.violate(f"{place} contradicts another one of the same phase and view", now_ns, [sender], voters)
 
 
 def progress_verdict(

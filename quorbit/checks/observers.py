@@ -129,7 +129,7 @@ def _too_many_byzantine_warning(setup: Setup) -> Iterator[str]:
     who = f"{len(faulty)} of n = {committee.n} replicas are Byzantine"
     nothing = "the protocol promises nothing"
     if len(faulty) == committee.n:  # perhaps one after the other
-        nothing += ", and nobody is left whose commits count"
+        nothing += ", and no honest replica is left to commit"
     if isinstance(setup.facts.shape, Lottery):
         power = sum(committee.weights[each] for each in faulty) / sum(committee.weights)
         if power >= 0.5:
@@ -138,7 +138,7 @@ def _too_many_byzantine_warning(setup: Setup) -> Iterator[str]:
     votes, f = committee.votes([ReplicaId(each) for each in faulty]), committee.f
     if committee.planes:
         if not committee.bears([ReplicaId(each) for each in faulty]):
-            yield f"{who} and have more than {f} of {len(committee.planes)} planes in their hands: {nothing}"
+            yield f"{who} and control more than {f} of {len(committee.planes)} planes: {nothing}"
     elif votes > f:
         few, all_, most = (format_stake(each, committee) for each in (votes, committee.total, f))
         with_stakes = "" if committee.stakes is None else f" with {few} of {all_} votes"
@@ -155,7 +155,7 @@ def _lost_quorum_warning(setup: Setup) -> Iterator[str]:
         some, all_, quorum = (format_stake(votes, committee) for votes in (left, committee.total, committee.quorum))
         few = f"only {some} of {all_} votes are left, fewer than the quorum of {quorum}"
         how = " or ".join([*(["crash"] if crashed else []), *(["are cut off"] if cut_off else [])])
-        yield f"too many replicas {how} for good: {few}, and nothing becomes final after that"
+        yield f"too many replicas {how} permanently: {few}, and nothing becomes final after that"
 
 
 def _large_default_delta_warning(setup: Setup) -> Iterator[str]:

@@ -176,8 +176,8 @@ def _check_span(scenario: "Scenario", until_s: float, *, delays: bool) -> None:
     interval_s = scenario.network.reconfiguration_interval_s
     if scenario.shell and until_s > _MOST_CHOICES * interval_s and os.environ.get(LIMITS_VARIABLE) != "off":
         raise typer.BadParameter(
-            f"the {until_s:g} s from the start have more than {_MOST_CHOICES:,} choices of links; ask for an earlier"
-            f" end, move start, or raise network.reconfiguration_interval_s = {interval_s:g}; {LIFT_LIMIT_HINT}",
+            f"the {until_s:g} s from the start have more than {_MOST_CHOICES:,} link reconfigurations; ask for an"
+            f" earlier end, move start, or raise network.reconfiguration_interval_s = {interval_s:g}; {LIFT_LIMIT_HINT}",
             param_hint="--at or duration_s",
         )
     require_resources(scenario, change_needs(scenario, until_s, delays=delays))

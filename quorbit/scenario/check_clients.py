@@ -37,11 +37,11 @@ def check_workload(places: Places) -> Iterator[Mistake]:
         for key in _CLIENT_ONLY_KEYS:
             value = getattr(workload, key)
             if value != Workload.model_fields[key].default:
-                yield Mistake(("workload", key), "means nothing without a [[client]]", value)
+                yield Mistake(("workload", key), "has no effect without a [[client]]", value)
         return
     rate = workload.transactions_per_s
     if rate is not None:
-        text = "must be left out beside [[client]], each of which has its own"
+        text = "must be left out with [[client]], because each client has its own rate"
         yield Mistake(("workload", "transactions_per_s"), text, rate)
     if workload.batches is None and workload.block_max_bytes < workload.transaction_bytes:
         text = f"must be at least transaction_bytes = {workload.transaction_bytes}, or clients wait for ever"
@@ -67,20 +67,20 @@ def check_batches(places: Places) -> Iterator[Mistake]:
         return
     facts = facts_of(name)
     if facts is not None and isinstance(facts.shape, Dag):
-        yield Mistake(path, f"means nothing in {name}, where each replica already broadcasts its own; remove it")
+        yield Mistake(path, f"does not apply to {name}, where each replica already broadcasts its own; remove it")
     if facts is not None and isinstance(facts.shape, Lottery):
         yield Mistake(path, f"needs a protocol with a quorum, which {name} is not; use [network.compact] instead")
     for key in ("share", "share_interval_ms"):
         if draft.client and (value := getattr(workload, key)) != Workload.model_fields[key].default:
-            yield Mistake(("workload", key), "means nothing beside [workload.batches]; remove one", value)
+            yield Mistake(("workload", key), "cannot be combined with [workload.batches]; remove one", value)
     if workload.block_max_bytes < DIGEST_BYTES:
-        text = f"must be at least {DIGEST_BYTES} beside [workload.batches], so that a block can name one batch"
+        text = f"must be at least {DIGEST_BYTES} with [workload.batches], so that a block can name one batch"
         yield Mistake(("workload", "block_max_bytes"), text, workload.block_max_bytes)
     if workload.block_bytes is not None:
         text = "leaves no transactions for [workload.batches]; use transactions_per_s"
         yield Mistake(("workload", "block_bytes"), text, workload.block_bytes)
     if draft.network.compact.enabled:
-        text = "means nothing beside [workload.batches], whose blocks carry no transactions; remove one"
+        text = "cannot be combined with [workload.batches], whose blocks carry no transactions; remove one"
         yield Mistake(("network", "compact", "enabled"), text, True)
     for number, fault in enumerate(draft.fault):
         if fault.behaviour == Censor.name:
@@ -95,12 +95,12 @@ def _check_location(places: Places, client: Client, path: KeyPath) -> Iterator[M
         text = f"must be an endpoint{places.suggest_endpoint(client.at) or f': {places.kinds} or lab/0'}"
         yield Mistake(where, text, client.at)
     elif (kind == "lab") != network.laboratory:
-        text = f'must be lab/0 or another member\'s place in a network of model = "{network.model}"'
+        text = f'must be lab/0 or another replica\'s endpoint in a network of model = "{network.model}"'
         yield Mistake(where, "needs a laboratory network" if kind == "lab" else text, client.at)
     elif (why := places.endpoint_mistake(client.at)) is not None:
         yield Mistake(where, why, client.at)
     elif kind == "gs" and not places.draft.shell:
-        yield Mistake(where, "needs at least one [[shell]] to talk through", client.at)
+        yield Mistake(where, "needs at least one [[shell]] to connect through", client.at)
     elif kind == "net" and network.terrestrial == "none":
         yield Mistake(where, 'needs [network] terrestrial = "fibre" or a CSV', client.at)
     elif kind == "net" and isinstance(network.terrestrial, Path):
@@ -129,7 +129,7 @@ def _check_transaction_source(places: Places, client: Client, path: KeyPath) -> 
             yield Mistake((*path, "transactions_per_s"), "missing; a client needs it, or a trace")
         return
     if client.transactions_per_s is not None:
-        yield Mistake((*path, "trace"), "means nothing beside transactions_per_s", client.trace.name)
+        yield Mistake((*path, "trace"), "cannot be combined with transactions_per_s", client.trace.name)
         return
     workload = places.draft.workload
     try:

@@ -45,9 +45,9 @@ def _check_location(places: Places, block: CommitteeTable, path: KeyPath) -> Ite
         if not places.draft.ground_station:
             yield Mistake((*path, "on"), "needs at least one [[ground_station]], or ground_stations", block.on)
         elif block.on == GROUND and not places.draft.shell:
-            yield Mistake((*path, "on"), "needs at least one [[shell]] to talk through", block.on)
+            yield Mistake((*path, "on"), "needs at least one [[shell]] to connect through", block.on)
         elif block.on == GROUND and not any(shell.ground_links for shell in places.draft.shell):
-            yield Mistake((*path, "on"), "needs a [[shell]] with ground_links = true to talk through", block.on)
+            yield Mistake((*path, "on"), "needs a [[shell]] with ground_links = true to connect through", block.on)
         return
     shells = shells_of(block)
     for name in shells:
@@ -65,7 +65,7 @@ def _check_network_model(places: Places, block: CommitteeTable, path: KeyPath) -
         menu = ", ".join(f'"{model}"' for model in LABORATORY_MODELS)
         yield Mistake((*path, "on"), f"needs a laboratory network: [network] model one of {menu}", block.on)
     elif block.on != LABORATORY and network.laboratory:
-        text = f'must be "laboratory", the only place in a network of model = "{network.model}"'
+        text = f'must be "laboratory", the only location in a network of model = "{network.model}"'
         yield Mistake((*path, "on"), text, block.on)
     elif block.on == TERRESTRIAL and network.terrestrial == "none":
         yield Mistake((*path, "on"), 'needs [network] terrestrial = "fibre" or a CSV', block.on)
@@ -125,7 +125,7 @@ def _check_plane(places: Places, block: CommitteeTable, select: str, path: KeyPa
         text = (
             f"must be plane:0 to plane:{planes - 1}"
             if planes
-            else f'shell "{shell.name}" has no orbital planes that can be told'
+            else f'shell "{shell.name}" has no recognisable orbital planes'
         )
         yield Mistake((*path, "select"), text, select)
 
@@ -151,9 +151,7 @@ def _check_listed_endpoints(
         elif (why := places.endpoint_mistake(name)) is not None:
             yield Mistake((*path, "select", index), why, name)
         elif (first := names.index(name)) < index:
-            yield Mistake(
-                (*path, "select", index), f"has its seat already, by {key_text((*path, 'select', first))}", name
-            )
+            yield Mistake((*path, "select", index), f"is already listed as {key_text((*path, 'select', first))}", name)
 
 
 def _check_offset(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:

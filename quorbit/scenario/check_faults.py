@@ -60,11 +60,11 @@ def _check_behaviour(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mi
         return
     for key in _BEHAVIOUR_KEYS:
         if getattr(fault, key) is not None and key not in behaviour.takes:
-            yield Mistake((*path, key), f'means nothing to behaviour = "{name}"', getattr(fault, key))
+            yield Mistake((*path, key), f'has no effect with behaviour = "{name}"', getattr(fault, key))
     if behaviour.aims_at == "clients" and not places.draft.client:
         yield Mistake((*path, "behaviour"), "is aimed at clients, and there is no [[client]]", name)
     elif behaviour.aims_at == "clients" and not fault.victim_names:
-        text = f'missing; behaviour = "{name}" needs it: the places of clients, such as {places.draft.client[0].at}'
+        text = f'missing; behaviour = "{name}" needs it: the endpoints of clients, such as {places.draft.client[0].at}'
         yield Mistake((*path, "victims"), text)
     for index, victim in enumerate(fault.victim_names or ()):
         where = (*path, "victims") if isinstance(fault.victims, str) else (*path, "victims", index)
@@ -75,7 +75,7 @@ def _check_behaviour(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mi
     protocol = places.draft.consensus.protocol
     wanted = {"leaders": False, "mining": True}.get(behaviour.suits)
     if wanted is not None and wanted != is_lottery(protocol):
-        yield Mistake((*path, "behaviour"), f"means nothing in {protocol}, which has no {behaviour.suits}", name)
+        yield Mistake((*path, "behaviour"), f"does not apply to {protocol}, which has no {behaviour.suits}", name)
 
 
 def _check_habits(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
@@ -99,7 +99,7 @@ def _check_targets(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mist
     if not fault.targets:
         yield Mistake((*path, "target"), "needs at least one target", [])
     if FAULTS[fault.kind].divides and "all" in fault.targets and fault.during is None and fault.count is None:
-        yield Mistake((*path, "target"), "leaves nobody on the other side of the partition", fault.target)
+        yield Mistake((*path, "target"), "leaves no replica on the other side of the partition", fault.target)
     for index, target in enumerate(fault.targets):
         where = (*path, "target") if single else (*path, "target", index)
         yield from until_unreadable(_check_target(places, fault, target, where))
@@ -127,7 +127,7 @@ def _check_condition(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mi
     if fault.during is None:
         for key in (*owners, "after_s"):
             if (value := getattr(fault, key)) is not None:
-                yield Mistake((*path, key), f"means nothing without during{_condition_suffix(owners.get(key))}", value)
+                yield Mistake((*path, key), f"has no effect without during{_condition_suffix(owners.get(key))}", value)
         return
     if not places.draft.shell:
         yield Mistake((*path, "during"), "needs satellites, and there is no [[shell]]", fault.during)
@@ -137,20 +137,20 @@ def _check_condition(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mi
     if fault.crashes_per_day is not None:
         for key in ("after_s", *owners):
             if (value := getattr(fault, key)) is not None:
-                yield Mistake((*path, key), "means nothing beside crashes_per_day, which draws when they are", value)
+                yield Mistake((*path, key), "has no effect with crashes_per_day, which makes the crashes random", value)
     for index, target in enumerate(fault.targets):
         if target.startswith("link/"):
             where = (*path, "target") if isinstance(fault.target, str) else (*path, "target", index)
             yield Mistake(where, f"no link is in the {fault.during}: name its satellites", target)
     if fault.leaders is not None or fault.partitions is not None:
-        yield Mistake((*path, "during"), "means nothing beside a schedule, which has rounds", fault.during)
+        yield Mistake((*path, "during"), "cannot be combined with a schedule, which has rounds", fault.during)
 
 
 def _check_random_crashes(fault: Fault, path: KeyPath) -> Iterator[Mistake]:
     """Check that `crashes_per_day` and `reboot_s` appear only on crash faults, with no condition or during = "belt"."""
     if fault.crashes_per_day is None:
         if fault.reboot_s is not None:
-            yield Mistake((*path, "reboot_s"), "means nothing without crashes_per_day", fault.reboot_s)
+            yield Mistake((*path, "reboot_s"), "has no effect without crashes_per_day", fault.reboot_s)
     elif fault.kind != Crash.name or fault.during not in (None, Belt.name):
         text = 'belongs to kind = "crash", without during or with during = "belt"'
         yield Mistake((*path, "crashes_per_day"), text, fault.crashes_per_day)
@@ -181,16 +181,18 @@ def _check_schedule_conflicts(places: Places, fault: Fault, path: KeyPath) -> It
             (*path, "target"), "must be one replica, such as replica/3: a schedule has one twin", fault.target
         )
     if fault.victims is not None:
-        yield Mistake((*path, "victims"), "means nothing beside a schedule, whose partitions say who hears whom")
+        yield Mistake(
+            (*path, "victims"), "cannot be combined with a schedule, whose partitions decide which nodes are connected"
+        )
     if fault.begin_s > 0 or fault.end_s is not None:
-        yield Mistake((*path, "window_s"), "means nothing beside a schedule, which has rounds", fault.window_s)
+        yield Mistake((*path, "window_s"), "cannot be combined with a schedule, which has rounds", fault.window_s)
     scheduled = [each for each in places.draft.fault if each.leaders is not None or each.partitions is not None]
     if scheduled[0] is not fault:
         yield Mistake((*path, "leaders"), "is the second schedule: another fault has one")
     name = places.draft.consensus.protocol
     facts = facts_of(name)
     if facts is not None and facts.timeout_deltas is None:
-        yield Mistake((*path, "leaders"), f"means nothing in {name}, which has no views")
+        yield Mistake((*path, "leaders"), f"does not apply to {name}, which has no views")
 
 
 def _check_schedule_leaders(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:

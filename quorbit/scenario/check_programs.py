@@ -14,7 +14,7 @@ def check_program(places: Places, program: Program, path: KeyPath) -> Iterator[M
     """Check one program's locations, placeholders and log events, and that its name is valid and unique."""
     for target in program.targets:
         if target.startswith("link/"):
-            yield Mistake((*path, "at"), "programs run at members, not on links", target)
+            yield Mistake((*path, "at"), "programs run at endpoints, not on links", target)
         elif (why := places.target_mistake(target)) is not None:
             yield Mistake((*path, "at"), why, target)
     if not is_file_name(program.title):
@@ -33,7 +33,7 @@ def _check_members(places: Places, program: Program, path: KeyPath) -> Iterator[
     for place, text in words + variables:
         for found in NODE_PLACEHOLDER.finditer(text):
             if found[2] and int(found[2]) >= places.replicas:
-                yield Mistake(place, f"{found[0]}: the last member is {places.replicas - 1}", text)
+                yield Mistake(place, f"{found[0]}: the last node is {places.replicas - 1}", text)
 
 
 def _check_events(program: Program, path: KeyPath) -> Iterator[Mistake]:
@@ -42,5 +42,5 @@ def _check_events(program: Program, path: KeyPath) -> Iterator[Mistake]:
         known = [*re.compile(event.pattern).groupindex, "start", "printed"]
         for key, text in (("key", event.key), ("time_s", event.time_s)):
             for name in sorted(Formula(text).names - {*known}):
-                why = f"{name} is no named group of the pattern, as in (?P<{name}>\\d+)"
+                why = f"{name} is not a named group of the pattern, as in (?P<{name}>\\d+)"
                 yield Mistake((*path, "event", place, key), why, text)

@@ -185,9 +185,9 @@ def check_leaders(places: Places) -> Iterator[Mistake]:
     path = ("consensus", "leaders")
     if not facts.recent_voters:
         able = ", ".join(name for name in PROTOCOLS if load_protocol(name).facts.recent_voters)
-        yield Mistake(path, f"means nothing in {consensus.protocol}; it is for {able}", consensus.leaders)
+        yield Mistake(path, f"does not apply to {consensus.protocol}; it is for {able}", consensus.leaders)
     elif any(fault.leaders is not None for fault in places.draft.fault):
-        yield Mistake(path, "means nothing beside a schedule, which names the leaders", consensus.leaders)
+        yield Mistake(path, "cannot be combined with a schedule, which names the leaders", consensus.leaders)
 
 
 def check_reversals(places: Places) -> Iterator[Mistake]:

@@ -96,7 +96,7 @@ def check_names(places: Places) -> Iterator[Mistake]:
             if name is not None and counts[name] > 1 and name in names[:index]:
                 yield Mistake((key, index, "name"), "is taken; each needs its own", name)
             if key == "shell" and name in PLACES:
-                yield Mistake((key, index, "name"), "means a place in [[committee]]; use another", name)
+                yield Mistake((key, index, "name"), "is reserved for committee.on; use another", name)
 
 
 def check_duplicate_stations(places: Places) -> Iterator[Mistake]:
@@ -106,7 +106,7 @@ def check_duplicate_stations(places: Places) -> Iterator[Mistake]:
         there = place_key(station.name), round(station.latitude_deg, 2), round(station.longitude_deg, 2)
         other = first.setdefault(there, station.name)
         if other != station.name:
-            yield Mistake(("ground_station", index, "name"), f'is the same place as "{other}"', station.name)
+            yield Mistake(("ground_station", index, "name"), f'is the same station as "{other}"', station.name)
 
 
 def check_walker(places: Places, shell: Shell, path: KeyPath) -> Iterator[Mistake]:
@@ -117,7 +117,7 @@ def check_walker(places: Places, shell: Shell, path: KeyPath) -> Iterator[Mistak
         allowed = f"must be between 0 and {shell.planes - 1}, one less than planes"
         yield Mistake((*path, "phasing"), allowed, shell.phasing)
     if abs(shell.cross_plane_shift) >= shell.satellites_per_plane:
-        allowed = f"must be less than the {shell.satellites_per_plane} satellites of a plane, either way"
+        allowed = f"must be less than the {shell.satellites_per_plane} satellites of a plane, in either direction"
         yield Mistake((*path, "cross_plane_shift"), allowed, shell.cross_plane_shift)
     start = places.draft.start
     if shell.epoch is not None and start is not None and abs(start - shell.epoch).days > MOST_EPOCH_DAYS:
@@ -131,7 +131,7 @@ def check_orbits(shell: Walker, path: KeyPath) -> Iterator[Mistake]:
     """Check that a sun-synchronous shell is low enough, and that the keys for the ascending nodes are consistent."""
     highest_km = max(shell.altitudes_km)
     if isinstance(shell.inclination_deg, str) and highest_km > HIGHEST_SUN_SYNCHRONOUS_KM:
-        text = f"no orbit above {HIGHEST_SUN_SYNCHRONOUS_KM:,.0f} km is, and this shell has one at {highest_km:,g} km"
+        text = f"is impossible above {HIGHEST_SUN_SYNCHRONOUS_KM:,.0f} km, and this shell reaches {highest_km:,g} km"
         yield Mistake((*path, "inclination_deg"), text, shell.inclination_deg)
     if shell.node_local_time is not None and shell.first_raan_deg:
         yield Mistake((*path, "node_local_time"), "takes the place of first_raan_deg; give one", shell.node_local_time)
@@ -293,9 +293,9 @@ def check_store_and_forward(places: Places) -> Iterator[Mistake]:
     if network.terrestrial != "none" and not network.hybrid:
         for number, block in enumerate(places.draft.committee):
             if block.on == "terrestrial":
-                text = "speaks over fibre alone, and never to satellites; use hybrid = true"
+                text = "uses only fibre, and never satellites; use hybrid = true"
                 yield Mistake(("committee", number, "on"), text, block.on)
-    text = "means nothing beside waits for contacts: leave it out"
+    text = "has no effect with store_and_forward = true; leave it out"
     if network.access_jitter_ms:
         yield Mistake(("network", "access_jitter_ms"), text, network.access_jitter_ms)
     for number, station in enumerate(places.draft.ground_station):
@@ -334,7 +334,7 @@ def check_transport(places: Places) -> Iterator[Mistake]:
         text = 'needs a route in both directions at once; use "none", or leave out store_and_forward'
         yield Mistake(path, text, kind)
     elif DISSEMINATIONS[network.dissemination].over_links:
-        text = f'connects two members, and dissemination = "{network.dissemination}" makes its copies in the network'
+        text = f'connects two replicas, and dissemination = "{network.dissemination}" makes its copies in the network'
         yield Mistake(path, f'{text}; use "none", or dissemination = "unicast" or "gossip"', kind)
 
 

@@ -218,7 +218,7 @@ def read_stations(path: Path) -> StationRows:
     if not stations:
         raise TableError(path, header.line, "has no rows under its header")
     if _is_total(stations):
-        table.warnings.append(f"{path}:{stations.pop()[0]}: adds up the rows above it, so that it is no station")
+        table.warnings.append(f"{path}:{stations.pop()[0]}: summarises the rows above it, and is not read as a station")
     table.warnings += _number_duplicate_names(path, stations)
     if tuple(header.names) in (layout.names for layout in _STATION_LAYOUTS):
         table.unread.clear()  # Hypatia's x, y and z repeat the position
@@ -238,7 +238,7 @@ def _number_duplicate_names(path: Path, stations: Iterable[tuple[int, dict[str, 
         places.add(there)
     if renamed:
         more = f", and {len(renamed) - 3} more are numbered" if len(renamed) > 3 else ""
-        yield f"{path}: several places have the same name: {', '.join(renamed[:3])}{more}"
+        yield f"{path}: several stations have the same name: {', '.join(renamed[:3])}{more}"
 
 
 def _is_total(stations: Sequence[tuple[int, dict[str, object]]]) -> bool:

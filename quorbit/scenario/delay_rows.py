@@ -160,7 +160,7 @@ def _typo_warnings(table: TableFile, places: list[str], united: Mapping[tuple[st
         others = [other for other in places if times[other] > 1 and other != partner]
         for close in get_close_matches(place, others, n=1, cutoff=_TYPO_SIMILARITY):
             line = next(each.line for pair, each in united.items() if place in pair)
-            yield f'{table.file}:{line}: "{place}" is on this line alone; is it "{close}"?'
+            yield f'{table.file}:{line}: "{place}" occurs only on this line; did you mean "{close}"?'
 
 
 @dataclass(frozen=True)

@@ -33,7 +33,7 @@ MISSING = {
     "file": "missing; get element sets, for example from CelesTrak, and name their file: --set shell.0.file=PATH",
     "committee": "missing; a scenario needs at least one [[committee]] table",
     "at": "missing; the endpoint of the client, such as gs/tokyo",
-    "target": "missing; what the fault strikes, such as replica/3",
+    "target": "missing; what the fault affects, such as replica/3",
 }
 
 

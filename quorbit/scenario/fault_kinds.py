@@ -27,7 +27,7 @@ class OutageFault(FaultKind):
     counted = "pairs of replicas cut or detoured"
     counted_waiting = "one-way contacts missed or cut short"
     """Unit of the fault's effect count under store-and-forward, in place of `counted`."""
-    no_effect_reason = "no satellites have that laser while it lasts"
+    no_effect_reason = "that inter-satellite link does not exist during the outage"
     drawn = "never"
 
 
@@ -35,7 +35,7 @@ class Misbehaviour(FaultKind):
     """The Byzantine fault: replicas deviate from their protocol; see `consensus.byzantine`."""
 
     name = "byzantine"
-    does = "replicas do what they should not"
+    does = "replicas deviate from the protocol"
     harms = "replicas"
     keys = (
         Key(

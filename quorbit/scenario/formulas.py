@@ -58,7 +58,7 @@ def _evaluate(tree: ast.expr, known: Mapping[str, str | float]) -> float:
         case ast.Name():
             value = known[tree.id]
             if isinstance(value, str):
-                raise ValueError(f'"{value}" is no number')
+                raise ValueError(f'"{value}" is not a number')
             return value
         case ast.BinOp():
             return _OPERATORS[type(tree.op)](_evaluate(tree.left, known), _evaluate(tree.right, known))

@@ -74,7 +74,7 @@ def stored_scenario(path: Path) -> Scenario:
     try:
         tables = parse_toml(_read_text(path))
     except ValueError:
-        raise ScenarioError([f"{path}: is not whole"]) from None
+        raise ScenarioError([f"{path}: is incomplete or damaged"]) from None
     _fill_in_rates(tables)
     return Reader(path.parent, stored=True).scenario(tables)
 

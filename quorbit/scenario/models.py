@@ -207,7 +207,7 @@ else:
         },
         "FaultWithDeclared",
         __name__,
-        "The keys that every kind has, and those that only some declare.",
+        "The keys of all faults, plus the keys that each kind declares.",
     )
 
 

@@ -331,7 +331,7 @@ else:
         },
         "WithDeclared",
         __name__,
-        "The choices, and the keys that their menus declare.",
+        "The choices of `[network]`, plus the keys that each option declares.",
     )
 
 

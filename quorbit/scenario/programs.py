@@ -32,7 +32,7 @@ def _validate_pattern(text: str) -> str:
     try:
         re.compile(text)
     except re.error as error:
-        raise mistake(f"is no regular expression: {error}") from None
+        raise mistake(f"is not a regular expression: {error}") from None
     return text
 
 
@@ -129,7 +129,7 @@ def program_of(command: Sequence[str]) -> Program:
     if (why := invalid_value_reason(list(command), verbatim=True)) is not None:
         raise ValueError(why)
     if not is_file_name(program.title):
-        raise ValueError(f"{command[0] or 'an empty text'}: is no program")
+        raise ValueError(f"{command[0] or 'an empty text'}: is not a program")
     return program
 
 

@@ -149,7 +149,7 @@ class Choice:
         names = ", ".join(f'"{name}"' for name in menu)
         allowed = f"one of {names}" if len(menu) > 1 else names
         if (other := dict(self.instead).get(str(value))) is not None:
-            return f"is not on the menu: write {other}"
+            return f"is not a valid choice: write {other}"
         return f"must be {allowed}{did_you_mean(str(value), menu)}"
 
 
@@ -240,7 +240,7 @@ NonNegativeInteger = Annotated[int, Strict(), Field(ge=0), Allowed("0 or more", 
 
 MAX_TIME_S: Final = 1e9
 """Upper limit in seconds on any time in a scenario. Times are 64-bit nanoseconds, which overflow after 292 years."""
-MAX_TIME_TEXT: Final = "1,000,000,000 seconds, some 32 years"
+MAX_TIME_TEXT: Final = "1,000,000,000 seconds, about 32 years"
 _SECONDS, _MS, _US = ((MAX_TIME_S * parts, MAX_TIME_TEXT) for parts in (1, 1e3, 1e6))
 _FINITE_POSITIVE = Field(gt=0, allow_inf_nan=False)
 _FINITE_OR_ZERO = Field(ge=0, allow_inf_nan=False)

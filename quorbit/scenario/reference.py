@@ -50,7 +50,6 @@ _SECTIONS = (
 )
 """The page's sections, as (heading, names of table classes). Classes in one section have the same keys."""
 _KINDS = {
-    "integer": "whole number",
     "array": "list",
     "object": "table",
     "string": "text",
@@ -146,8 +145,8 @@ def _format_allowed(entry: JsonSchema) -> str:
 
 def _format_limits(entry: JsonSchema) -> Iterator[str]:
     for key, sign in (("minimum", "≥"), ("exclusiveMinimum", ">"), ("maximum", "≤"), ("exclusiveMaximum", "<")):
-        if key in entry:
-            # Whole numbers in full, up to 64 bits; of others, only the digits that were written.
+        if key in entry and entry[key] != 2**63:  # every integer in TOML is below that
+            # Print integers in full, and other numbers with only the digits that were written.
             yield f"{sign} {entry[key]:{'.19g' if float(entry[key]).is_integer() else ''}}"
 
 

@@ -152,9 +152,9 @@ class World:
         if (why := Places(scenario).endpoint_mistake(name)) is not None:
             raise ValueError(why)
         if kind == "sat":
-            raise ValueError(f'"{name}" was left out: its element set cannot be flown at the start')
+            raise ValueError(f'"{name}" was left out: its element set is unusable at the start time')
         if kind == "gs":
-            raise ValueError(f'"{name}" speaks through satellites, and there are none')
+            raise ValueError(f'"{name}" connects through satellites, but the scenario has none')
         if scenario.network.terrestrial == "none":
             raise ValueError(f'"{name}" needs [network] terrestrial = "fibre" or a CSV')
         return name
@@ -297,7 +297,7 @@ def world_for(scenario: Scenario, world: World) -> World:
     follows = {"duration_s"} if any(fault.recurs for fault in built.fault) else set()
     if others := [key for key in differ if key not in _NON_NETWORK_KEYS - follows]:
         raise ValueError(
-            f"this sky was built for another scenario, which differs in {', '.join(others)}; "
+            f"this world was built for another scenario, which differs in {', '.join(others)}; "
             "leave it out, or build one with build_world(scenario)"
         )
     warnings = world.warnings
@@ -382,7 +382,7 @@ def _dropped_satellite_mistakes(scenario: Scenario, constellation: Constellation
     """Yield a mistake for each client on a satellite that was dropped because its element set cannot be propagated."""
     for number, client in enumerate(scenario.client):
         if client.at.startswith("sat/") and constellation is not None and client.at not in constellation.endpoints:
-            text = "was left out: its element set cannot be flown at the start"
+            text = "was left out: its element set is unusable at the start time"
             yield Mistake(("client", number, "at"), text, client.at)
 
 
@@ -411,11 +411,11 @@ def _fault_mistakes(scenario: Scenario, directory: Directory) -> Iterator[Mistak
         for target in fault.targets:
             there, kind = directory.resolve([target]), FAULTS[fault.kind]
             if kind.harms == "places" and not (there.endpoints or there.links):
-                text = "strikes nothing: no replica sits there and nothing is relayed there"
+                text = "affects nothing: it has no replica and relays no traffic"
             elif kind.harms != "places" and not (there.replicas or there.pairs or (kind.on_clients and there.clients)):
-                text = f"strikes no replica, and {fault.kind} needs one"
+                text = f"affects no replica, and {fault.kind} needs one"
             elif fault.during is not None and not any(place.startswith("sat/") for place in there.endpoints):
-                text = f"no satellite is there, and nothing else is ever in the {fault.during}"
+                text = f"has no satellite, and only satellites can be in the {fault.during}"
             else:
                 continue
             yield Mistake(("fault", number, "target"), text, target)

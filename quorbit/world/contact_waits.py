@@ -70,7 +70,7 @@ def describe_disconnected_replicas(world: World) -> str:
     alone = [name for name, node, cut in zip(names, nodes, apart, strict=True) if (cut | (nodes == node)).all()]
     if alone:
         more = f" and {len(alone) - MOST_NAMED:,} more" if len(alone) > MOST_NAMED else ""
-        whom = f"from {', '.join(alone[:MOST_NAMED])}{more} to any other place of replicas"
+        whom = f"from {', '.join(alone[:MOST_NAMED])}{more} to any replica at another endpoint"
     else:
         one, other = pairs[0]
         more = f", nor between {len(pairs) - 1:,} other pairs" if len(pairs) > 1 else ""

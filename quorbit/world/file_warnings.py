@@ -64,5 +64,6 @@ def _round_trip_warnings(scenario: Scenario, file: Path) -> Iterator[str]:
         yield (
             f"{file}: {len(wrong):,} of {given.sum():,} round trips are shorter than light takes in fibre, such as"
             f" {stations[one].name} to {stations[other].name}: {rtt_ms[one, other]:g} ms for {km[one, other]:,.0f} km,"
-            f" where {least_ms[one, other]:.0f} ms is the least; leave out what was lost, and give both ways together"
+            f" where {least_ms[one, other]:.0f} ms is the minimum; leave out lost pings,"
+            " and give round-trip times, not one-way delays"
         )

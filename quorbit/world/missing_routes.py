@@ -33,12 +33,12 @@ def missing_routes(plan: DelayMap, topology: Topology | None) -> Iterator[str]:
     blind = "" if topology is None else describe_uncovered_stations(plan.endpoints, topology)
     wait = "; with network.store_and_forward = true messages wait for a contact" if sparse else ""
     connected = (
-        f"{together:,} of {count:,} members are connected to each other"
+        f"{together:,} of {count:,} replicas are connected to each other"
         if together > 1
-        else "no two members are connected"
+        else "no two replicas are connected"
     )
     yield (
-        f"at the start {len(missing):,} of {count * (count - 1):,} routes between members do not exist: {named}{more};"
+        f"at the start {len(missing):,} of {count * (count - 1):,} routes between replicas do not exist: {named}{more};"
         f" {connected}"
         f"{blind and f'; {blind}'}{wait}"
     )
@@ -111,7 +111,7 @@ def _range_limit_message(links: Links, topology: Topology) -> str:
     enough_km = ceil(links.isl_km.max() / step_km) * step_km
     return (
         f"network.isl_max_range_km = {most_km:g} forbids {np.sum(links.isl_km > most_km):,} of {len(links.isl):,}"
-        f" lasers at the start; {enough_km} allows them all"
+        f" inter-satellite links at the start; {enough_km} allows them all"
     )
 
 
@@ -120,7 +120,7 @@ def _grazing_limit_message(links: Links, topology: Topology) -> str:
     lowest_km = closest_approach_km(*(position_km[links.isl[:, end]] for end in (0, 1))) - EARTH_EQUATORIAL_RADIUS_KM
     grazing_km = topology.rules.isl_limits.grazing_altitude_km
     return (
-        f"{np.sum(lowest_km < grazing_km):,} of {len(links.isl):,} lasers would pass below"
+        f"{np.sum(lowest_km < grazing_km):,} of {len(links.isl):,} ISLs would pass below"
         f" network.isl_grazing_altitude_km = {grazing_km:g} at the start, and do not exist; satellites that are"
         " higher, or closer to each other, would have them"
     )

@@ -46,6 +46,4 @@ def peer_mistakes(scenario: Scenario, n: int) -> Iterator[Mistake]:
         pending += new
     if len(reached) < n:
         unreachable = min(set(range(n)) - reached)
-        yield Mistake(
-            path, f"leaves replica {unreachable} without a way from replica 0, over any number of peers", value
-        )
+        yield Mistake(path, f"leaves replica {unreachable} disconnected from replica 0 in the gossip graph", value)

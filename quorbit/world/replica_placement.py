@@ -79,7 +79,7 @@ def _select_endpoints(
     if not isinstance(block.select, str):
         place = {name: names.index(name) for name in block.select if name in names}
         missing = [
-            Mistake((*path, "select", row), "was left out: its element set cannot be flown at the start", name)
+            Mistake((*path, "select", row), "was left out: its element set is unusable at the start time", name)
             for row, name in enumerate(block.select)
             if name not in place
         ]
@@ -95,7 +95,7 @@ def _select_endpoints(
         settled = there
     count = len(settled) if block.count is None or block.select == "all" else block.count
     if count > len(settled):
-        those = "can be flown" if len(settled) == len(there) else "fly in a plane"
+        those = "have usable element sets" if len(settled) == len(there) else "are in an orbital plane"
         shells = format_shell_names(shells_of(block))
         text = f"must be at most {len(settled)}, the satellites of {shells} that {those} at the start"
         return [], [Mistake((*path, "count"), text, block.count)]

@@ -151,7 +151,7 @@ def exceeded_limits(needs: Iterable[Need], free: float) -> Iterator[Mistake]:
             text = f"{_format_count(math.ceil(need.cpu_s))} s of computing, and {allowed}"
         else:
             continue
-        yield Mistake(need.path, f"{need.what} would take some {text}; {LIFT_LIMIT_HINT}", need.value)
+        yield Mistake(need.path, f"{need.what} would take about {text}; {LIFT_LIMIT_HINT}", need.value)
 
 
 def needs_of(scenario: Scenario, on_nodes: bool = False) -> Iterator[Need]:
@@ -205,8 +205,8 @@ def change_needs(scenario: Scenario, until_s: float, *, delays: bool = True) -> 
     """Estimate the cost of link reconfigurations until `until_s`, and of delay updates if `delays` is true."""
     if scenario.network.laboratory:
         return
-    changes = [("reconfiguration_interval_s", "choices of links", _CHOICE_S)]
-    changes += [("update_interval_s", "updates of delays", _UPDATE_S)] if delays else []
+    changes = [("reconfiguration_interval_s", "link reconfigurations", _CHOICE_S)]
+    changes += [("update_interval_s", "delay updates", _UPDATE_S)] if delays else []
     for key, what, each_s in changes:
         interval_s = getattr(scenario.network, key)
         times, extreme = until_s / max(interval_s, 1e-9), interval_s < _EXTREME_PERIOD_S
@@ -236,7 +236,7 @@ def _committee_needs(scenario: Scenario, places: Places, on_nodes: bool) -> Iter
     number, replicas, clients = sizes.index(max(sizes)), places.replicas, len(scenario.client)
     laboratory = scenario.network.laboratory
     each_bytes = _PAIR_BYTES if laboratory else _PAIR_IN_ORBIT_BYTES
-    what = f"the ways between {replicas:,} replicas"
+    what = f"the routes between {replicas:,} replicas"
     yield Need(("committee", number, "count"), sizes[number], what, float(replicas**2 * each_bytes))
     route_bytes = _CLIENT_PAIR_BYTES if laboratory else _CLIENT_PAIR_IN_ORBIT_BYTES
     what = f"{clients:,} clients of {replicas:,} replicas"

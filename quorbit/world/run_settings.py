@@ -133,7 +133,7 @@ def _draws_leaders(scenario: Scenario, protocol: type[Replica]) -> bool:
     support that."""
     drawn = scenario.consensus.leaders == "recent_voters"
     if drawn and not protocol.facts.recent_voters:
-        raise ScenarioError([f'consensus.leaders = "recent_voters": means nothing in {protocol.facts.name}'])
+        raise ScenarioError([f'consensus.leaders = "recent_voters": does not apply to {protocol.facts.name}'])
     return drawn
 
 

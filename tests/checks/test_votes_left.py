@@ -6,7 +6,7 @@ import pytest
 
 from quorbit import load_scenario, simulate
 
-LEFT = "for good: only 2 of 4 votes are left, fewer than the quorum of 3, and nothing becomes final after that"
+LEFT = "permanently: only 2 of 4 votes are left, fewer than the quorum of 3, and nothing becomes final after that"
 TWO = '["replica/1", "replica/2"]'
 
 
@@ -49,4 +49,4 @@ def test_replicas_on_one_satellite_are_cut_off_from_each_other_too() -> None:
     settings += ['fault.0={kind="outage", target="sat/star/00/00", window_s=[0.3]}', "duration_s=1"]
     result = simulate(load_scenario("smoke", settings))
     assert result.consensus.committed_blocks < 20
-    assert any(warning.startswith("too many replicas are cut off for good") for warning in result.warnings)
+    assert any(warning.startswith("too many replicas are cut off permanently") for warning in result.warnings)

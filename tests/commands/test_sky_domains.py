@@ -109,7 +109,7 @@ def test_mistakes_are_one_sentence(capsys, arguments, why):
 
 def test_domains_need_satellites_between_members(capsys):
     assert main(["sky", "fibre_pbft", "--domains"]) == 2
-    assert "needs a committee that speaks through satellites" in capsys.readouterr().err
+    assert "needs a committee that connects through satellites" in capsys.readouterr().err
 
 
 def test_a_cut_over_contacts_states_its_assumptions(capsys):

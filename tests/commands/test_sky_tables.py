@@ -120,7 +120,7 @@ def test_a_block_spreads_from_a_place_over_time(cities: str, capsys: pytest.Capt
         (["--at", "noon"], "must be seconds, such as 60 or 0..86400:3600"),
         (["--spread-from", "tokio"], 'no place is called "tokio", did you mean "tokyo"?'),
         (["--spread-from", "tokyo", "--graph", "x"], "goes with --at alone"),
-        (["--spread-from", "net/tokyo"], "needs satellites, and a place that speaks through them"),
+        (["--spread-from", "net/tokyo"], "needs satellites, and an endpoint that connects through them"),
     ],
 )
 def test_blocks_that_cannot_spread(
@@ -143,7 +143,10 @@ def test_a_network_whose_members_never_meet_is_shown_all_the_same(capsys: pytest
     assert main(["sky", "five_satellites", "--set", "shell.five.inclination_deg=0"]) == 0
     out, err = (" ".join(told.split()) for told in capsys.readouterr())
     assert "Messages wait for a contact, but no link comes or goes. Some members can never reach each other." in out
-    assert "no message gets from sat/five/00/00, sat/five/00/01, sat/five/00/02 and 2 more to any other place" in err
+    assert (
+        "no message gets from sat/five/00/00, sat/five/00/01, sat/five/00/02 and 2 more to any replica at another"
+        in err
+    )
 
 
 @pytest.mark.validate

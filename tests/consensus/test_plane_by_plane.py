@@ -232,6 +232,6 @@ def test_crashes_that_leave_too_few_planes_are_told_before_nothing_happens() -> 
     fault = [{"kind": "crash", "target": [f"replica/{each}" for each in (5, 6, 9, 10)], "window_s": [0]}]
     result = run(constant(16, 10), 4, fault=fault, expect={"progress": False})
     assert result.warnings == [
-        "too many replicas crash for good: only 2 of 4 votes are left, fewer than the quorum of 3, "
+        "too many replicas crash permanently: only 2 of 4 votes are left, fewer than the quorum of 3, "
         "and nothing becomes final after that"
     ]

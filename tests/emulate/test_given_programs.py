@@ -30,7 +30,11 @@ def test_every_argument_comes_back(file, arguments):
 
 @pytest.mark.parametrize(
     ("command", "sentence"),
-    [([".."], "..: is no program"), ([""], "an empty text: is no program"), (["echo", "\udcff"], "must be UTF-8")],
+    [
+        ([".."], "..: is not a program"),
+        ([""], "an empty text: is not a program"),
+        (["echo", "\udcff"], "must be UTF-8"),
+    ],
 )
 def test_what_no_scenario_can_have_is_refused_before_it_runs(command, sentence, capsys):
     assert main(["emulate", "smoke", "--", *command]) == 2

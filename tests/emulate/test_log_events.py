@@ -62,7 +62,7 @@ def test_a_line_tells_what_and_when(line: str, pattern: str, key: str, time_s: s
 @pytest.mark.parametrize(
     ("line", "time_s", "trouble"),
     [
-        ("block abc", "printed", '"abc" is no number'),
+        ("block abc", "printed", '"abc" is not a number'),
         ("block 5", "h / 0", "division by zero"),
         ("block 5", "h", "5 is not a Unix time in s during the run, such as 1000"),
         ("block 1798126269123", "h", "1798126269123 is not a Unix time in s during the run, such as 1000"),

@@ -79,7 +79,7 @@ def test_wrong_commands(capsys: pytest.CaptureFixture[str], tmp_path: Any) -> No
     assert main(["emulate", "--enter", "0", "--out", str(tmp_path)]) == 2
     assert main(["emulate", "smoke", "--", "ping", "{address:9}"]) == 2
     missing, program, nothing, nobody = capsys.readouterr().err.splitlines()
-    assert "{address:9}: the last member is 3" in nobody
+    assert "{address:9}: the last node is 3" in nobody
     assert "SCENARIO" in missing
     assert "say what to run" in program
     assert "nothing runs in" in nothing

@@ -195,7 +195,7 @@ def test_all_checks_hold_beside_other_features(setting):
 @pytest.mark.parametrize(
     ("setting", "key"),
     [
-        ("consensus.protocol=mysticeti", "workload.batches: means nothing in mysticeti"),
+        ("consensus.protocol=mysticeti", "workload.batches: does not apply to mysticeti"),
         ("consensus.protocol=longest_chain", "workload.batches: needs a protocol with a quorum"),
         ("workload={block_bytes=1000,batches={}}", "leaves no transactions"),
         ("network.compact.enabled=true", "network.compact.enabled"),

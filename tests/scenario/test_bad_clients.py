@@ -25,7 +25,7 @@ def test_a_laboratory_has_only_its_members_places(tmp_path):
     )
     assert problems(tmp_path, text) == (
         '8: client[0].at = "lab/2": "lab/2" matches nothing; there are lab/0 to lab/1',
-        '11: client[1].at = "gs/x": must be lab/0 or another member\'s place in a network of model = "fixed"',
+        '11: client[1].at = "gs/x": must be lab/0 or another replica\'s endpoint in a network of model = "fixed"',
     )
 
 

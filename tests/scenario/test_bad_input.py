@@ -63,7 +63,7 @@ def test_a_key_that_cannot_be_read_silences_only_what_needs_it(tmp_path):
 def test_laboratory_members_do_not_mix_with_others(tmp_path):
     text = changed("isl_rate_gbps = 100", 'model = "fixed"\ndelay_ms = 5')
     assert problems(tmp_path, text) == (
-        '12: committee[0].on = "s1": must be "laboratory", the only place in a network of model = "fixed"',
+        '12: committee[0].on = "s1": must be "laboratory", the only location in a network of model = "fixed"',
     )
 
 
@@ -72,7 +72,7 @@ def test_names_are_not_given_twice_and_do_not_mean_something_else(tmp_path):
     text = f'{ORBIT}[[shell]]\nname = "s1"\n{shell}[[shell]]\nname = "ground"\n{shell}'
     assert problems(tmp_path, text) == (
         '40: shell[1].name = "s1": is taken; each needs its own',
-        '46: shell[2].name = "ground": means a place in [[committee]]; use another',
+        '46: shell[2].name = "ground": is reserved for committee.on; use another',
     )
 
 
@@ -93,7 +93,7 @@ kind = "outage"
 target = ["sat/s1/25544", "plane/s1/0"]
 """
     assert problems(tmp_path, text) == (
-        '3: committee[0].select = "plane:0": shell "s1" has no orbital planes that can be told',
+        '3: committee[0].select = "plane:0": shell "s1" has no recognisable orbital planes',
         '6: committee[1].select[1] = "sat/s1/25545": no satellite of shell "s1" has the catalogue number "25545"',
         '6: committee[1].select[2] = "gs/x": must be an endpoint of "s1", such as sat/s1/25544',
         '12: fault[0].target[1] = "plane/s1/0": "plane/s1/0" matches nothing; there are none',

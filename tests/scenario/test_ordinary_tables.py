@@ -131,7 +131,7 @@ def test_places_of_one_name_are_numbered(write):
     file = write("name,lat,lon\nHyderabad,17.4,78.5\nLima,-12,-77\nHyderabad,25.4,68.4\nLima,-12,-77\n")
     read = read_stations(file)
     assert [table["name"] for _, table in read.tables] == ["Hyderabad", "Lima", "Hyderabad-2", "Lima"]
-    assert read.warnings == (f"{file}: several places have the same name: that on line 4 is called Hyderabad-2",)
+    assert read.warnings == (f"{file}: several stations have the same name: that on line 4 is called Hyderabad-2",)
 
 
 def test_a_column_that_may_be_a_slip_is_named(write):
@@ -146,7 +146,7 @@ def test_a_row_of_totals_is_no_station(write):
     file = write("name,lat,lon\nlagos,6.5,3.25\nquito,-0.25,-78.5\nTotal,6.25,-75.25\n")
     read = read_stations(file)
     assert [table["name"] for _, table in read.tables] == ["lagos", "quito"]
-    assert read.warnings == (f"{file}:4: adds up the rows above it, so that it is no station",)
+    assert read.warnings == (f"{file}:4: summarises the rows above it, and is not read as a station",)
 
 
 @pytest.mark.parametrize(
@@ -217,7 +217,7 @@ def test_names_that_may_be_delays_are_told(write):
 
 def test_a_place_that_is_a_slip_for_another_is_named(write):
     file = write("source,target,rtt_ms\ntokio,delhi,56\ndelhi,tokyo,57\ntokyo,paris,132\nparis,delhi,9\n")
-    assert read_rtts(file).warnings == (f'{file}:2: "tokio" is on this line alone; is it "tokyo"?',)
+    assert read_rtts(file).warnings == (f'{file}:2: "tokio" occurs only on this line; did you mean "tokyo"?',)
     regions = write("source,target,rtt_ms\neu-west-1,eu-west-2,9\neu-west-2,eu-west-3,9\n")
     assert not any("eu-west-2" in warning for warning in read_rtts(regions).warnings)
 

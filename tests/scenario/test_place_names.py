@@ -53,7 +53,7 @@ def test_stations_that_differ_in_letter_case_alone_are_one_only_if_they_are_in_o
     tables = {"committee": [{"on": "terrestrial", "select": ["net/A"]}], "ground_station": stations}
     assert build_world(make_scenario(tables)).plan.endpoints == ("net/A",)
     stations[1]["longitude_deg"] = 0
-    with pytest.raises(ScenarioError, match='is the same place as "a"'):
+    with pytest.raises(ScenarioError, match='is the same station as "a"'):
         make_scenario(tables)
 
 

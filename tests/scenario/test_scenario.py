@@ -252,7 +252,7 @@ def test_the_reference_says_what_the_geometry_does():
     (grazing,) = [line for line in text.splitlines() if line.startswith("| `isl_grazing_altitude_km`")]
     assert "above a sphere of the equatorial radius, 6,378.137 km" in grazing
     (shift,) = [line for line in text.splitlines() if line.startswith("| `cross_plane_shift`")]
-    assert "From the last plane back to the first of a closed delta the link goes F (phasing) places further" in shift
+    assert "From the last plane back to the first of a closed delta the link goes F (phasing) slots further" in shift
     walker = text.split("## `[[shell]]` with")[1]
     assert "- `walker_delta`: Planes spread over 360 degrees" in walker
     assert "- `walker_star`: Planes spread over 180 degrees" in walker

@@ -114,11 +114,11 @@ def test_more_than_f_break_agreement(protocol: str) -> None:
             {"family": "blue_bottle"},
             4,
             CRASH,
-            "too many replicas crash for good: only 3 of 4 votes are left, fewer than the quorum of 4, ",
+            "too many replicas crash permanently: only 3 of 4 votes are left, fewer than the quorum of 4, ",
         ),
         ({"family": "nemo_nemo"}, 4, CRASH, None),
         ({}, 4, CRASH, None),
-        ({}, 2, CRASH, "too many replicas crash for good: only 1 of 2 votes are left, fewer than the quorum of 2, "),
+        ({}, 2, CRASH, "too many replicas crash permanently: only 1 of 2 votes are left, fewer than the quorum of 2, "),
         ({"confirmations": 2}, 4, byzantine("selfish_mining", 0), None),
         (
             {"confirmations": 2},

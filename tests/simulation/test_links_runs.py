@@ -391,7 +391,7 @@ def test_peers_that_leave_somebody_out_are_refused(tmp_path: Any) -> None:
     for gossip in ({"peers": 1}, {"peers_file": str(peers)}):
         with pytest.raises(ScenarioError) as error:
             build_world(scenario({"dissemination": "gossip", "gossip": gossip}, 6))
-        assert "without a way from replica 0" in str(error.value)
+        assert "disconnected from replica 0" in str(error.value)
 
 
 class Journeys(Observer):

@@ -187,7 +187,7 @@ def test_who_is_out_of_reach_is_named() -> None:
         {"name": "equator", "inclination_deg": 0, **polar, "satellites_per_plane": 1},
     ]
     committee = [{"on": name, "select": "all"} for name in ("polar", "equator")]
-    apart = "no message gets from sat/equator/00/00 to any other place of replicas within a month"
+    apart = "no message gets from sat/equator/00/00 to any replica at another endpoint within a month"
     with pytest.raises(ScenarioError, match=f"consensus.delta_ms: must be given, as {apart}"):
         run(shell=shells, committee=committee)
     known = run(shell=shells, committee=committee, consensus={"delta_ms": 3 * HOUR_MS}, duration_s=36_000)
@@ -307,7 +307,7 @@ def test_an_outage_of_a_station_sends_all_through_the_other() -> None:
     ("tables", "mistake"),
     [
         ({"network": {"model": "links"}}, 'needs model = "latency"'),
-        ({"network": {"access_jitter_ms": 3}}, "means nothing beside waits"),
+        ({"network": {"access_jitter_ms": 3}}, "has no effect with store_and_forward"),
         ({"network": {"store_and_forward": False, "storage_mb": 1}}, "needs store_and_forward = true"),
         ({"network": {"store_and_forward": False, "message_lifetime_s": 60}}, "needs store_and_forward = true"),
     ],

@@ -74,7 +74,7 @@ def test_an_outage_of_a_clients_station_has_an_effect() -> None:
 def test_clients_are_not_struck_by_what_strikes_replicas(kind: str) -> None:
     behaviour = {"behaviour": "silent"} if kind == "byzantine" else {}
     fault = {"kind": kind, "target": "gs/quito", **behaviour}
-    with pytest.raises(Exception, match="strikes no replica"):
+    with pytest.raises(Exception, match="affects no replica"):
         build_world(orbit(fault=[fault]))
 
 

@@ -267,9 +267,9 @@ def test_faults_that_strike_nothing():
         {"kind": "outage", "target": "sat/s1/00/01"},
     ]
     assert problems({"on": "s1", "count": 12}, ground_station=[QUITO], fault=faults) == (
-        'scenario: fault[0].target = "sat/s1/00/01": strikes no replica, and crash needs one',
-        'scenario: fault[1].target = "link/sat/s1/00/00~sat/s1/00/01": strikes no replica, and slow needs one',
-        'scenario: fault[2].target = "gs/quito": strikes nothing: no replica sits there and nothing is relayed there',
+        'scenario: fault[0].target = "sat/s1/00/01": affects no replica, and crash needs one',
+        'scenario: fault[1].target = "link/sat/s1/00/00~sat/s1/00/01": affects no replica, and slow needs one',
+        'scenario: fault[2].target = "gs/quito": affects nothing: it has no replica and relays no traffic',
     )
 
 
@@ -285,7 +285,7 @@ def test_what_only_the_geometry_finds_is_told_at_once(tmp_path):
     assert told == (
         f"scenario: shell[0].isl: {pairs}:2: '99999' must be a satellite's endpoint or its index",
         "scenario: committee[0].count = 3022: must be at most 2529, "
-        'the satellites of shell "x" that fly in a plane at the start',
+        'the satellites of shell "x" that are in an orbital plane at the start',
     )
 
 
@@ -294,7 +294,7 @@ def test_a_member_that_cannot_be_flown(starlink_file):
     lost = next(name for name in sorted(constellation.left_out[0]) if name.startswith("sat/"))
     told = problems({"on": "x", "select": [lost, constellation.endpoints[0]]}, shell=elements(starlink_file))
     assert told == (
-        f'scenario: committee[0].select[0] = "{lost}": was left out: its element set cannot be flown at the start',
+        f'scenario: committee[0].select[0] = "{lost}": was left out: its element set is unusable at the start time',
     )
 
 
@@ -345,8 +345,8 @@ def test_planes_of_element_sets_have_names(tmp_path):
 def test_warnings():
     lone = scenario({"on": "s1", "count": 4}, shell=[SHELL | {"isl": "none"}])
     assert build_world(lone).warnings == (
-        "at the start 12 of 12 routes between members do not exist: sat/s1/00/00 to sat/s1/03/00, sat/s1/00/00 to"
-        " sat/s1/06/00, sat/s1/00/00 to sat/s1/09/00 and 9 more; no two members are connected;"
+        "at the start 12 of 12 routes between replicas do not exist: sat/s1/00/00 to sat/s1/03/00, sat/s1/00/00 to"
+        " sat/s1/06/00, sat/s1/00/00 to sat/s1/09/00 and 9 more; no two replicas are connected;"
         " with network.store_and_forward = true messages wait for a contact",
     )
     assert build_world(scenario({"on": "s1", "count": 4})).warnings == ()
@@ -359,7 +359,7 @@ def test_warnings():
     ]
     seeing = [polar | {"elevation_mask_deg": 0}]
     served = scenario({"on": "ground"}, {"on": "s1", "count": 4}, ground_station=seeing, shell=unserved)
-    assert build_world(served).warnings[0].endswith("4 of 5 members are connected to each other")
+    assert build_world(served).warnings[0].endswith("4 of 5 replicas are connected to each other")
     near = {"gsl_max_range_km": 600}
     masked = scenario(
         {"on": "ground"}, {"on": "s1", "count": 4}, ground_station=[polar | {"elevation_mask_deg": 8}], network=near
@@ -405,7 +405,7 @@ def test_members_that_can_all_talk(tmp_path):
     pairs = [(a, b) for a in "abcd" for b in "abcd" if a != b and {a, b} != {"a", "b"}]
     delays.write_text("source,target,one_way_ms\n" + "".join(f"{a},{b},10\n" for a, b in pairs))
     (told,) = build_world(laboratory(4, model="matrix", file=str(delays))).warnings
-    assert told.endswith("3 of 4 members are connected to each other")
+    assert told.endswith("3 of 4 replicas are connected to each other")
 
 
 THREE = ", and a broadcast may take 3 such delays; use more than 150"

@@ -125,7 +125,7 @@ def test_a_result_says_that_everybody_lied_at_some_time():
         orbit(lying, duration_s=7000, consensus=seldom, network={**ORBIT["network"], "update_interval_s": 600})
     )
     assert result.consensus.committed_blocks == 0
-    assert any("nobody is left whose commits count" in warning for warning in result.warnings)
+    assert any("no honest replica is left to commit" in warning for warning in result.warnings)
 
 
 @pytest.mark.validate
@@ -243,7 +243,7 @@ def test_a_result_says_when_somebody_had_crashed():
 @pytest.mark.parametrize(
     ("fault", "where", "said"),
     [
-        ({"after_s": 5, "during": None}, "after_s", "means nothing without during"),
+        ({"after_s": 5, "during": None}, "after_s", "has no effect without during"),
         ({"protons_per_cm2_s": 5}, "protons_per_cm2_s", 'belongs to during = "belt", not to during = "shadow"'),
         (
             {"crashes_per_day": 5},
@@ -251,11 +251,11 @@ def test_a_result_says_when_somebody_had_crashed():
             'belongs to kind = "crash", without during or with during = "belt"',
         ),
         ({"crashes_per_day": 5, "kind": "outage", "during": None}, "crashes_per_day", 'belongs to kind = "crash"'),
-        ({"reboot_s": 5, "during": None}, "reboot_s", "means nothing without crashes_per_day"),
-        ({"during": "belt", "reboot_s": 5}, "reboot_s", "means nothing without crashes_per_day"),
-        ({"during": "belt", "crashes_per_day": 5, "after_s": 5}, "after_s", "means nothing beside crashes_per_day"),
+        ({"reboot_s": 5, "during": None}, "reboot_s", "has no effect without crashes_per_day"),
+        ({"during": "belt", "reboot_s": 5}, "reboot_s", "has no effect without crashes_per_day"),
+        ({"during": "belt", "crashes_per_day": 5, "after_s": 5}, "after_s", "has no effect with crashes_per_day"),
         ({"kind": "outage", "target": "link/sat/s1/00/00~sat/s1/00/01"}, "target", "name its satellites"),
-        ({"target": "gs/quito", "kind": "slow", "delay_ms": 1}, "target", "strikes no replica"),
+        ({"target": "gs/quito", "kind": "slow", "delay_ms": 1}, "target", "affects no replica"),
         ({"during": "eclipse"}, "during", 'must be one of "shadow", "belt"'),
     ],
 )

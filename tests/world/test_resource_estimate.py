@@ -66,24 +66,24 @@ def _little_memory(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     [
         # Too large for this machine.
         (ORBIT.replace("planes = 6", "planes = 1000000000"), f"6: shell[0].planes = 1000000000: 8,000,000,000 satellites would need 11,200 GB {ROOM}"),
-        (LABORATORY.replace("count = 4", "count = 100000"), f"6: committee[0].count = 100000: the ways between 100,000 replicas would need 600 GB {ROOM}"),
+        (LABORATORY.replace("count = 4", "count = 100000"), f"6: committee[0].count = 100000: the routes between 100,000 replicas would need 600 GB {ROOM}"),
         (SHREDS + "shreds = { data = 1000000000 }", f"11: network.shreds.data = 1000000000: 1,000,000,032 shreds of a message would need 112 GB {ROOM}"),
-        (ORBIT + "[network]\nreconfiguration_interval_s = 1e-9", f"11: network.reconfiguration_interval_s = 1e-09: 60,000,000,000 choices of links would need 6,000 GB {ROOM}"),
-        (ORBIT + "[network]\nupdate_interval_s = 1e-9", f"11: network.update_interval_s = 1e-09: 60,000,000,000 updates of delays would need 6,000 GB {ROOM}"),
+        (ORBIT + "[network]\nreconfiguration_interval_s = 1e-9", f"11: network.reconfiguration_interval_s = 1e-09: 60,000,000,000 link reconfigurations would need 6,000 GB {ROOM}"),
+        (ORBIT + "[network]\nupdate_interval_s = 1e-9", f"11: network.update_interval_s = 1e-09: 60,000,000,000 delay updates would need 6,000 GB {ROOM}"),
         (ORBIT.replace("duration_s = 60", "duration_s = 31536000") + "[network]\nstore_and_forward = true\n[workload]\ntransactions_per_s = 0.01", f"11: network.store_and_forward = true: the contacts of 48 satellites, found at 2,108,160 times, would need 10 GB {ROOM}"),
         (LABORATORY + "[workload]\ntransactions_per_s = 1e12", f"11: workload.transactions_per_s = 1000000000000: 1,000,000,000,000 transactions would need 8,000 GB {ROOM}"),
-        (GOSSIP + "gossip = { rounds = 1000000000, round_ms = 1e-6 }", f"11: network.gossip.rounds = 1000000000: 1,000,000,000 rounds for each message would take some 23 days of computing, and 7 are allowed; {LIMITS_VARIABLE}=off lifts this limit"),
+        (GOSSIP + "gossip = { rounds = 1000000000, round_ms = 1e-6 }", f"11: network.gossip.rounds = 1000000000: 1,000,000,000 rounds for each message would take about 23 days of computing, and 7 are allowed; {LIMITS_VARIABLE}=off lifts this limit"),
         (LABORATORY + '[[fault]]\nkind = "crash"\ntarget = "all"\ncrashes_per_day = 1e12\nreboot_s = 1e-9', f"13: fault[0].crashes_per_day = 1000000000000: 91,533,181 crashes would need 92 GB {ROOM}"),
         (LABORATORY + "[consensus.parameters]\nwindow = 1000000000", f"11: consensus.parameters.window = 1000000000: 1,000,000,000 blocks, 1,000,000,000 of them in flight at once, would need 600 GB {ROOM}"),
         # Values that make even a short run slow.
-        (LABORATORY + "[consensus.parameters]\nwindow = 10000", f"11: consensus.parameters.window = 10000: 20,000 blocks, 10,000 of them in flight at once, would take some 200 {EXTREME}"),
-        (LABORATORY.replace("[consensus]", "[consensus]\ntimeout_ms = 0.001"), f"3: consensus.timeout_ms = 0.001: 20,000 timeouts would take some 18 {EXTREME}"),
-        (LABORATORY.replace("delay_ms = 20", "delay_ms = 0") + "[compute]\nsign_us = 0", f"11: compute.sign_us = 0: 1,000,000,000 blocks on a network without delay would take some 220,000 {EXTREME}"),
+        (LABORATORY + "[consensus.parameters]\nwindow = 10000", f"11: consensus.parameters.window = 10000: 20,000 blocks, 10,000 of them in flight at once, would take about 200 {EXTREME}"),
+        (LABORATORY.replace("[consensus]", "[consensus]\ntimeout_ms = 0.001"), f"3: consensus.timeout_ms = 0.001: 20,000 timeouts would take about 18 {EXTREME}"),
+        (LABORATORY.replace("delay_ms = 20", "delay_ms = 0") + "[compute]\nsign_us = 0", f"11: compute.sign_us = 0: 1,000,000,000 blocks on a network without delay would take about 220,000 {EXTREME}"),
         (LABORATORY.replace("[consensus]", "[consensus]\nquorum = 1"), "3: consensus.quorum = 1: lets the leader of pbft commit alone without end; set consensus.parameters.block_interval_ms"),
         # Numbers that nothing can be counted in.
-        (LABORATORY.replace("duration_s = 1", "duration_s = inf"), "1: duration_s = inf: must be at most 1,000,000,000 seconds, some 32 years"),
-        (LABORATORY.replace("duration_s = 1", "duration_s = 1e300"), "1: duration_s = 1e+300: must be at most 1,000,000,000 seconds, some 32 years"),
-        (LABORATORY.replace("delay_ms = 20", "delay_ms = 1e300"), "9: network.delay_ms = 1e+300: must be at most 1,000,000,000 seconds, some 32 years"),
+        (LABORATORY.replace("duration_s = 1", "duration_s = inf"), "1: duration_s = inf: must be at most 1,000,000,000 seconds, about 32 years"),
+        (LABORATORY.replace("duration_s = 1", "duration_s = 1e300"), "1: duration_s = 1e+300: must be at most 1,000,000,000 seconds, about 32 years"),
+        (LABORATORY.replace("delay_ms = 20", "delay_ms = 1e300"), "9: network.delay_ms = 1e+300: must be at most 1,000,000,000 seconds, about 32 years"),
         (LABORATORY + "[workload]\ntransaction_bytes = 1000000000000000000", "11: workload.transaction_bytes = 1000000000000000000: must be at most 1,000,000,000,000"),
         ("seed = 99999999999999999999\n" + LABORATORY, "1: seed = 99999999999999999999: must fit into 64 bits, as all whole numbers in TOML do"),
         ("start = 0001-01-01T00:00:00+10:00\n" + LABORATORY, "1: start = 0001-01-01T00:00:00+10:00: must lie in the years 1 to 9999 in UTC"),
@@ -179,7 +179,7 @@ def test_a_million_satellites_with_fifty_voters_have_room_and_others_can_try(mon
     tables = {"committee": [{"on": "s1", "count": 50}], "shell": [shell]}
     million, all_vote = make_scenario(tables), make_scenario({**tables, "committee": [{"on": "s1"}]})
     check_needs(million)
-    with pytest.raises(ScenarioError, match="the ways between 999,900 replicas would need"):
+    with pytest.raises(ScenarioError, match="the routes between 999,900 replicas would need"):
         check_needs(all_vote)
     monkeypatch.setenv(LIMITS_VARIABLE, "off")
     check_needs(all_vote)
@@ -242,7 +242,7 @@ def test_sky_does_not_apply_the_limits_of_a_run(capsys, tmp_path, options):
 
 @pytest.mark.parametrize(
     ("at_s", "sentence"),
-    [("1e15", "must be between 0 and 1,000,000,000 seconds"), ("1e9", "more than 1,000,000 choices of links")],
+    [("1e15", "must be between 0 and 1,000,000,000 seconds"), ("1e9", "more than 1,000,000 link reconfigurations")],
 )
 def test_sky_names_the_limit_of_its_times(capsys, at_s, sentence):
     assert main(["sky", "smoke", "--at", at_s]) == 2
@@ -254,5 +254,5 @@ def test_sky_names_the_limit_of_its_times(capsys, at_s, sentence):
 def test_real_nodes_may_not_take_years_because_of_their_time_scale():
     scenario = make_scenario(tomllib.loads(LABORATORY), ["mqtt.time_scale=1e9"])
     check_needs(scenario)
-    with pytest.raises(ScenarioError, match=r"time_scale.*would take some 11,574 days"):
+    with pytest.raises(ScenarioError, match=r"time_scale.*would take about 11,574 days"):
         check_needs(scenario, on_nodes=True)
