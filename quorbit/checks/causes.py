@@ -90,7 +90,7 @@ def _short_timeout_warning(setup: Setup, metrics: BlockMetrics, *, lossy: bool) 
     changes = 0 if lossy else sum(at_ns < calm_until_ns for at_ns in ledger.view_changes_ns.values())
     many = changes >= max(FEW_VIEW_CHANGES, FEW_PER_BLOCK * np.sum(ledger.proposed_ns < calm_until_ns))
     if consensus.timeout_ms is None and not many:
-        return  # `short_delta` warns about a Δ below the delays
+        return  # `short_delta_warning` warns about a Δ below the delays
     timeout_ns = epoch_length_ns(setup.scenario, setup.facts) or view_ns_of(setup.scenario, setup.facts)
     timeout = f"the timeout of {timeout_ns / MS:g} ms that follows from consensus.delta_ms = {consensus.delta_ms:g}"
     if consensus.timeout_ms is not None:

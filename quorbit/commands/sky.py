@@ -177,7 +177,8 @@ def _check_span(scenario: "Scenario", until_s: float, *, delays: bool) -> None:
     if scenario.shell and until_s > _MOST_CHOICES * interval_s and os.environ.get(LIMITS_VARIABLE) != "off":
         raise typer.BadParameter(
             f"the {until_s:g} s from the start have more than {_MOST_CHOICES:,} link reconfigurations; ask for an"
-            f" earlier end, move start, or raise network.reconfiguration_interval_s = {interval_s:g}; {LIFT_LIMIT_HINT}",
+            f" earlier end, move start, or raise network.reconfiguration_interval_s = {interval_s:g};"
+            f" {LIFT_LIMIT_HINT}",
             param_hint="--at or duration_s",
         )
     require_resources(scenario, change_needs(scenario, until_s, delays=delays))

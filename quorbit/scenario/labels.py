@@ -1,6 +1,6 @@
 """Labels and units of scenario keys, and their values as people read them: "Block size", "10 MB".
 
-A key declares its label in its annotation: `block_max_bytes: Annotated[WholeOrZero, Label("Block size")]`. The unit
+A key declares its label in its annotation: `block_max_bytes: Annotated[Count, Label("Block size")]`. The unit
 follows from the end of the key's name, unless the label states one. Protocol parameters are labelled from their names.
 """
 
