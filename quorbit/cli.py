@@ -21,7 +21,7 @@ from typing import Annotated, Any, Final
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-from quorbit.commands.terminal import INTERRUPTED, MISTAKE, speak_plainly
+from quorbit.commands.terminal import INTERRUPTED, MISTAKE, enable_ascii_fallback
 from quorbit.ctrl_c import stopped
 
 GROUPS: Final = {
@@ -120,7 +120,7 @@ def quorbit(
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run a command line and return its exit code. Usage errors are printed as one line on stderr."""
     for stream in (sys.stdout, sys.stderr):
-        speak_plainly(stream)
+        enable_ascii_fallback(stream)
     # Before numpy is loaded: its idle threads spin for a fifth of a second, and no matrix here is large.
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     # Pydantic would look through all installed packages for plugins, of which tables of a scenario need none.

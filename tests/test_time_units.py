@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorbit.report.number_format import exact_time, lasting, time_text, times_between
+from quorbit.report.number_format import format_precise_time, format_seconds, format_time_range, time_text
 from quorbit.time_units import (
     MILLISECONDS,
     UNITS,
@@ -55,13 +55,13 @@ def test_runs_last_seconds_up_to_ten_minutes():
     lengths_s = (0.5, 9.5, 60, 301, 600, 5_400, 7_200, 86_400, 259_200)
     told = ["0.5 s", "9.5 s", "60 s", "301 s", "10 min", "90 min", "2 h", "24 h", "3 days"]
     assert [format_duration(length_s) for length_s in lengths_s] == told
-    assert (lasting(0.123, 0.01), lasting(34_800)) == ("0.12 s", "9.67 h")
+    assert (format_seconds(0.123, 0.01), format_seconds(34_800)) == ("0.12 s", "9.67 h")
 
 
 def test_two_times_share_a_unit_where_both_have_it():
-    assert times_between(140, 350) == "140 to 350 ms"
-    assert times_between(20 * MINUTE, 11.3 * HOUR) == "20 min to 11.3 h"
-    assert times_between(60 * MINUTE, 60 * MINUTE + 1) == "60 min"
+    assert format_time_range(140, 350) == "140 to 350 ms"
+    assert format_time_range(20 * MINUTE, 11.3 * HOUR) == "20 min to 11.3 h"
+    assert format_time_range(60 * MINUTE, 60 * MINUTE + 1) == "60 min"
 
 
 def test_a_column_has_a_unit_in_which_its_least_and_its_greatest_can_be_read():
@@ -71,7 +71,11 @@ def test_a_column_has_a_unit_in_which_its_least_and_its_greatest_can_be_read():
     assert column_unit([30, 910_000]).name == "ms"
     assert column_unit([30, 910_000], longest_ms=30 * MINUTE).name == "s"
     assert column_unit([0.0]) == column_unit([]) == unit_of(0.0) == MILLISECONDS
-    assert (exact_time(5_500_021.4), exact_time(math.inf), exact_time(None)) == ("91.67 min", "inf ms", "– ms")
+    assert (format_precise_time(5_500_021.4), format_precise_time(math.inf), format_precise_time(None)) == (
+        "91.67 min",
+        "inf ms",
+        "– ms",
+    )
 
 
 def test_moments_stand_in_the_unit_of_what_lies_between_them():

@@ -2,10 +2,10 @@
 
 from quorbit.commands.options import AsJson, ScenarioFile, Seed, Sets, settings_of
 from quorbit.commands.progress import ProgressLine
-from quorbit.commands.terminal import DONE, print_json, print_table, sentences_for_mistakes, warn
+from quorbit.commands.terminal import DONE, print_json, print_table, report_user_errors, warn
 
 
-@sentences_for_mistakes
+@report_user_errors
 def bound(scenario: ScenarioFile, seed: Seed = None, sets: Sets = None, as_json: AsJson = False) -> int:
     """Predict minimum finality or fork rate without a run."""
     from quorbit.scenario import load_scenario

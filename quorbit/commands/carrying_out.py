@@ -20,7 +20,7 @@ from quorbit.commands.terminal import (
     print_json,
     print_line,
     print_table,
-    sentence_if_unwritable,
+    report_write_errors,
     uninterrupted,
     warn,
 )
@@ -159,7 +159,7 @@ def _keep(folder: Path, study: "Findings", jobs: "Sequence[Job]", rows: "Rows") 
     made = {row.key: row for row in rows.of(jobs)}
     failed = {job.variant: job for job in reversed(jobs) if job.key in made and not made[job.key].ok}
     files = {variant: f"failed-{job.key[:8]}.toml" for variant, job in reversed(failed.items())}
-    with sentence_if_unwritable(folder, "--out"):
+    with report_write_errors(folder, "--out"):
         scenarios = {file: failed[variant].scenario.toml() for variant, file in files.items()}
         moved = write_study(folder, study, tabulate_runs(rows.of(jobs), jobs, study.design), scenarios)
     for variant, file in files.items():
@@ -221,7 +221,7 @@ def _make(
         passed_s, made = time.monotonic() - began_s, done - first
         left = eta_text(passed_s, made / (total - first)) if made else ""
         line.say(f"{done:,} / {total:,} runs   {left}")
-        forecast.look(passed_s, made, total - done)
+        forecast.update(passed_s, made, total - done)
 
 
 def check_form(form: str) -> None:

@@ -4,10 +4,10 @@ from quorbit.commands.carrying_out import STUDIES, Carrying, make_study
 from quorbit.commands.options import Show
 from quorbit.commands.report import report
 from quorbit.commands.study import StudyFolder
-from quorbit.commands.terminal import DONE, sentences_for_mistakes
+from quorbit.commands.terminal import DONE, report_user_errors
 
 
-@sentences_for_mistakes
+@report_user_errors
 def demo(out: StudyFolder = None, show: Show = False) -> int:
     """Compare fibre with orbit, and write a report.
 

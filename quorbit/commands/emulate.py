@@ -13,7 +13,7 @@ from quorbit.commands.options import (
     AsJson,
     Seed,
     Sets,
-    scenarios_beginning,
+    complete_scenario,
     settings_of,
     tell_hidden_example,
 )
@@ -25,8 +25,8 @@ from quorbit.commands.terminal import (
     exit_code,
     print_json,
     print_table,
-    sentence_if_unwritable,
-    sentences_for_mistakes,
+    report_user_errors,
+    report_write_errors,
     warn,
 )
 from quorbit.time_units import format_duration
@@ -41,7 +41,7 @@ def emulate(
         typer.Argument(
             metavar="SCENARIO [-- PROGRAM ARG …]",
             help="A scenario, and what to run at each member of its committee; else its own [[program]] tables.",
-            autocompletion=scenarios_beginning,
+            autocompletion=complete_scenario,
         ),
     ] = None,
     enter: Annotated[
@@ -63,7 +63,7 @@ def emulate(
     return _emulate_programs(Path(words[0]), words[1:], settings_of(seed, sets), out, as_json)
 
 
-@sentences_for_mistakes
+@report_user_errors
 def _emulate_programs(
     path: Path, command: Sequence[str], overrides: Sequence[str], out: Path | None, as_json: bool
 ) -> int:
@@ -120,7 +120,7 @@ def _emulate_programs(
 
 
 def _store(folder: Path, result: "EmulationResult", *, running: bool = False) -> None:
-    with sentence_if_unwritable(folder, "--out"):
+    with report_write_errors(folder, "--out"):
         result.write(folder, running=running)
 
 

@@ -7,11 +7,11 @@ import typer
 
 from quorbit.commands.options import RunFolder
 from quorbit.commands.run_folder import read_run
-from quorbit.commands.terminal import DONE, sentence_if_unwritable, sentences_for_mistakes
+from quorbit.commands.terminal import DONE, report_user_errors, report_write_errors
 from quorbit.stored_format import UnreadableRunError
 
 
-@sentences_for_mistakes
+@report_user_errors
 def export(
     run: RunFolder,
     file: Annotated[
@@ -25,7 +25,7 @@ def export(
     """Export a run to Cesium, Perfetto, Gephi or Excel."""
     from quorbit.report.exports.formats import export_run
 
-    with sentence_if_unwritable(file, "FILE"):
+    with report_write_errors(file, "FILE"):
         try:
             export_run(read_run(run), file)
         except UnreadableRunError:

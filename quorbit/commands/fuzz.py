@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from quorbit.commands.options import AsJson, protocols_beginning
+from quorbit.commands.options import AsJson, complete_protocol
 from quorbit.commands.progress import ProgressLine
 from quorbit.commands.terminal import (
     DONE,
@@ -20,7 +20,7 @@ from quorbit.commands.terminal import (
     check_writable,
     print_json,
     print_table,
-    sentences_for_mistakes,
+    report_user_errors,
     uninterrupted,
 )
 from quorbit.escaping import command_line
@@ -33,14 +33,14 @@ _MOST_RUNS: Final = 10_000_000
 _MOST_SCHEDULES: Final = 100_000_000
 
 
-@sentences_for_mistakes
+@report_user_errors
 def fuzz(
     protocol: Annotated[
         str | None,
         typer.Argument(
             metavar="PROTOCOL",
             help='Name of a protocol, or "package.module:Class".',
-            autocompletion=protocols_beginning,
+            autocompletion=complete_protocol,
         ),
     ] = None,
     engine: Annotated[

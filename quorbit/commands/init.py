@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from quorbit.atomic_files import atomic_folder
-from quorbit.commands.terminal import DONE, sentence_if_unwritable
+from quorbit.commands.terminal import DONE, report_write_errors
 from quorbit.escaping import command_line
 
 FILES = {
@@ -29,7 +29,7 @@ def init(
         exist = "exists" if len(there) == 1 else "exist"
         raise typer.BadParameter(f"{', '.join(there)} {exist} already; nothing was written", param_hint="DIR")
     starter = files("quorbit.starter")
-    with sentence_if_unwritable(folder, "DIR"), atomic_folder(folder) as unfinished:
+    with report_write_errors(folder, "DIR"), atomic_folder(folder) as unfinished:
         for name in FILES:
             (unfinished / name).write_bytes(starter.joinpath(name).read_bytes())
     for name, what in FILES.items():

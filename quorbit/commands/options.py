@@ -10,27 +10,27 @@ from typing import Annotated
 import typer
 
 
-def examples_beginning(typed: str) -> list[str]:
+def complete_example(typed: str) -> list[str]:
     """Return the names of examples that start with `typed`, for tab completion."""
     from quorbit.example_menu import example_names
 
     return [name for name in example_names() if name.startswith(typed)]
 
 
-def scenarios_beginning(typed: str) -> list[str]:
+def complete_scenario(typed: str) -> list[str]:
     """Return the local TOML files and the examples whose names start with `typed`, for tab completion."""
     files = sorted(file.name for file in Path().glob("*.toml"))
-    return [*(name for name in files if name.startswith(typed)), *examples_beginning(typed)]
+    return [*(name for name in files if name.startswith(typed)), *complete_example(typed)]
 
 
-def protocols_beginning(typed: str) -> list[str]:
+def complete_protocol(typed: str) -> list[str]:
     """Return the names of protocols that start with `typed`, for tab completion."""
     from quorbit.node.protocol_menu import protocol_names
 
     return [name for name in protocol_names() if name.startswith(typed)]
 
 
-def runs_beginning(typed: str) -> list[str]:
+def complete_run(typed: str) -> list[str]:
     """Return the run folders whose paths start with `typed`, for tab completion."""
     from quorbit.commands.run_folder import RUNS
 
@@ -57,7 +57,7 @@ ScenarioFile = Annotated[
         metavar="SCENARIO",
         callback=tell_hidden_example,
         help="A scenario file (TOML), or a name from `quorbit scenarios`.",
-        autocompletion=scenarios_beginning,
+        autocompletion=complete_scenario,
     ),
 ]
 Seed = Annotated[int | None, typer.Option(metavar="N", min=0, help="Use this seed instead of the scenario's.")]
@@ -69,7 +69,7 @@ StudyMetrics = Annotated[
     str | None, typer.Option("--metric", metavar="KEY,…", help="For a study: metrics to show. [default: as run]")
 ]
 RunFolder = Annotated[
-    Path, typer.Argument(metavar="RUN", help="A run's folder.", autocompletion=runs_beginning, show_default=True)
+    Path, typer.Argument(metavar="RUN", help="A run's folder.", autocompletion=complete_run, show_default=True)
 ]
 ArtefactsFolder = Annotated[
     Path | None, typer.Option(metavar="DIR", help="Output folder. [default: runs/SCENARIO-seedN-HASH]")

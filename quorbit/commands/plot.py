@@ -7,17 +7,17 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, get_args
 
 import typer
 
-from quorbit.commands.options import StudyMetrics, runs_beginning
+from quorbit.commands.options import StudyMetrics, complete_run
 from quorbit.commands.progress import ProgressLine
 from quorbit.commands.run_folder import (
     LATEST_RUN,
     import_matplotlib,
     read_run,
     read_study_in,
-    run_place,
+    resolve_run_folder,
     select_in_study,
 )
-from quorbit.commands.terminal import DONE, print_line, sentence_if_unwritable, sentences_for_mistakes, warn
+from quorbit.commands.terminal import DONE, print_line, report_user_errors, report_write_errors, warn
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -32,14 +32,14 @@ NARROWEST_MM, WIDEST_MM = 60.0, 1_000.0
 FORMATS: Final = (".pdf", ".svg", ".png")
 
 
-@sentences_for_mistakes
+@report_user_errors
 def plot(
     words: Annotated[
         list[str] | None,
         typer.Argument(
             metavar="[RUN] [FIGURE]",
             help="A run's folder [default: runs/latest], and a figure's name. Omit the name to list the figures.",
-            autocompletion=runs_beginning,
+            autocompletion=complete_run,
         ),
     ] = None,
     out: Annotated[
@@ -72,9 +72,9 @@ def plot(
     width_mm = None if width is None else _width_mm(width)
     if out is not None and out.suffix.lower() not in FORMATS:
         raise typer.BadParameter(f"{out}: must end in {', '.join(FORMATS)}", param_hint="--out")
-    study = read_study_in(run_place(run)) if name is None else None  # a study has one figure
+    study = read_study_in(resolve_run_folder(run)) if name is None else None  # a study has one figure
     if study is not None:
-        return _draw_study(select_in_study(run_place(run), study, metric, x), out, width_mm, x_scale, y_scale)
+        return _draw_study(select_in_study(resolve_run_folder(run), study, metric, x), out, width_mm, x_scale, y_scale)
     if any((metric, x, x_scale, y_scale)):
         raise typer.BadParameter("--metric, --x, --x-scale and --y-scale go with the folder of a study")
     result = read_run(run)
@@ -124,7 +124,7 @@ def _save(figure: "Figure", file: Path) -> None:
     """Save a figure, warn about characters that no font has, and print the file's path."""
     from quorbit.report.figures.canvas import save_figure
 
-    with sentence_if_unwritable(file, "--out"):
+    with report_write_errors(file, "--out"):
         missing = save_figure(figure, file)
     if missing:
         warn([f"no installed font has {missing}, so boxes are drawn; an .svg keeps them as text"])

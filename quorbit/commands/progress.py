@@ -104,7 +104,7 @@ class Forecast:
         self._at_once = at_once
         self._said = False
 
-    def look(self, passed_s: float, made: int, missing: int) -> None:
+    def update(self, passed_s: float, made: int, missing: int) -> None:
         """Update the forecast: `made` runs finished in `passed_s` seconds, and `missing` runs remain."""
         settled = made >= self._at_once and passed_s >= SETTLED_S
         left_s = passed_s / made * missing if settled else 0.0

@@ -37,7 +37,7 @@ def describe(name: str) -> dict[str, Any]:
     }
 
 
-def meanings(parameters: type[msgspec.Struct]) -> dict[str, str]:
+def describe_parameters(parameters: type[msgspec.Struct]) -> dict[str, str]:
     """Return the docstring of each protocol parameter, followed by its allowed values if it is a `Literal`.
 
     A parameter whose docstring is missing, or whose source cannot be read, gets no description.
@@ -63,7 +63,7 @@ def parameters_markdown() -> str:
     """Return the Markdown table of the built-in protocols' parameters for `docs/protocols.md`."""
     having: dict[tuple[str, str, str], list[str]] = {}
     for protocol in PROTOCOLS:
-        said = meanings(load_protocol(protocol).Parameters)
+        said = describe_parameters(load_protocol(protocol).Parameters)
         for name, value in describe(protocol)["parameters"].items():
             default = "" if value is None else f"`{json.dumps(value)}`"
             having.setdefault((name, default, said[name]), []).append(protocol)

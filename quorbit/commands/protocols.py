@@ -12,7 +12,7 @@ from typing import Annotated, Any
 
 import typer
 
-from quorbit.commands.options import AsJson, protocols_beginning
+from quorbit.commands.options import AsJson, complete_protocol
 from quorbit.commands.terminal import DONE, MISTAKE, print_json
 
 _COLUMNS = {"name": 13, "commit_delays": 19, "period": 16, "fault_bound": 14, "messages_per_block": 10}
@@ -31,9 +31,7 @@ quorbit protocols NAME also shows the paper, the view change and the parameters.
 def protocols(
     name: Annotated[
         str | None,
-        typer.Argument(
-            metavar="[NAME]", help="Show everything about this protocol.", autocompletion=protocols_beginning
-        ),
+        typer.Argument(metavar="[NAME]", help="Show everything about this protocol.", autocompletion=complete_protocol),
     ] = None,
     adversaries: Annotated[
         bool, typer.Option("--adversaries", help="List what Byzantine replicas can do instead.")
@@ -48,11 +46,11 @@ def protocols(
 
 def _show_protocol(name: str, as_json: bool) -> int:
     """Print all facts of one protocol and its parameters."""
-    from quorbit.commands.protocol_facts import describe, meanings
+    from quorbit.commands.protocol_facts import describe, describe_parameters
     from quorbit.node.protocol_menu import load_protocol
 
     try:
-        described = describe(name) | {"meanings": meanings(load_protocol(name).Parameters)}
+        described = describe(name) | {"meanings": describe_parameters(load_protocol(name).Parameters)}
     except LookupError as error:
         raise typer.BadParameter(str(error), param_hint="NAME") from None
     if as_json:

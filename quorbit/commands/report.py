@@ -17,10 +17,10 @@ from quorbit.commands.run_folder import (
     read_emulation_in,
     read_run,
     read_study_in,
-    run_place,
+    resolve_run_folder,
     select_in_study,
 )
-from quorbit.commands.terminal import DONE, print_page, sentence_if_unwritable, sentences_for_mistakes, warn
+from quorbit.commands.terminal import DONE, print_page, report_user_errors, report_write_errors, warn
 
 if TYPE_CHECKING:
     from quorbit.study.findings import Findings
@@ -33,14 +33,14 @@ def _run_page(run: Path, run_protocol: bool) -> str:
     if run_protocol:
         load_run_protocol(result)
     with ProgressLine("drawing") as line:
-        return report_page(result, run_place(run), line)
+        return report_page(result, resolve_run_folder(run), line)
 
 
 def _study_page(study: "Findings", folder: Path) -> str:
-    from quorbit.study.stored_study import TABLE_FILE, is_of_other_runs
+    from quorbit.study.stored_study import TABLE_FILE, has_mismatched_runs
     from quorbit.study.study_page import study_page
 
-    if is_of_other_runs(folder, study):
+    if has_mismatched_runs(folder, study):
         warn([f"{folder / TABLE_FILE}: does not match this study; quorbit sweep rewrites both files"])
     return study_page(study)
 
@@ -56,7 +56,7 @@ def _emulation_page(folder: Path) -> str | None:
         return emulation_page(result, folder)
 
 
-@sentences_for_mistakes
+@report_user_errors
 def report(
     run: RunFolder = LATEST_RUN,
     out: Annotated[
@@ -72,7 +72,7 @@ def report(
     metric: StudyMetrics = None,
 ) -> int:
     """Write the HTML report of a run or a study."""
-    folder = run_place(run)
+    folder = resolve_run_folder(run)
     file = out or folder / "report.html"
     study = read_study_in(folder)
     if study is None and (form or metric):
@@ -88,7 +88,7 @@ def report(
     page = _emulation_page(folder) if shown is None else _study_page(shown, folder)
     if page is None:
         page = _run_page(run, run_protocol)
-    with sentence_if_unwritable(file, "--out"):
+    with report_write_errors(file, "--out"):
         write_atomically(file, page)
     if study is not None and read_study_in(folder) != study:  # a sweep has replaced it meanwhile
         return report(run, out, show, metric=metric)

@@ -12,7 +12,7 @@ import typer
 from quorbit.commands.carrying_out import Carrying, compare_runs
 from quorbit.commands.options import AsJson
 from quorbit.commands.study import Workers
-from quorbit.commands.terminal import DONE, FAILED, WIDE, print_json, print_line, sentences_for_mistakes
+from quorbit.commands.terminal import DONE, FAILED, WIDE, print_json, print_line, report_user_errors
 from quorbit.example_menu import published_names
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ def names_beginning(typed: str) -> list[str]:
     return [name for name in published_names() if name.startswith(typed)]
 
 
-@sentences_for_mistakes
+@report_user_errors
 def reproduce(
     ids: Annotated[
         list[str] | None,

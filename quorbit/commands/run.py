@@ -24,8 +24,8 @@ from quorbit.commands.terminal import (
     exit_code,
     print_json,
     print_table,
-    sentence_if_unwritable,
-    sentences_for_mistakes,
+    report_user_errors,
+    report_write_errors,
     uninterrupted,
     warn,
 )
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     BeginLive = Callable[[World], LiveView]
 
 
-@sentences_for_mistakes
+@report_user_errors
 def run(
     scenario: ScenarioFile,
     seed: Seed = None,
@@ -95,13 +95,13 @@ def run(
     loaded = load_scenario(scenario, (*settings_of(seed, sets), *settings))
     folder = out or run_folder(scenario.stem, loaded, bus)
     check_writable(folder, "--out")
-    with ExitStack() as until_kept:
-        begin_live = partial(_begin_live, until_kept) if live else None
+    with ExitStack() as cleanup:
+        begin_live = partial(_begin_live, cleanup) if live else None
         if bus == "mqtt":
             result = _run_nodes(loaded, frozenset(by_hand or ()), password_file, begin_live)
         else:
-            result = _watched_run(loaded, begin_live)
-        return _keep(result, folder, out, as_json, report=live, verbose=verbose)
+            result = _simulate_with_progress(loaded, begin_live)
+        return _print_and_store(result, folder, out, as_json, report=live, verbose=verbose)
 
 
 def _check_broker(broker: str) -> None:
@@ -121,7 +121,9 @@ def _refuse_mqtt(**given: object) -> None:
             raise typer.BadParameter("goes with --bus mqtt", param_hint=f"--{name.replace('_', '-')}")
 
 
-def _keep(result: "Result", folder: Path, out: Path | None, as_json: bool, *, report: bool, verbose: bool) -> int:
+def _print_and_store(
+    result: "Result", folder: Path, out: Path | None, as_json: bool, *, report: bool, verbose: bool
+) -> int:
     """Print a result, write its folder and, with `report`, its HTML report. Returns the exit code."""
     if result.partial and out is None:
         folder = folder.with_name(f"{folder.name}-partial")  # do not overwrite a complete run
@@ -129,7 +131,7 @@ def _keep(result: "Result", folder: Path, out: Path | None, as_json: bool, *, re
         try:
             _print(result, as_json, verbose)
         finally:  # write the files even if printing fails, as on a closed pipe
-            with sentence_if_unwritable(folder, "--out"):
+            with report_write_errors(folder, "--out"):
                 result.write(folder)
             if out is None:
                 link_latest(folder)
@@ -152,16 +154,16 @@ def _write_report(result: "Result", folder: Path) -> None:
 
     with ProgressLine("drawing the report"):
         page = report_page(result, folder)
-    with sentence_if_unwritable(folder, "--out"):
+    with report_write_errors(folder, "--out"):
         write_atomically(folder / "report.html", page)
 
 
-def _begin_live(until_kept: ExitStack, world: "World") -> "LiveView":
-    """Start the live view, print its URL and open a browser. The view runs until `until_kept` is closed."""
+def _begin_live(cleanup: ExitStack, world: "World") -> "LiveView":
+    """Start the live view, print its URL and open a browser. The view runs until `cleanup` is closed."""
     from quorbit.report.globe.live import LiveView
 
     try:
-        view = until_kept.enter_context(LiveView(world))
+        view = cleanup.enter_context(LiveView(world))
     except ValueError as error:
         raise typer.BadParameter(str(error), param_hint="--live") from None
     print(f"live at {view.address}", file=sys.stderr)
@@ -171,7 +173,7 @@ def _begin_live(until_kept: ExitStack, world: "World") -> "LiveView":
     return view
 
 
-def _watched_run(scenario: "Scenario", begin_live: "BeginLive | None") -> "Result":
+def _simulate_with_progress(scenario: "Scenario", begin_live: "BeginLive | None") -> "Result":
     """Simulate a scenario while showing progress. Network warnings are printed before the run, all others after it."""
     from quorbit.node.watchdog import give_up, patience_s
     from quorbit.virtual.simulation import simulate
@@ -183,7 +185,7 @@ def _watched_run(scenario: "Scenario", begin_live: "BeginLive | None") -> "Resul
     world = _build_world(scenario)
     view = begin_live(world) if begin_live is not None else None
     with ProgressLine("starting the replicas") as line:
-        progress = line if view is None else partial(_show_both, line, view)
+        progress = line if view is None else partial(_update_line_and_view, line, view)
         result = simulate(scenario, progress=progress, sky=world, patience_s=patience, last_resort=give_up)
     if result.partial and not result.engine.virtual_s:
         raise KeyboardInterrupt  # Ctrl-C came before the first event, so there is no result to store
@@ -193,7 +195,7 @@ def _watched_run(scenario: "Scenario", begin_live: "BeginLive | None") -> "Resul
     return result
 
 
-def _show_both(line: ProgressLine, view: "LiveView", progress: "Progress") -> None:
+def _update_line_and_view(line: ProgressLine, view: "LiveView", progress: "Progress") -> None:
     line(progress)
     if view.wants_scene():
         view.show(progress.watch.ledger, progress.watch.recorder.disturbances)
@@ -266,8 +268,8 @@ def _check_by_hand(world: "World", by_hand: frozenset[int]) -> None:
     from quorbit.world.fault_effects import crashes_of
 
     n = len(world.plan.endpoints)
-    if strangers := sorted(replica for replica in by_hand if replica >= n):
-        raise typer.BadParameter(f"{strangers[0]}: replicas are 0 to {n - 1}", param_hint="--by-hand")
+    if unknown := sorted(replica for replica in by_hand if replica >= n):
+        raise typer.BadParameter(f"{unknown[0]}: replicas are 0 to {n - 1}", param_hint="--by-hand")
     crashes = crashes_of(world)
     if crashing := sorted(replica for replica in by_hand if crashes[replica]):
         raise typer.BadParameter(

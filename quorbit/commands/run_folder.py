@@ -66,7 +66,7 @@ def link_latest(folder: Path) -> None:
             latest.unlink()
 
 
-def run_place(folder: Path) -> Path:
+def resolve_run_folder(folder: Path) -> Path:
     """Resolve a RUN argument to a folder. It may be the folder, a link such as `runs/latest`, or a file in
     the folder."""
     if folder.name == LATEST and folder.is_file():
@@ -81,7 +81,7 @@ def read_run(folder: Path) -> "Result":
     from quorbit.emulate.emulation_result import EMULATION_FILE
     from quorbit.result.model import Result
 
-    place = run_place(folder)
+    place = resolve_run_folder(folder)
     try:
         return Result.read(place)
     except ValueError as error:
@@ -153,10 +153,10 @@ def read_study_in(folder: Path) -> "Findings | None":
 
 def select_in_study(folder: Path, study: "Findings", metrics: str | None, x: str | None = None) -> "Findings":
     """Apply `--metric` and `--x` to a stored study. Raises BadParameter for an unknown key or missing runs."""
-    from quorbit.study.study_result import select
+    from quorbit.study.study_result import reanalyse_stored
 
     try:
-        return select(folder, study, metrics.split(",") if metrics else (), x or "")
+        return reanalyse_stored(folder, study, metrics.split(",") if metrics else (), x or "")
     except ValueError as error:
         raise typer.BadParameter(str(error)) from None
 

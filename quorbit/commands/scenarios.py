@@ -12,7 +12,7 @@ from typing import Annotated
 import typer
 
 from quorbit.atomic_files import write_atomically
-from quorbit.commands.options import AsJson, examples_beginning
+from quorbit.commands.options import AsJson, complete_example
 from quorbit.commands.terminal import DONE, WIDE, print_json
 from quorbit.escaping import command_line
 from quorbit.example_menu import FOLDER, Example, ExampleStudy, all_examples
@@ -27,7 +27,7 @@ def scenarios(
         typer.Option(
             metavar="NAME",
             help="Copy this scenario or study, with its files, into the current folder, so that you can change it.",
-            autocompletion=examples_beginning,
+            autocompletion=complete_example,
         ),
     ] = None,
     as_json: AsJson = False,

@@ -23,7 +23,7 @@ from quorbit.commands.sky_options import (
     View,
     ViewFile,
 )
-from quorbit.commands.terminal import DONE, print_json, print_line, print_table, sentences_for_mistakes, warn
+from quorbit.commands.terminal import DONE, print_json, print_line, print_table, report_user_errors, warn
 
 if TYPE_CHECKING:
     from quorbit.network.delay_map import DelayMap
@@ -37,7 +37,7 @@ _MOST_CHOICES: Final = 1_000_000
 a shell."""
 
 
-@sentences_for_mistakes
+@report_user_errors
 def sky(
     scenario: ScenarioFile,
     at: At = None,

@@ -9,7 +9,7 @@ import typer
 
 from quorbit.atomic_files import atomic_file, write_atomically
 from quorbit.commands.progress import ProgressLine
-from quorbit.commands.terminal import print_page, sentence_if_unwritable, warn
+from quorbit.commands.terminal import print_page, report_write_errors, warn
 from quorbit.escaping import write_csv
 from quorbit.network.arrays import UNREACHABLE
 from quorbit.network.delay_map import DelayMap
@@ -38,7 +38,7 @@ def delay_rows(plan: DelayMap, at_s: Iterable[float]) -> Iterator[DelayRow]:
 def write_delays(file: Path, rows: Iterable[DelayRow]) -> None:
     """Write delay rows as a CSV file that `model = "matrix"` can replay."""
     with (
-        sentence_if_unwritable(file, "--delays"),
+        report_write_errors(file, "--delays"),
         atomic_file(file) as unfinished,
         unfinished.open("w", newline="", encoding="utf-8") as stream,
     ):
@@ -53,14 +53,14 @@ def write_links(file: Path, world: "World", at_s: float) -> None:
         raise typer.BadParameter(
             "this scenario has no satellites, so there are no links to write", param_hint="--graph"
         )
-    with sentence_if_unwritable(file, "--graph"), atomic_file(file) as unfinished:
+    with report_write_errors(file, "--graph"), atomic_file(file) as unfinished:
         write_graph(unfinished, link_graph(world.topology, at_s, world.links_at(at_s)))
 
 
 def write_view(file: Path, scenario: "Scenario", at_s: Sequence[float], show: bool) -> None:
     """Write an HTML page that shows the constellation on a globe. With `show`, open it in the browser."""
     from quorbit.analysis.survey import span_s
-    from quorbit.report.globe.page import page_of
+    from quorbit.report.globe.page import render_scene_page
     from quorbit.report.globe.sky_scene import sky_scene
     from quorbit.world.build import build_world
 
@@ -69,10 +69,10 @@ def write_view(file: Path, scenario: "Scenario", at_s: Sequence[float], show: bo
         world = build_world(scenario.model_copy(update={"committee": (), "client": ()}), line.begin, to_run=False)
         line.begin("drawing")
         try:
-            page = page_of(sky_scene(world, span_s(scenario, at_s)))
+            page = render_scene_page(sky_scene(world, span_s(scenario, at_s)))
         except ValueError as error:
             raise typer.BadParameter(str(error), param_hint="--view") from None
     warn(world.warnings)
-    with sentence_if_unwritable(file, "--out"):
+    with report_write_errors(file, "--out"):
         write_atomically(file, page)
     print_page(file, show)

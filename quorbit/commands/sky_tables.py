@@ -7,7 +7,7 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from quorbit.report.number_format import NAMED, counted, rate
+from quorbit.report.number_format import NAMED, counted, format_percent
 from quorbit.time_units import format_duration
 
 _LABELS: Final = {
@@ -188,7 +188,11 @@ def in_short(names: Sequence[str]) -> str:
 def data_tables(found: Mapping[str, Any]) -> Group:
     """Format the data-availability results: tolerated failures, the confidence of sampling, and its latency."""
     samples = [
-        {"samples": row["samples"], "false acceptance": rate(row["fooled"]), "kB per client": row["bytes"] / 1e3}
+        {
+            "samples": row["samples"],
+            "false acceptance": format_percent(row["fooled"]),
+            "kB per client": row["bytes"] / 1e3,
+        }
         for row in found["samples"]
     ]
     parts: list[RenderableType] = [

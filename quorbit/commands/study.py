@@ -9,8 +9,8 @@ import typer
 
 from quorbit.commands.carrying_out import Carrying, check_form, make_study, print_comparison
 from quorbit.commands.options import ScenarioFile, Seed, Sets, settings_of, tell_hidden_example
-from quorbit.commands.run_folder import read_run, run_place
-from quorbit.commands.terminal import DONE, print_table, sentences_for_mistakes, warn
+from quorbit.commands.run_folder import read_run, resolve_run_folder
+from quorbit.commands.terminal import DONE, print_table, report_user_errors, warn
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
@@ -54,7 +54,7 @@ Form = Annotated[
 ]
 
 
-@sentences_for_mistakes
+@report_user_errors
 def sweep(
     scenario: ScenarioFile,
     vary: Annotated[
@@ -81,7 +81,7 @@ def sweep(
     return _sweep(scenario, given, Carrying(workers, scheduler, out, form))
 
 
-@sentences_for_mistakes
+@report_user_errors
 def compare(
     what: Annotated[list[Path], typer.Argument(metavar="WHAT …", help="Scenarios, or folders of runs.")],
     worlds: Annotated[
@@ -108,7 +108,7 @@ def compare(
     given = _given_keys(None, settings_of(seed, sets), repeat, until, metric, over)
     carrying = Carrying(workers, scheduler, out, form)
     check_form(form)
-    stored = [(run_place(path) / "result.json").is_file() for path in what]
+    stored = [(resolve_run_folder(path) / "result.json").is_file() for path in what]
     if worlds:
         if len(what) > 1 or any(stored):
             raise typer.BadParameter("takes one scenario", param_hint="--worlds")
@@ -120,7 +120,7 @@ def compare(
         for_studies |= {"workers": workers, "scheduler": scheduler, "out": out}
         unused = [f"--{option}" for option, value in for_studies.items() if value not in (None, [])]
         warn(f"{option} has no effect on stored runs: compare their scenario.toml files instead" for option in unused)
-        return _compare_runs({str(run_place(path)): read_run(path) for path in what}, given, carrying)
+        return _compare_runs({str(resolve_run_folder(path)): read_run(path) for path in what}, given, carrying)
     if any(stored):
         raise typer.BadParameter("scenarios and runs cannot be compared with each other", param_hint="WHAT")
     return _compare_scenarios(what, given, carrying)

@@ -30,27 +30,27 @@ _RESULTS: ContextVar[TextIO | None] = ContextVar("stdout of results", default=No
 """The real stdout during a command. `sys.stdout` is redirected to stderr, so protocols cannot print into the result."""
 
 
-PLAIN: Final = {
+ASCII_REPLACEMENTS: Final = {
     "÷": "/", "×": "x", "±": "+-", "–": "-", "…": "...", "·": "*", "≥": ">=", "≤": "<=", "→": "->",
     "δ": "delta", "Δ": "Delta", "λ": "lambda", "µ": "u", "°": " deg", "²": "^2", "∞": "inf",
 }  # fmt: skip
 """ASCII replacements for characters that the output's encoding may lack."""
 
 
-def speak_plainly(stream: object) -> None:
+def enable_ascii_fallback(stream: object) -> None:
     """Make a stream substitute ASCII for characters that its encoding lacks, as under LANG=C and on Windows."""
 
     def plain(error: UnicodeError) -> tuple[str, int]:
         assert isinstance(error, UnicodeEncodeError)
         signs = error.object[error.start : error.end]
-        return "".join(PLAIN.get(sign) or json.dumps(sign)[1:-1] for sign in signs), error.end
+        return "".join(ASCII_REPLACEMENTS.get(sign) or json.dumps(sign)[1:-1] for sign in signs), error.end
 
     codecs.register_error("quorbit.plain", plain)
     if isinstance(stream, TextIOWrapper):
         stream.reconfigure(errors="quorbit.plain")
 
 
-def sentences_for_mistakes(command: Callable[Arguments, int]) -> Callable[Arguments, int]:
+def report_user_errors(command: Callable[Arguments, int]) -> Callable[Arguments, int]:
     """Decorate a command so that errors in a scenario or protocol are printed without a traceback, with exit code 2.
 
     While the command runs, anything that a protocol prints is redirected to stderr.
@@ -138,7 +138,7 @@ def check_writable(folder: Path, option: str) -> None:
     """Raise BadParameter if a folder cannot be written, so that a command fails before its run. Leaves no files."""
     missing = [each for each in (folder, *folder.parents) if not each.exists()]
     probe = folder / ".quorbit-probe"
-    with sentence_if_unwritable(folder, option):
+    with report_write_errors(folder, option):
         folder.mkdir(parents=True, exist_ok=True)
         probe.touch()
         probe.unlink()
@@ -147,7 +147,7 @@ def check_writable(folder: Path, option: str) -> None:
 
 
 @contextmanager
-def sentence_if_unwritable(file: Path, option: str) -> Iterator[None]:
+def report_write_errors(file: Path, option: str) -> Iterator[None]:
     """Convert an OSError in the `with` block to a BadParameter that says that `file` cannot be written."""
     try:
         yield

@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from quorbit.commands.options import AsJson, runs_beginning
+from quorbit.commands.options import AsJson, complete_run
 from quorbit.commands.progress import ProgressLine
 from quorbit.commands.run_folder import LATEST_RUN, load_run_protocol, read_run
 from quorbit.commands.step_scripts import is_script, play_script
-from quorbit.commands.terminal import DONE, print_json, print_table, sentences_for_mistakes, warn
+from quorbit.commands.terminal import DONE, print_json, print_table, report_user_errors, warn
 from quorbit.time_units import parse_seconds
 
 if TYPE_CHECKING:
@@ -30,14 +30,14 @@ def _seconds(written: str | float) -> float:
         raise typer.BadParameter(str(error)) from None
 
 
-@sentences_for_mistakes
+@report_user_errors
 def trace(
     run: Annotated[
         Path,
         typer.Argument(
             metavar="RUN",
             help="A run's folder, a scenario to run first, or a script of steps from quorbit fuzz.",
-            autocompletion=runs_beginning,
+            autocompletion=complete_run,
         ),
     ] = LATEST_RUN,
     block: Annotated[
@@ -112,22 +112,20 @@ def _excerpt(
 
     Without options, return the events that led to the run's failure, or else those of the first final block.
     """
-    from quorbit.report.replay import Witness
+    from quorbit.report.replay import RunReplayer
     from quorbit.report.trace.excerpts import Selection, around_failure, excerpt, find_blocks, first_final
 
     chosen = block is not None or bool(replicas) or window_s is not None
     if around and chosen:
         raise typer.BadParameter("goes without --block, --replica and --between", param_hint="--around")
-    if strangers := sorted(replica for replica in replicas if replica >= len(result.replicas)):
-        raise typer.BadParameter(
-            f"{strangers[0]}: replicas are 0 to {len(result.replicas) - 1}", param_hint="--replica"
-        )
+    if unknown := sorted(replica for replica in replicas if replica >= len(result.replicas)):
+        raise typer.BadParameter(f"{unknown[0]}: replicas are 0 to {len(result.replicas) - 1}", param_hint="--replica")
     if window_s is not None and window_s[0] > (end_s := result.engine.virtual_s):
         raise typer.BadParameter(f"{window_s[0]:g}: the run ends after {end_s:g} s", param_hint="--between")
     if not chosen and (found := around_failure(result, progress=line)) is not None:
         return found
     if around:
-        raise typer.BadParameter(_why_nothing(result), param_hint="--around")
+        raise typer.BadParameter(_explain_missing_violation(result), param_hint="--around")
     about = ""
     if not chosen and (block := first_final(result)) is not None:
         about = "the first block that became final; --block, --replica and --between show others"
@@ -135,10 +133,10 @@ def _excerpt(
         blocks = frozenset[str]() if block is None else find_blocks(result, block)
     except LookupError as error:
         raise typer.BadParameter(str(error.args[0]), param_hint="--block") from None
-    return excerpt(Witness(result, progress=line), Selection(blocks, replicas, window_s), about)
+    return excerpt(RunReplayer(result, progress=line), Selection(blocks, replicas, window_s), about)
 
 
-def _why_nothing(result: "Result") -> str:
+def _explain_missing_violation(result: "Result") -> str:
     if result.ok:
         return "nothing failed in this run"
     return f"no single event made this run fail: {'; '.join(result.safety.violations)}"

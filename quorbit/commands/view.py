@@ -15,12 +15,12 @@ from quorbit.commands.run_folder import (
     load_run_protocol,
     read_emulation_in,
     read_run,
-    run_place,
+    resolve_run_folder,
 )
-from quorbit.commands.terminal import DONE, print_page, sentence_if_unwritable, sentences_for_mistakes
+from quorbit.commands.terminal import DONE, print_page, report_user_errors, report_write_errors
 
 
-@sentences_for_mistakes
+@report_user_errors
 def view(
     run: RunFolder = LATEST_RUN,
     out: Annotated[
@@ -32,12 +32,12 @@ def view(
 ) -> int:
     """Write an interactive globe of a run, as HTML."""
     import_matplotlib()
-    from quorbit.report.globe.page import globe_page, page_of
+    from quorbit.report.globe.page import globe_page, render_scene_page
     from quorbit.report.globe.scene import why_no_globe
     from quorbit.report.page.emulation_page import emulation_scene
     from quorbit.result.model import Result
 
-    folder = run_place(run)
+    folder = resolve_run_folder(run)
     result = read_emulation_in(folder) or read_run(run)
     if (why := why_no_globe(result.scenario)) is not None:
         raise typer.BadParameter(f"{folder}: {why}", param_hint="RUN")
@@ -45,8 +45,8 @@ def view(
         load_run_protocol(result)
     file = out or folder / "view.html"
     with ProgressLine("drawing"):
-        page = globe_page(result) if isinstance(result, Result) else page_of(emulation_scene(result))
-    with sentence_if_unwritable(file, "--out"):
+        page = globe_page(result) if isinstance(result, Result) else render_scene_page(emulation_scene(result))
+    with report_write_errors(file, "--out"):
         write_atomically(file, page)
     print_page(file, show)
     return DONE

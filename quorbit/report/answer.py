@@ -13,7 +13,15 @@ from quorbit.measure.ledger import NOT_YET
 from quorbit.measure.pauses import pauses_ns
 from quorbit.measure.statistics import MS
 from quorbit.network.space.constants import SECOND_NS
-from quorbit.report.number_format import counted, lasting, named_replicas, rate, rate_in_words, time_text, times_between
+from quorbit.report.number_format import (
+    counted,
+    describe_rate,
+    format_percent,
+    format_seconds,
+    format_time_range,
+    named_replicas,
+    time_text,
+)
 from quorbit.time_units import format_duration, format_timestamps, three_digits
 
 if TYPE_CHECKING:
@@ -174,9 +182,9 @@ def _describe_unfinished(result: Result, *, also_in_flight: bool) -> str:
     parts = []
     if pending >= (NOTABLE_FAILED if overdue else NOTABLE_PENDING if also_in_flight else math.inf):
         expected = "" if overdue else " (as expected at this latency)"
-        parts.append(f"{rate(pending)} were still pending when the run ended{expected}")
+        parts.append(f"{format_percent(pending)} were still pending when the run ended{expected}")
     if dropped >= NOTABLE_FAILED:
-        parts.append(f"{rate(dropped)} were dropped")
+        parts.append(f"{format_percent(dropped)} were dropped")
     return f"Of all transactions, {' and '.join(parts)}." if parts else ""
 
 
@@ -187,9 +195,8 @@ def _describe_blocks(result: Result, finality_ms: Summary) -> Answer:
     elif time_text(min(each_ms)) == time_text(max(each_ms)):
         spread = f"All {len(each_ms):,} blocks took the same time."
     else:
-        spread = (
-            f"That is the median of {len(each_ms):,} blocks, which took {times_between(min(each_ms), max(each_ms))}."
-        )
+        time_range = format_time_range(min(each_ms), max(each_ms))
+        spread = f"That is the median of {len(each_ms):,} blocks, which took {time_range}."
     found = Answer("A block is final after ", time_text(finality_ms.p50), f"{_compare_with_bound(result)}.")
     return found.with_details(spread, _describe_unfinished(result, also_in_flight=False))
 
@@ -227,7 +234,7 @@ def _describe_fault_cost(result: Result) -> str:
     lost = f"{counted(stale, 'block') if stale else 'no block'} went stale"
     if stall_s is None:
         return f"New blocks were committed at the usual pace all the time, and {lost}."
-    return f"Nothing new was committed for up to {lasting(stall_s, 0.01)}, and {lost}."
+    return f"Nothing new was committed for up to {format_seconds(stall_s, 0.01)}, and {lost}."
 
 
 def _longest_stall_s(result: Result) -> float | None:
@@ -245,7 +252,7 @@ def _describe_longest_chain(result: Result) -> Answer:
     stale = result.consensus.stale_rate
     if stale.value is None:
         return Answer("In ", format_duration(result.engine.virtual_s), " no block became final.")
-    figure, _, counts = rate_in_words(replace(stale, predicted=None), "blocks").partition(" (")
+    figure, _, counts = describe_rate(replace(stale, predicted=None), "blocks").partition(" (")
     found = Answer("", figure[:1].upper() + figure[1:], " of the blocks went stale.")
     return found.with_details(*_longest_chain_details(result, counts.removesuffix(")")))
 

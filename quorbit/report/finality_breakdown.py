@@ -19,7 +19,7 @@ from quorbit.bounds.ignored_faults import bound_ignores
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import BoolArray, FloatArray
 from quorbit.network.clock import TimeStandsStillError
-from quorbit.report.replay import finds_routes, setup_of
+from quorbit.report.replay import can_recompute_routes, setup_of
 from quorbit.scenario.transport_keys import TransportTable
 from quorbit.virtual.simulation import Progress, simulate
 from quorbit.world.run_settings import cpu_of
@@ -28,11 +28,11 @@ if TYPE_CHECKING:
     from quorbit.result.model import Result
     from quorbit.scenario import Scenario
 
-ENOUGH_BLOCKS: Final = 40
+RERUN_BLOCKS: Final = 40
 """Number of blocks after which a rerun stops."""
 
 
-class Limits(NamedTuple):
+class FinalityParts(NamedTuple):
     """The parts of the mean time from a block's proposal to its commit by the median replica, in ms."""
 
     light: float
@@ -48,19 +48,19 @@ class Limits(NamedTuple):
     """Time added by connections: handshakes, congestion windows, retransmissions, and sharing the sender's link."""
 
 
-def limits(result: Result) -> Limits | None:
+def split_finality(result: Result) -> FinalityParts | None:
     """Split a run's mean finality into its causes. Returns None if no block has a valid lower bound, or a block beat
     it."""
     if result.bound.ok is False:
         return None
-    calm_ns, bound_ns = _calm(result, apart_from_faults=True)
-    if not len(calm_ns):
+    finality_ns, bound_ns = _blocks_with_valid_bounds(result, apart_from_faults=True)
+    if not len(finality_ns):
         return None
     light_ns = float(bound_ns.mean())
-    above_ns = max(0.0, float(calm_ns.mean()) - light_ns)
-    lost_ns = max(0.0, pc.mean(result.blocks["finality_ns"]).as_py() - float(calm_ns.mean()))
-    if not finds_routes(result):
-        return Limits(light_ns / MS, 0.0, 0.0, 0.0, lost_ns / MS, above_ns / MS)
+    above_ns = max(0.0, float(finality_ns.mean()) - light_ns)
+    lost_ns = max(0.0, pc.mean(result.blocks["finality_ns"]).as_py() - float(finality_ns.mean()))
+    if not can_recompute_routes(result):
+        return FinalityParts(light_ns / MS, 0.0, 0.0, 0.0, lost_ns / MS, above_ns / MS)
     scenario = result.scenario
     processors_ns = transport_ns = 0.0
     if cpu_of(scenario).takes_time:
@@ -73,10 +73,10 @@ def limits(result: Result) -> Limits | None:
         links_ns, lost_ns = 0.0, lost_ns + links_ns  # link delays and fault delays cannot be separated
     queues_ns = links_ns * _share_of_queues(result)
     parts_ns = light_ns, links_ns - queues_ns, queues_ns, processors_ns, lost_ns, 0.0, transport_ns
-    return Limits(*(part_ns / MS for part_ns in parts_ns))
+    return FinalityParts(*(part_ns / MS for part_ns in parts_ns))
 
 
-def _calm(result: Result, apart_from_faults: bool = False) -> tuple[FloatArray, FloatArray]:
+def _blocks_with_valid_bounds(result: Result, apart_from_faults: bool = False) -> tuple[FloatArray, FloatArray]:
     """Return the finality and the lower bound in ns of each final block whose lower bound is valid.
 
     With `apart_from_faults`, blocks that overlap a fault which drops or delays messages are omitted, because bounds
@@ -128,13 +128,15 @@ def _share_saved(result: Result, free: Scenario) -> float:
     world = setup_of(result).world
     world = replace(world, scenario=world.scenario.model_copy(update={"network": free.network}))
     try:
-        again_ns, least_ns = _calm(simulate(free, sky=world, progress=count, enough=lambda: made >= ENOUGH_BLOCKS))
+        rerun_ns, least_ns = _blocks_with_valid_bounds(
+            simulate(free, sky=world, progress=count, enough=lambda: made >= RERUN_BLOCKS)
+        )
     except TimeStandsStillError:
         return 1.0  # nothing else takes any time, as with a single replica
-    calm_ns, bound_ns = (each[: len(again_ns)] for each in _calm(result))
-    again_ns, least_ns = again_ns[: len(calm_ns)], least_ns[: len(calm_ns)]
-    measured_ns = float((calm_ns - bound_ns).sum())
-    return float(np.clip(1 - (again_ns - least_ns).sum() / measured_ns, 0.0, 1.0)) if measured_ns > 0 else 0.0
+    finality_ns, bound_ns = (each[: len(rerun_ns)] for each in _blocks_with_valid_bounds(result))
+    rerun_ns, least_ns = rerun_ns[: len(finality_ns)], least_ns[: len(finality_ns)]
+    measured_ns = float((finality_ns - bound_ns).sum())
+    return float(np.clip(1 - (rerun_ns - least_ns).sum() / measured_ns, 0.0, 1.0)) if measured_ns > 0 else 0.0
 
 
 def _share_of_queues(result: Result) -> float:

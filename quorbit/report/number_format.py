@@ -11,7 +11,7 @@ from typing import Final
 from quorbit.measure.statistics import Rate
 from quorbit.time_units import MILLISECONDS, SECONDS, TimeUnit, format_duration, three_digits, unit_of
 
-_LEAST: Final = 0.0005
+_SMALLEST_SHOWN: Final = 0.0005
 """Smaller non-zero numbers are displayed as "<0.0005"."""
 NAMED: Final = 6
 """Maximum number of replicas, or ranges of replicas, that a list names. The rest are counted."""
@@ -30,8 +30,8 @@ def number(value: object, width: float = 0.0) -> str:
     if not isinstance(value, float):
         return f"{value:,}" if isinstance(value, int) else str(value)
     places = known_decimals(value, width) if width > 0 else 6
-    if 0 < abs(value) < _LEAST:
-        return f"<{_LEAST:g}"
+    if 0 < abs(value) < _SMALLEST_SHOWN:
+        return f"<{_SMALLEST_SHOWN:g}"
     value = round(value, places)
     if abs(value) < 10 and places > 0:
         return f"{value:,.3g}"
@@ -71,20 +71,20 @@ def in_unit(time_ms: float | None, unit: TimeUnit, width_ms: float = 0.0) -> str
     return number(None if time_ms is None else time_ms / unit.ms, width_ms / unit.ms)
 
 
-def exact_time(time_ms: float | None) -> str:
+def format_precise_time(time_ms: float | None) -> str:
     """Format a time in a suitable unit with the higher precision used in tables: `91.67 min`."""
     unit = unit_of(time_ms or 0.0)
     return f"{in_unit(time_ms, unit)} {unit.name}"
 
 
-def times_between(least_ms: float, most_ms: float) -> str:
+def format_time_range(least_ms: float, most_ms: float) -> str:
     """Format a range of times: `140 to 350 ms`, `20 min to 11.3 h`. Ends that format equally give a single time."""
     least, most = time_text(least_ms), time_text(most_ms)
     digits, unit = least.split(" ")
     return most if least == most else f"{digits if most.endswith(f' {unit}') else least} to {most}"
 
 
-def lasting(time_s: float, width_s: float = 0.0) -> str:
+def format_seconds(time_s: float, width_s: float = 0.0) -> str:
     """Format a duration in seconds, or in a larger unit if it is long, but never in ms. `width_s` is as in `number`."""
     return f"{number(time_s, width_s)} s" if unit_of(1e3 * time_s).ms <= SECONDS.ms else format_duration(time_s)
 
@@ -104,23 +104,23 @@ def megabytes(size_bytes: float) -> str:
     return f"{size_bytes / 1e6:,.1f} MB"
 
 
-def targeted(targets: Sequence[str], during: str | None) -> str:
+def format_targets(targets: Sequence[str], during: str | None) -> str:
     """Format a fault's targets: `plane/s1/4`, or `all, in the shadow` if the fault depends on the orbital position."""
     return ", ".join((*targets, *(() if during is None else (f"in the {during}",))))
 
 
-def rate(value: float | None) -> str:
+def format_percent(value: float | None) -> str:
     """Format a fraction as a percentage with three significant digits. None becomes a dash."""
     return "–" if value is None else f"{100 * value:.3g} %"
 
 
-def rate_between(value: float, low: float, high: float) -> str:
+def format_percent_interval(value: float, low: float, high: float) -> str:
     """Format a fraction and its confidence interval as percentages: `4.5 % (3.9 to 5.2)`."""
     value_text, low_text, high_text = (_percent(share, 100 * (high - low)) for share in (value, low, high))
     return f"{value_text} % ({low_text} to {high_text})"
 
 
-def rate_in_words(found: Rate, of: str) -> str:
+def describe_rate(found: Rate, of: str) -> str:
     """Format a measured rate with its counts, its 95 % interval and any prediction. `of` names the counted things.
 
     A rate of 0 or 100 % is given as a one-sided limit, such as "below 3 %".
@@ -130,7 +130,7 @@ def rate_in_words(found: Rate, of: str) -> str:
     width = 100 * (found.high - found.low)
     value, low, high = (_percent(share, width) for share in (found.value, found.low, found.high))
     counts = f"{number(found.count)} of {number(found.of)} {of}"
-    theory = "" if found.predicted is None else f"; predicted {_expected(found.predicted)}"
+    theory = "" if found.predicted is None else f"; predicted {_format_prediction(found.predicted)}"
     if not found.count:
         return f"below {high} % ({counts}){theory}"
     if found.count == found.of:
@@ -138,8 +138,8 @@ def rate_in_words(found: Rate, of: str) -> str:
     return f"{value} % ({counts}; 95 % interval {low} to {high} %){theory}"
 
 
-def _expected(share: float) -> str:
-    return rate(share) if share > 1e-5 or not share else "less than 0.001 %"
+def _format_prediction(share: float) -> str:
+    return format_percent(share) if share > 1e-5 or not share else "less than 0.001 %"
 
 
 def _percent(share: float, width: float) -> str:

@@ -19,7 +19,7 @@ from quorbit.consensus.replica import NUMBERED, Lottery, ViewNames
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.node.contract import ProtocolError
 from quorbit.node.protocol_source import KEPT
-from quorbit.report.finality_breakdown import limits
+from quorbit.report.finality_breakdown import split_finality
 from quorbit.report.replay import loaded_protocol
 from quorbit.report.trace.excerpts import Excerpt, around_failure
 from quorbit.scenario import ScenarioError
@@ -82,7 +82,7 @@ def finality_parts_ms(result: Result) -> Mapping[str, float]:
     """
     if (notes := stored_notes(result)) is not None:
         return notes.finality_parts_ms
-    found = limits(result)
+    found = split_finality(result)
     return {} if found is None else {name: float(ms) for name, ms in found._asdict().items()}
 
 

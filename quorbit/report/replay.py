@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from quorbit.launch.nodes_result import replay_result
 from quorbit.node.protocol_menu import needs_import
-from quorbit.report.trace.transcript import Happening, Transcript
+from quorbit.report.trace.transcript import ReplicaEvent, Transcript
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.check_protocol import load_scenario_protocol
 from quorbit.virtual.simulation import Progress, simulate
@@ -47,13 +47,13 @@ MOST_SATELLITES: Final = 20_000
 """Largest constellation for which a report recomputes routes. For a million satellites that takes a minute."""
 
 
-def finds_routes(result: Result) -> bool:
+def can_recompute_routes(result: Result) -> bool:
     """Return True if a run's constellation is small enough for its routes to be recomputed quickly."""
     constellation = result.sky.constellation
     return constellation is None or len(constellation) <= MOST_SATELLITES
 
 
-class Witness:
+class RunReplayer:
     """Replays a stored run on demand to recover selected events."""
 
     def __init__(self, result: Result, progress: Callable[[Progress], None] | None = None) -> None:
@@ -64,9 +64,9 @@ class Witness:
         self.doubt = ""
         """Warning that a replay differed from the stored run; empty if none did."""
 
-    def recall(
-        self, wanted: Callable[[Happening], bool], until_ns: int | None = None, *, latest: bool = False
-    ) -> list[Happening]:
+    def replay_events(
+        self, wanted: Callable[[ReplicaEvent], bool], until_ns: int | None = None, *, latest: bool = False
+    ) -> list[ReplicaEvent]:
         """Replay the run up to `until_ns`, or to its end, and return the events for which `wanted` is true.
 
         With `latest`, only each replica's last event per kind is kept. Raises KeyboardInterrupt if Ctrl-C stops the
@@ -106,12 +106,12 @@ def same_run(stored: Result, repeated: Result) -> bool:
         return stored.digest == repeated.digest
     end_ns = round(min(stored.engine.virtual_s, repeated.engine.virtual_s) * 1e9)
     return all(
-        _until(getattr(stored, table), time, end_ns) == _until(getattr(repeated, table), time, end_ns)
+        _rows_before(getattr(stored, table), time, end_ns) == _rows_before(getattr(repeated, table), time, end_ns)
         for table, time in (("blocks", "proposed_ns"), ("arrivals", "held_ns"), ("arrivals", "committed_ns"))
     )
 
 
-def _until(table: Table, time: str, end_ns: int) -> Table:
+def _rows_before(table: Table, time: str, end_ns: int) -> Table:
     """Return the rows whose column `time` is before `end_ns`, with only the columns that later events cannot change."""
     from pyarrow import compute
 

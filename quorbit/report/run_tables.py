@@ -18,17 +18,17 @@ from quorbit.node.client_intake import KINDS
 from quorbit.report.number_format import (
     counted,
     counted_in,
-    exact_time,
+    describe_rate,
+    format_percent,
+    format_precise_time,
     format_rate,
+    format_seconds,
+    format_targets,
     in_unit,
     known_decimals,
-    lasting,
     megabytes,
     named_replicas,
     number,
-    rate,
-    rate_in_words,
-    targeted,
     time_text,
 )
 from quorbit.time_units import MILLISECONDS, SECONDS, TimeUnit, column_unit, unit_of
@@ -86,7 +86,7 @@ def _single(key: str, value: object) -> tuple[str, str]:
     if isinstance(value, float) and ms_in_unit is not None:
         unit = unit_of(ms_in_unit * value)
         return f"{key.rpartition('_')[0]} {unit.name}".replace("_", " "), number(value * ms_in_unit / unit.ms)
-    text = rate(value) if isinstance(value, float) and key.endswith("_rate") else number(value)
+    text = format_percent(value) if isinstance(value, float) and key.endswith("_rate") else number(value)
     return key.replace("_", " "), text
 
 
@@ -145,7 +145,9 @@ def describe_pending(result: Result) -> str:
     workload = result.workload
     if workload.final_share is None or (workload.stable is not False and workload.final_share >= MOST):
         return ""
-    return f" ({rate(1 - workload.final_share)} {'pending or dropped' if workload.dropped else 'still pending'})"
+    return (
+        f" ({format_percent(1 - workload.final_share)} {'pending or dropped' if workload.dropped else 'still pending'})"
+    )
 
 
 def _with_scope(rows: Mapping[str, Summary | None], reference: Summary | None) -> Iterator[tuple[str, Summary]]:
@@ -181,7 +183,9 @@ def add_faults(table: Table, result: Result) -> None:
     """Add a row for each fault with its effect and the recovery from it, and one for the replicas' downtime."""
     for fault in result.faults:
         effect = counted_in(fault.effect.count, fault.effect.unit)
-        table.add_row(f"Fault: {fault.behaviour or fault.kind}", f"{targeted(fault.target, fault.during)}: {effect}")
+        table.add_row(
+            f"Fault: {fault.behaviour or fault.kind}", f"{format_targets(fault.target, fault.during)}: {effect}"
+        )
         if fault.recovery is not None:
             table.add_row("", _recovery(fault.recovery))
     if (found := result.consensus.downtime) is not None and found.at_once:
@@ -190,14 +194,14 @@ def add_faults(table: Table, result: Result) -> None:
 
 def _downtime(found: Downtime) -> str:
     at_once = f"at most {found.at_once:,} at once"
-    return f"{at_once}; no quorum for {lasting(found.without_quorum_s)}" if found.without_quorum_s else at_once
+    return f"{at_once}; no quorum for {format_seconds(found.without_quorum_s)}" if found.without_quorum_s else at_once
 
 
 def _recovery(found: FaultRecovery) -> str:
     caught_up = (
         "not all replicas caught up"
         if found.level_ms is None
-        else f"all replicas had caught up {exact_time(found.level_ms)}"
+        else f"all replicas had caught up {format_precise_time(found.level_ms)}"
     )
     blocks = f"{counted(found.committed_blocks, 'block')} committed during the fault, {number(found.lost_blocks)} lost"
     return f"{blocks}; {caught_up} after it"
@@ -213,20 +217,20 @@ def _add_blocks(table: Table, result: Result) -> None:
         f"{counted(consensus.view_changes, 'view change')}",
     )
     if result.bound.fork_rate is not None:
-        table.add_row("Fork rate", rate_in_words(consensus.fork_rate, "heights"))
-        table.add_row("Stale rate", rate_in_words(consensus.stale_rate, "blocks"))
+        table.add_row("Fork rate", describe_rate(consensus.fork_rate, "heights"))
+        table.add_row("Stale rate", describe_rate(consensus.stale_rate, "blocks"))
     _add_reversals(table, consensus)
     quality = consensus.chain_quality
     if quality.whole not in (None, 1.0):
-        least = "" if quality.min is None else f", at least {rate(quality.min)} of {quality.k} in a row"
-        table.add_row("Chain quality", f"{rate(quality.whole)} of final blocks by honest replicas{least}")
+        least = "" if quality.min is None else f", at least {format_percent(quality.min)} of {quality.k} in a row"
+        table.add_row("Chain quality", f"{format_percent(quality.whole)} of final blocks by honest replicas{least}")
     if consensus.never_committed:
         table.add_row(Text("Committed nothing", BAD), named_replicas(consensus.never_committed))
-    if (worst := _worst_served(result)) is not None:
+    if (worst := _describe_most_stale_replica(result)) is not None:
         table.add_row("Most stale blocks", worst)
 
 
-def _worst_served(result: Result) -> str | None:
+def _describe_most_stale_replica(result: Result) -> str | None:
     """Name the honest replica with the smallest fraction of final blocks.
 
     Returns None if all replicas are honest, or if no honest block went stale.
@@ -248,11 +252,11 @@ def _add_reversals(table: Table, consensus: ConsensusMetrics) -> None:
         return
     seen = [each for each in rates[:-1] if each.rate.count]
     for each in [*seen[:DEPTHS], *rates[-1:]]:
-        table.add_row(f"Reversed, {each.confirmations} deep", rate_in_words(each.rate, "blocks"))
+        table.add_row(f"Reversed, {each.confirmations} deep", describe_rate(each.rate, "blocks"))
     table.add_row("Deepest reorganisation", counted(consensus.max_reorg_depth, "block"))
     for miner in consensus.byzantine_revenue or ():
-        earned = rate_in_words(miner.revenue, "final blocks")
-        table.add_row(f"Revenue of replica/{miner.replica}", f"{earned}; its power is {rate(miner.power)}")
+        earned = describe_rate(miner.revenue, "final blocks")
+        table.add_row(f"Revenue of replica/{miner.replica}", f"{earned}; its power is {format_percent(miner.power)}")
     ratio = consensus.leader_share_ratio
     if ratio.min is not None:
         table.add_row("Revenue ÷ power", f"{number(ratio.min)} to {number(ratio.max)} over miners")
@@ -295,9 +299,11 @@ def add_transport(table: Table, network: NetworkMetrics) -> None:
     if cost is None or cost.added_ms is None:
         return
     if cost.large_added_ms is None:
-        added = f"adds {time_text(cost.added_ms)} per message ({rate(cost.share)} of its delay)"
+        added = f"adds {time_text(cost.added_ms)} per message ({format_percent(cost.share)} of its delay)"
     else:
-        added = f"adds {time_text(cost.large_added_ms)} per large message ({rate(cost.large_share)} of its delay)"
+        added = (
+            f"adds {time_text(cost.large_added_ms)} per large message ({format_percent(cost.large_share)} of its delay)"
+        )
     table.add_row("Transport", f"{added}, {megabytes(cost.retransmitted_bytes)} retransmitted")
 
 
@@ -311,7 +317,8 @@ def _add_network(table: Table, result: Result) -> None:
         )
     if network.busiest_lasers_share is not None:
         table.add_row(
-            "Busiest 10 % of ISLs", f"{rate(network.busiest_lasers_share)} of the bytes on inter-satellite links"
+            "Busiest 10 % of ISLs",
+            f"{format_percent(network.busiest_lasers_share)} of the bytes on inter-satellite links",
         )
     if network.storage:
         stays = sum(place.messages for place in network.storage.values())
@@ -348,13 +355,13 @@ def _add_workload(table: Table, result: Result) -> None:
     if workload.dropped:
         table.add_row("Transactions dropped", _reasons(workload.dropped))
     if workload.censored is not None:
-        table.add_row("Censored transactions", _left_out(workload.censored))
+        table.add_row("Censored transactions", _describe_censorship(workload.censored))
     if workload.stable is False:
         sentence = f"{number(workload.backlog)} transactions wait, and their number grows by {format_growth(workload)}"
         table.add_row(Text("UNSTABLE", BAD), sentence)
 
 
-def _left_out(found: Censorship) -> str:
+def _describe_censorship(found: Censorship) -> str:
     """Name the censored clients, and compare their transaction latency with that of all other clients."""
     theirs, others = (
         "nothing final" if waits is None else _until_final(waits) for waits in (found.latency_ms, found.others_ms)
@@ -374,7 +381,7 @@ def _reasons(counts: Mapping[str, int]) -> str:
 def _of_all_sent(share: float | None) -> str:
     if share is None:
         return ""
-    return f", {rate(share)} of all bytes sent" if share <= 1 else f", {number(share)} times all bytes sent"
+    return f", {format_percent(share)} of all bytes sent" if share <= 1 else f", {number(share)} times all bytes sent"
 
 
 def _add_load(table: Table, network: NetworkMetrics) -> None:
@@ -394,8 +401,8 @@ def _add_load(table: Table, network: NetworkMetrics) -> None:
         )
         table.add_row(
             "Busiest link",
-            f"{busiest.source} to {busiest.target}: {rate(busiest.utilisation)} busy; messages wait "
-            f"{exact_time(busiest.queueing_ms)}, at most {exact_time(busiest.longest_queueing_ms)}",
+            f"{busiest.source} to {busiest.target}: {format_percent(busiest.utilisation)} busy; messages wait "
+            f"{format_precise_time(busiest.queueing_ms)}, at most {format_precise_time(busiest.longest_queueing_ms)}",
         )
     if network.gossip is not None:
         gossip = network.gossip
@@ -414,8 +421,9 @@ def add_nodes(table: Table, engine: EngineMetrics) -> None:
         return
     table.add_row(
         "Lateness",
-        f"p50 {exact_time(late.p50)}, p99 {exact_time(late.p99)}, max {exact_time(late.max)}, over "
-        f"{engine.broker or ''}, {engine.time_scale:g} s for each emulated one",
+        f"p50 {format_precise_time(late.p50)}, p99 {format_precise_time(late.p99)}, "
+        f"max {format_precise_time(late.max)}, over {engine.broker or ''}, "
+        f"{engine.time_scale:g} s for each emulated one",
     )
     if engine.broker_outages_s:
         windows = ", ".join(f"{begin:g}-{end:g} s" for begin, end in engine.broker_outages_s)
@@ -433,10 +441,10 @@ def add_nodes(table: Table, engine: EngineMetrics) -> None:
 def _cpu(compute: ComputeMetrics) -> str:
     mean = None if compute.utilisation is None else compute.utilisation.mean
     busiest, queueing = compute.busiest, compute.queueing_ms
-    busy = f"{rate(mean)} busy, {rate(busiest.utilisation)} on replica {busiest.replica}"
+    busy = f"{format_percent(mean)} busy, {format_percent(busiest.utilisation)} on replica {busiest.replica}"
     if queueing.mean is None:
         return busy
-    return f"{busy}; messages wait {exact_time(queueing.mean)}, at most {exact_time(queueing.max)}"
+    return f"{busy}; messages wait {format_precise_time(queueing.mean)}, at most {format_precise_time(queueing.max)}"
 
 
 def cells(table: Table) -> list[list[str]]:

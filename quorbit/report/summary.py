@@ -10,7 +10,7 @@ from rich.table import Table
 from rich.text import Text
 
 from quorbit.report.answer import answer, violation_text
-from quorbit.report.number_format import counted, rate_in_words, time_text
+from quorbit.report.number_format import counted, describe_rate, time_text
 from quorbit.report.run_tables import (
     BAD,
     add_faults,
@@ -60,7 +60,7 @@ def _measurements(result: Result) -> Iterator[tuple[str, str]]:
     if consensus.reversals is None:
         yield "Stale blocks", f"{consensus.stale_blocks:,} of {consensus.stale_rate.of:,}"
     elif consensus.fork_rate.value is not None:
-        yield "Fork rate", rate_in_words(consensus.fork_rate, "heights")
+        yield "Fork rate", describe_rate(consensus.fork_rate, "heights")
     if consensus.transactions_per_s:
         overloaded = ", overloaded" if result.workload.stable is False else ""
         yield "Throughput", describe_throughput(result) + overloaded

@@ -173,7 +173,7 @@ class _Writer:
             yield design.qualify(where, "; ".join([lead, *self._describe_runners_up(some, factor)]))
 
     def _lead_words(self) -> str:
-        if self.metric.has_a_better and self.comparison.repetitions > 1:
+        if self.metric.has_direction and self.comparison.repetitions > 1:
             return f"is ahead in {self.noun}"
         return f"has the {'highest' if self.metric.more_is_better else 'lowest'} {self.noun}"
 
@@ -238,7 +238,7 @@ class _Writer:
         if math.isnan(contender.ratio):  # the best value is 0
             return f"{name} has {self._value(contender.name)}"
         # A variant with a better mean can rank lower, because the best one is chosen among those that fail least.
-        better = self.metric.has_a_better and (contender.ratio > 1) == self.metric.more_is_better
+        better = self.metric.has_direction and (contender.ratio > 1) == self.metric.more_is_better
         interval = f"({three_digits(contender.low)} to {three_digits(contender.high)})"
         return f"{self._format_ratios(name, [contender.ratio])} {interval}{', but fails more often' if better else ''}"
 

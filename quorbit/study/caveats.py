@@ -25,11 +25,11 @@ from quorbit.time_units import format_duration
 Runs = Mapping[str, Sequence[Row]]
 """The runs of each variant."""
 
-LAST: Final = 0.25
+STOPPED_TAIL_SHARE: Final = 0.25
 """A run counts as stopped if nothing became final in this last fraction of it, while another variant continued."""
 COMPLETE: Final = 0.9
 """A time is marked if it covers less than this share of the blocks or transactions that had time to finish."""
-LITTLE: Final = 0.5
+MIN_RANKED_SHARE: Final = 0.5
 """A variant is not ranked if it finishes less than this fraction of the share that the best variant finishes."""
 UNREACHABLE: Final = 0.01
 """A longest chain counts as partitioned if more than this share of its messages has no route."""
@@ -58,7 +58,7 @@ def find_caveats(metric: Metric, runs: Runs, design: Design) -> Caveats:
         progress = {name: each for name, rows in went_on.items() if (each := _measure_progress(rows, key, among))}
         best = max((each.of_due for each in progress.values()), default=0.0)
         for name, each in progress.items():
-            if each.of_due < LITTLE * best:
+            if each.of_due < MIN_RANKED_SHARE * best:
                 unranked[name] = f"finished only {_format_shares([each.share])} of the {among.things}"
         explained = {name for caveat in found for name in caveat.variants}
         found += _describe_incomplete({name: progress[name] for name in progress if name not in explained}, among)
@@ -106,7 +106,7 @@ def _count_due(numbers: Numbers, key: str, among: OutOf) -> float:
 def _describe_incomplete(progress: Mapping[str, _Progress], among: OutOf) -> Iterator[Caveat]:
     kinds: dict[str, dict[str, float]] = {"overloaded": {}, "incomplete": {}, "short": {}}
     for name, each in progress.items():
-        if each.overloaded or each.of_due < COMPLETE or each.due < LITTLE:
+        if each.overloaded or each.of_due < COMPLETE or each.due < MIN_RANKED_SHARE:
             kind = "overloaded" if each.overloaded else "incomplete" if each.of_due < COMPLETE else "short"
             kinds[kind][name] = each.share
     for kind, shares in kinds.items():
@@ -140,7 +140,7 @@ def _find_stopped(runs: Runs) -> Iterator[tuple[str, float]]:
 def _has_stopped(row: Row, furthest: float) -> bool:
     """Return True if a run ended with a long stall, and another variant continued for more than half of that stall."""
     silence = 1 - _last_final_share(row)
-    return silence >= LAST and furthest > 1 - silence / 2 and not row.mined  # mining pauses at random
+    return silence >= STOPPED_TAIL_SHARE and furthest > 1 - silence / 2 and not row.mined  # mining pauses at random
 
 
 def _last_final_share(row: Row) -> float:
@@ -185,7 +185,7 @@ def _find_failures(metric: Metric, runs: Runs) -> Iterator[Caveat]:
         lacking = [row for row in rows if not row.ok or metric.key not in row.numbers]
         if count := len(lacking) + repetitions - len(rows):
             why = _explain_failure(lacking[0], metric) if lacking else "the run was not made"
-            similar = next((other for other in reasons if _skeleton(other) == _skeleton(why)), why)
+            similar = next((other for other in reasons if _normalise_warning(other) == _normalise_warning(why)), why)
             reasons.setdefault(similar, {})[name] = count
     for why, counts in reasons.items():
         some = " to ".join(dict.fromkeys(map(str, (min(counts.values()), max(counts.values())))))
@@ -267,7 +267,9 @@ def group_warnings(rows: Iterable[Row]) -> list[RunWarning]:
     for row in rows:
         seen: list[str] = []
         for text in row.warnings:  # similar warnings of one run are about different things, such as two faults
-            groups.setdefault((skeleton := _skeleton(text), seen.count(skeleton)), []).append((row.variant, text))
+            groups.setdefault((skeleton := _normalise_warning(text), seen.count(skeleton)), []).append(
+                (row.variant, text)
+            )
             seen.append(skeleton)
     return [
         RunWarning(found[0][1], list(dict(found)), len(found), identical=len({text for _, text in found}) == 1)
@@ -275,7 +277,7 @@ def group_warnings(rows: Iterable[Row]) -> list[RunWarning]:
     ]
 
 
-def _skeleton(text: str) -> str:
+def _normalise_warning(text: str) -> str:
     """Strip a sentence of numbers, endpoints, units and list words, so that similar warnings compare equal."""
     words = (word.strip(",;:()") for word in text.split() if not re.search(r"[\d/]", word))
     return " ".join(

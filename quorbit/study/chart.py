@@ -10,7 +10,7 @@ from matplotlib.figure import Figure
 from matplotlib.layout_engine import ConstrainedLayoutEngine
 from matplotlib.lines import Line2D
 
-from quorbit.report.figures.canvas import DIM, FULL_IN, LETTER_IN, Drawing, names_beside, styled
+from quorbit.report.figures.canvas import DIM, FULL_IN, LETTER_IN, Drawing, shorten_labels, styled
 from quorbit.report.figures.themed_svg import themed_svg
 from quorbit.study.findings import AxisScale, Findings
 from quorbit.study.metric import Metric
@@ -47,7 +47,7 @@ def chart(
     """
     design, shown = findings.design, findings.shown
     curves = findings.x is not None or design.axis.numeric
-    names, names_in = names_beside([design.axis.levels[level].text for level in findings.level_order], width_in)
+    names, names_in = shorten_labels([design.axis.levels[level].text for level in findings.level_order], width_in)
     columns = max(1, min(len(shown), int(width_in / CURVES_IN if curves else (width_in - names_in - 0.2) / DOTS_IN)))
     rows = math.ceil(len(shown) / columns)
     columns = math.ceil(len(shown) / rows)
@@ -96,7 +96,7 @@ def _legend_entries(findings: Findings, width_in: float, *, curves: bool) -> dic
     """Return the legend's sample line for each series and for the theory, by label. A single entry needs no legend."""
     design, entries = findings.design, {}
     labels = [design.label(group[0], design.others) or "measured" for group in design.groups()]
-    for index, label in enumerate(names_beside(labels, 1.5 * width_in)[0]):
+    for index, label in enumerate(shorten_labels(labels, 1.5 * width_in)[0]):
         # Matplotlib hides a label that begins with an underscore.
         name = f"\N{ZERO WIDTH SPACE}{label}" if label.startswith("_") else design.capitalise(label)
         entries[name] = Line2D([], [], **style_of(design, index, line=curves))

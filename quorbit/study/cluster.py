@@ -18,11 +18,11 @@ from quorbit.scenario import Scenario, load_scenario
 from quorbit.scenario.bundle import Portable
 from quorbit.study.row import GONE, Job, Row, append_rows, failed, rows_of
 
-ANSWER_S: Final = 10
+CONNECT_TIMEOUT_S: Final = 10
 """Timeout in seconds for connecting to the scheduler."""
 
 
-class Parcel(msgspec.Struct, frozen=True):
+class PortableJob(msgspec.Struct, frozen=True):
     """A job with its scenario as TOML and the contents of its files, for a worker on another machine."""
 
     key: str
@@ -35,7 +35,7 @@ class Parcel(msgspec.Struct, frozen=True):
 def check_scheduler(address: str) -> None:
     """Raise ValueError if no Dask scheduler answers at `address`, so that a study fails before it starts."""
     try:
-        Client(address, timeout=ANSWER_S).close()
+        Client(address, timeout=CONNECT_TIMEOUT_S).close()
     except (OSError, ValueError) as error:
         raise ValueError(f"{address}: no Dask scheduler answers there") from error
 
@@ -51,7 +51,7 @@ def on_cluster(groups: Sequence[Sequence[Job]], file: Path, address: str) -> Ite
 
         def begin(some: Sequence[Sequence[Job]]) -> list[Future[list[Row]]]:
             parcels = [[pack(job) for job in group] for group in some]
-            futures: list[Future[list[Row]]] = client.map(rows_there, parcels, pure=False, key="quorbit")
+            futures: list[Future[list[Row]]] = client.map(run_portable_jobs, parcels, pure=False, key="quorbit")
             groups_of.update(zip((future.key for future in futures), some, strict=True))
             return futures
 
@@ -67,12 +67,12 @@ def on_cluster(groups: Sequence[Sequence[Job]], file: Path, address: str) -> Ite
             yield
 
 
-def pack(job: Job) -> Parcel:
+def pack(job: Job) -> PortableJob:
     """Bundle a job with the files that its scenario refers to."""
-    return Parcel(job.key, job.variant, job.repetition, *Portable.of(job.scenario))
+    return PortableJob(job.key, job.variant, job.repetition, *Portable.of(job.scenario))
 
 
-def rows_there(parcels: Sequence[Parcel]) -> list[Row]:
+def run_portable_jobs(parcels: Sequence[PortableJob]) -> list[Row]:
     """Unpack jobs, run them and return their rows. This function runs on the cluster's workers."""
     with scratch_folder() as folder:
         try:
@@ -85,5 +85,5 @@ def rows_there(parcels: Sequence[Parcel]) -> list[Row]:
                     del sys.modules[module]
 
 
-def _unpack(parcel: Parcel, folder: Path) -> Scenario:
+def _unpack(parcel: PortableJob, folder: Path) -> Scenario:
     return load_scenario(Portable(parcel.scenario, parcel.files).write(folder / parcel.key))

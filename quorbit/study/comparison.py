@@ -16,7 +16,7 @@ from quorbit.study.caveats import Caveats, Runs, find_caveats
 from quorbit.study.design import Design
 from quorbit.study.findings import Point
 from quorbit.study.metric import PREDICTED, Metric
-from quorbit.study.ranking import NEGLIGIBLE, Contender, Estimate, find_differences, pooled, standings
+from quorbit.study.ranking import NEGLIGIBLE, Contender, Estimate, find_differences, pool_rate, rank_variants
 from quorbit.study.row import Row
 
 LEAST_IN_GRID: Final = 6
@@ -74,7 +74,7 @@ class Comparison:
         """Rank some variants among themselves, best first. Variants that cannot be ranked come last."""
         unranked = [name for name in names if name in self.caveats.unranked]
         values = {name: self.values[name] for name in names}
-        ranked = standings(
+        ranked = rank_variants(
             values, higher_is_better=self.metric.more_is_better, unranked=unranked if len(unranked) < len(names) else ()
         )
         counted = [self._pool_shares(each) for each in ranked]
@@ -135,7 +135,7 @@ class Comparison:
         keys = [self.metric.key.removesuffix("value") + key for key in ("count", "of")]
         found = [[row.numbers.get(key, 0.0) for key in keys] for row in self.runs[contender.name] if row.ok]
         hits, of = np.array([counts for counts in found if counts[1]], dtype=np.float64).reshape(-1, 2).T
-        return replace(contender, estimate=pooled(hits, of)) if len(of) else contender
+        return replace(contender, estimate=pool_rate(hits, of)) if len(of) else contender
 
     def _clip_intervals(self, contender: Contender, best: Estimate) -> Contender:
         """Clip a variant's confidence intervals to the range that the metric can take in its runs."""

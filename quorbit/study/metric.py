@@ -36,7 +36,7 @@ class Metric:
 
     def __post_init__(self) -> None:
         """Raise ValueError with a suggestion if the key is not a metric, so that a study fails before it runs."""
-        known = list(_known())
+        known = list(_metric_definitions())
         if not is_metric(self.key):
             near = sorted((each for each in known if self.key in each), key=lambda each: not each.endswith(USUAL))
             near = near or get_close_matches(self.key, known, 1)
@@ -45,7 +45,7 @@ class Metric:
 
     @cached_property
     def _definition(self) -> Definition:
-        return next(definition for key, definition in _known().items() if fnmatchcase(self.key, key))
+        return next(definition for key, definition in _metric_definitions().items() if fnmatchcase(self.key, key))
 
     @property
     def more_is_better(self) -> bool:
@@ -53,7 +53,7 @@ class Metric:
         return self._definition.better == MORE.which
 
     @property
-    def has_a_better(self) -> bool:
+    def has_direction(self) -> bool:
         """True if either lower or higher values are better, so that a variant can be called "ahead"."""
         return self._definition.better in (LESS.which, MORE.which)
 
@@ -107,11 +107,11 @@ class Metric:
 
 def is_metric(key: str) -> bool:
     """Tell whether a key names a number of a result."""
-    return any(fnmatchcase(key, each) for each in _known())
+    return any(fnmatchcase(key, each) for each in _metric_definitions())
 
 
 @cache
-def _known() -> dict[str, Definition]:
+def _metric_definitions() -> dict[str, Definition]:
     """Return the definition of every metric by dotted key. A `*` in a key matches any name."""
     return dict(_numbers())
 

@@ -35,14 +35,14 @@ def over_fibre(scenario: Scenario) -> Scenario:
     """Return the scenario with its stations connected by fibre, or by its table of round-trip times if it has one."""
     network = scenario.network
     terrestrial = "fibre" if network.terrestrial == "none" else network.terrestrial
-    return _moved(scenario, TERRESTRIAL).model_copy(
+    return _reattach_stations(scenario, TERRESTRIAL).model_copy(
         update={"shell": (), "network": network.model_copy(update={"terrestrial": terrestrial, "hybrid": False})}
     )
 
 
 def relayed(scenario: Scenario) -> Scenario:
     """Return the scenario with its stations connected through satellites."""
-    return _moved(scenario, GROUND)
+    return _reattach_stations(scenario, GROUND)
 
 
 def in_orbit(scenario: Scenario) -> Scenario:
@@ -67,7 +67,7 @@ def in_orbit(scenario: Scenario) -> Scenario:
     return scenario.model_copy(update={"committee": committee})
 
 
-def _moved(scenario: Scenario, place: str) -> Scenario:
+def _reattach_stations(scenario: Scenario, place: str) -> Scenario:
     """Return the scenario with its committee on the same stations, attached as `place`: ground or terrestrial."""
 
     def there(name: str) -> str:

@@ -22,11 +22,11 @@ from scipy.special import stdtr, stdtrit
 from quorbit.measure.statistics import wilson
 from quorbit.network.arrays import FloatArray
 
-LEVEL: Final = 0.05
+SIGNIFICANCE_LEVEL: Final = 0.05
 """Significance level: the probability of reporting any false difference among all pairs of a study."""
 NEGLIGIBLE: Final = 0.01
 """Relative differences below this value count as a tie, even if they are significant."""
-OPEN: Final = 2.0
+UNSURE_FACTOR: Final = 2.0
 """A tie is reported as "unsure" if the interval still allows the variants to differ by more than this factor."""
 
 
@@ -69,7 +69,7 @@ class Contender:
     @property
     def unsure(self) -> bool:
         """True if the variant ties with the best one only because the interval of their ratio is very wide."""
-        return self.ties and (self.low < 1 / OPEN or self.high > OPEN)
+        return self.ties and (self.low < 1 / UNSURE_FACTOR or self.high > UNSURE_FACTOR)
 
 
 def estimate(values: FloatArray, *, geometric: bool = False) -> Estimate:
@@ -78,12 +78,12 @@ def estimate(values: FloatArray, *, geometric: bool = False) -> Estimate:
     if not len(known):
         return Estimate(math.nan, -math.inf, math.inf, 0)
     if geometric:
-        return Estimate(*_factor(np.log(known)), len(known))
-    mean, half = float(known.mean()), _half(known)
+        return Estimate(*_geometric_mean_interval(np.log(known)), len(known))
+    mean, half = float(known.mean()), _half_width(known)
     return Estimate(mean, mean - half, mean + half, len(known))
 
 
-def pooled(hits: FloatArray, of: FloatArray) -> Estimate:
+def pool_rate(hits: FloatArray, of: FloatArray) -> Estimate:
     """Return the pooled rate sum(hits) / sum(of) and its Wilson interval. Both arguments are float64[repetitions].
 
     If the repetitions vary more than binomial sampling explains, the effective sample size is reduced accordingly (Rao
@@ -97,7 +97,7 @@ def pooled(hits: FloatArray, of: FloatArray) -> Estimate:
     return Estimate(float(share), low, high, len(of))
 
 
-def standings(
+def rank_variants(
     values: Mapping[str, Sequence[float | None]],
     *,
     higher_is_better: bool = False,
@@ -122,11 +122,15 @@ def standings(
     arrays = {name: np.log(row) if geometric else row for name, row in arrays.items() if name not in unranked}
     least = min(failures[name] for name in arrays)
     best = min((name for name in arrays if failures[name] == least), key=rank)
-    apart = _told_apart(arrays, geometric)
+    apart = _significant_pairs(arrays, geometric)
     found = []
     for name in sorted(arrays, key=lambda name: (name != best, *rank(name))):
-        differences = _paired(arrays[name], arrays[best])
-        ratio = _factor(differences) if geometric else _share(differences, means[name].mean, means[best].mean)
+        differences = _paired_differences(arrays[name], arrays[best])
+        ratio = (
+            _geometric_mean_interval(differences)
+            if geometric
+            else _ratio_interval(differences, means[name].mean, means[best].mean)
+        )
         compared = len(differences) > 1
         ties = compared and frozenset((name, best)) not in apart
         found.append(Contender(name, means[name], failures[name], *ratio, compared, ties))
@@ -134,37 +138,37 @@ def standings(
 
 
 def find_differences(values: Mapping[str, Sequence[float | None]]) -> set[frozenset[str]]:
-    """Return the pairs of variants that differ significantly. `values` is as for `standings`."""
+    """Return the pairs of variants that differ significantly. `values` is as for `rank_variants`."""
     arrays = {name: np.array(row, dtype=np.float64) for name, row in values.items()}
     geometric = not any((row <= 0).any() for row in arrays.values())
-    return _told_apart({name: np.log(row) if geometric else row for name, row in arrays.items()}, geometric)
+    return _significant_pairs({name: np.log(row) if geometric else row for name, row in arrays.items()}, geometric)
 
 
-def _told_apart(arrays: Mapping[str, FloatArray], logarithms: bool) -> set[frozenset[str]]:
+def _significant_pairs(arrays: Mapping[str, FloatArray], logarithms: bool) -> set[frozenset[str]]:
     """Return the pairs of variants that differ significantly and by more than `NEGLIGIBLE`, using Holm's procedure."""
-    chances = {}
+    p_values = {}
     for one, other in combinations(arrays, 2):
-        differences = _paired(arrays[one], arrays[other])
+        differences = _paired_differences(arrays[one], arrays[other])
         if len(differences) > 1:
-            chances[one, other] = _chance(differences)
+            p_values[one, other] = _p_value(differences)
     apart: set[frozenset[str]] = set()
-    for number, (pair, chance) in enumerate(sorted(chances.items(), key=lambda entry: entry[1])):
-        if chance > LEVEL / (len(chances) - number):
+    for number, (pair, p_value) in enumerate(sorted(p_values.items(), key=lambda entry: entry[1])):
+        if p_value > SIGNIFICANCE_LEVEL / (len(p_values) - number):
             break
         first, second = (arrays[name] for name in pair)
         whole = 1.0 if logarithms else abs(estimate(second).mean)
-        if abs(float(_paired(first, second).mean())) > NEGLIGIBLE * whole:
+        if abs(float(_paired_differences(first, second).mean())) > NEGLIGIBLE * whole:
             apart.add(frozenset(pair))
     return apart
 
 
-def _paired(one: FloatArray, other: FloatArray) -> FloatArray:
+def _paired_differences(one: FloatArray, other: FloatArray) -> FloatArray:
     """Return `one - other` for the repetitions in which both variants have a value."""
     differences = one - other
     return differences[~np.isnan(differences)]
 
 
-def _chance(differences: FloatArray) -> float:
+def _p_value(differences: FloatArray) -> float:
     """Return the p-value of a two-sided t test of the hypothesis that the mean difference is 0."""
     error = float(differences.std(ddof=1)) / math.sqrt(len(differences))
     mean = float(differences.mean())
@@ -173,31 +177,31 @@ def _chance(differences: FloatArray) -> float:
     return 2 * float(stdtr(len(differences) - 1, -abs(mean) / error))
 
 
-def _factor(logarithms: FloatArray) -> tuple[float, float, float]:
+def _geometric_mean_interval(logarithms: FloatArray) -> tuple[float, float, float]:
     """Return the geometric mean and its 95 % interval, given the logarithms of the values.
 
     The interval is infinite for a single value. Without values, all three numbers are NaN.
     """
     if not len(logarithms):
         return math.nan, math.nan, math.nan
-    middle, half = float(logarithms.mean()), _half(logarithms)
+    middle, half = float(logarithms.mean()), _half_width(logarithms)
     if math.isinf(half):
         return math.exp(middle), -math.inf, math.inf
     return math.exp(middle), math.exp(middle - half), math.exp(middle + half)
 
 
-def _share(differences: FloatArray, mean: float, best: float) -> tuple[float, float, float]:
+def _ratio_interval(differences: FloatArray, mean: float, best: float) -> tuple[float, float, float]:
     """Return `mean / best` and its interval, computed from the paired differences. NaN if `best` is 0 or has
     no pairs."""
     if not best or not len(differences):
         return math.nan, math.nan, math.nan
-    middle, half = mean / best, _half(differences) / abs(best)
+    middle, half = mean / best, _half_width(differences) / abs(best)
     return middle, middle - half, middle + half
 
 
-def _half(values: FloatArray) -> float:
+def _half_width(values: FloatArray) -> float:
     """Return the half-width of the 95 % t interval of the values' mean."""
     count = len(values)
     if count < 2:
         return math.inf
-    return float(stdtrit(count - 1, 1 - LEVEL / 2)) * float(values.std(ddof=1)) / math.sqrt(count)
+    return float(stdtrit(count - 1, 1 - SIGNIFICANCE_LEVEL / 2)) * float(values.std(ddof=1)) / math.sqrt(count)

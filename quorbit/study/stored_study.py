@@ -113,7 +113,7 @@ def check_replaceable(folder: Path) -> None:
         return
 
 
-def is_of_other_runs(folder: Path, study: Findings) -> bool:
+def has_mismatched_runs(folder: Path, study: Findings) -> bool:
     """Return True if the folder's `runs.parquet` is corrupt or belongs to a different study than `study`.
 
     Studies of release 0.1.0 have no digest to compare, and always give False.
@@ -145,7 +145,7 @@ def write_study(folder: Path, study: Findings, runs: Table, scenarios: Mapping[s
         parquet.write_table(runs.replace_schema_metadata(about), unfinished / TABLE_FILE, compression="zstd")
         for name, scenario in scenarios.items():
             (unfinished / name).write_text(scenario, encoding="utf-8")
-        return _keep_earlier(folder, unfinished, written)
+        return _back_up_earlier_study(folder, unfinished, written)
 
 
 def _layout_keys(findings: Findings) -> dict[str, Any]:
@@ -160,7 +160,7 @@ def _layout_keys(findings: Findings) -> dict[str, Any]:
     return {"varied": varied, "header": table.header, "cells": table.texts, "variants": variants}
 
 
-def _keep_earlier(folder: Path, unfinished: Path, study: Mapping[str, Any]) -> Path | None:
+def _back_up_earlier_study(folder: Path, unfinished: Path, study: Mapping[str, Any]) -> Path | None:
     """Back up a different study found in `folder`, and delete the page unless the results are unchanged.
 
     Returns the path of the backup, or None if none was needed.

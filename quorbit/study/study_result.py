@@ -19,7 +19,13 @@ from quorbit.study.metric import Metric
 from quorbit.study.plan import plan_study
 from quorbit.study.row import Job, Row, rows_of
 from quorbit.study.run_table import rows_in_table, tabulate_factors, tabulate_runs
-from quorbit.study.stored_study import TABLE_FILE, check_replaceable, is_of_other_runs, read_stored_study, write_study
+from quorbit.study.stored_study import (
+    TABLE_FILE,
+    check_replaceable,
+    has_mismatched_runs,
+    read_stored_study,
+    write_study,
+)
 from quorbit.study.sweep import Rows, carry_out
 from quorbit.study.tables import as_latex, as_markdown
 from quorbit.study.workers import on_all_cores
@@ -52,7 +58,7 @@ class StudyResult:
 
     def table(self, *metrics: str) -> pa.Table:
         """Return a row for each variant and metric: the varied keys, the mean, its 95 % interval and its caveats."""
-        findings = select(self.folder, self._findings, metrics)
+        findings = reanalyse_stored(self.folder, self._findings, metrics)
         names = [name for group in findings.design.groups() for name in group]
         found = [
             (measure, points[name])
@@ -79,28 +85,30 @@ class StudyResult:
         """Draw a panel for each metric. `x` is a varied key or a metric."""
         from quorbit.study.chart import chart
 
-        return chart(select(self.folder, self._findings, metrics, x), width_in, x_scale=x_scale, y_scale=y_scale)
+        return chart(
+            reanalyse_stored(self.folder, self._findings, metrics, x), width_in, x_scale=x_scale, y_scale=y_scale
+        )
 
     def markdown(self, *metrics: str) -> str:
         """Format the table in Markdown, with its footnotes."""
-        return as_markdown(select(self.folder, self._findings, metrics))
+        return as_markdown(reanalyse_stored(self.folder, self._findings, metrics))
 
     def latex(self, *metrics: str) -> str:
         """Format the table in LaTeX, with its footnotes."""
-        return as_latex(select(self.folder, self._findings, metrics))
+        return as_latex(reanalyse_stored(self.folder, self._findings, metrics))
 
     def __repr__(self) -> str:
         return f"<study in {self.folder}: {self.answer}>"
 
 
-def select(folder: Path, stored: Findings, metrics: Sequence[str] = (), x: str = "") -> Findings:
+def reanalyse_stored(folder: Path, stored: Findings, metrics: Sequence[str] = (), x: str = "") -> Findings:
     """Reanalyse a stored study with other metrics or another x-axis. Raises ValueError for a user's mistake."""
     if not metrics and not x:
         return stored
     for metric in metrics:
         Metric(metric)
     file = folder / TABLE_FILE
-    if not file.is_file() or is_of_other_runs(folder, stored):
+    if not file.is_file() or has_mismatched_runs(folder, stored):
         raise ValueError(f"{file}: does not have the runs of this study; quorbit sweep rewrites it")
     return reanalyse(stored, rows_in_table(parquet.read_table(file), stored.design), metrics, x)
 

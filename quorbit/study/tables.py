@@ -12,7 +12,7 @@ import msgspec
 from quorbit.escaping import latex_table, markdown_table, write_csv
 from quorbit.study.findings import Findings, Measure, Point
 from quorbit.study.metric import Metric
-from quorbit.study.ranking import OPEN
+from quorbit.study.ranking import UNSURE_FACTOR
 from quorbit.study.units import DisplayUnit, count_decimals, format_interval
 
 MOST_COLUMNS: Final = 6
@@ -165,7 +165,9 @@ def _format_ratio(point: Point, measure: Measure) -> Cell:
         return Cell("not ranked")
     if point is measure.variants[0]:
         return Cell("–" if point.mean is None else "1.00")
-    unsure = (point.low is not None and point.low < 1 / OPEN) or (point.high is not None and point.high > OPEN)
+    unsure = (point.low is not None and point.low < 1 / UNSURE_FACTOR) or (
+        point.high is not None and point.high > UNSURE_FACTOR
+    )
     remark = ("(unsure)" if unsure else "(tie)") if point.ties else ""
     return Cell("–" if point.ratio is None else f"{point.ratio:,.2f}", remark)
 

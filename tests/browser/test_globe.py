@@ -13,7 +13,7 @@ from playwright.sync_api import Page, expect
 
 from quorbit import Result, load_scenario
 from quorbit.report.globe.page import globe_page
-from quorbit.report.globe.page import page_of as page_of_scene
+from quorbit.report.globe.page import render_scene_page as page_of_scene
 from quorbit.report.globe.scene import scene_of, why_no_globe
 from quorbit.report.globe.sky_scene import sky_scene
 from quorbit.world.build import build_world

@@ -16,8 +16,8 @@ from rich.console import Console
 
 from quorbit.cli import FILES, command, main, spread_options
 from quorbit.commands.progress import nodes_table, progress_text
-from quorbit.commands.protocol_facts import meanings
-from quorbit.commands.terminal import exit_code, print_line, sentences_for_mistakes
+from quorbit.commands.protocol_facts import describe_parameters
+from quorbit.commands.terminal import exit_code, print_line, report_user_errors
 from quorbit.consensus.protocols.mysticeti import FAMILIES
 from quorbit.launch.launcher import NodesProgress
 from quorbit.launch.launcher_channel import NodeStatus
@@ -107,13 +107,13 @@ def test_a_run_in_which_nobody_proposes_is_told_like_others(capsys, tiny, tmp_pa
 
 
 def test_results_go_to_stdout_also_when_one_command_calls_another(capsys):
-    @sentences_for_mistakes
+    @report_user_errors
     def inner():
         print("what a protocol says")
         print_line("a result")
         return 0
 
-    assert sentences_for_mistakes(inner)() == 0
+    assert report_user_errors(inner)() == 0
     assert capsys.readouterr() == ("a result\n", "what a protocol says\n")
 
 
@@ -195,7 +195,7 @@ def test_each_parameter_of_ours_is_explained_and_fits_a_terminal(capsys):
     for name in PROTOCOLS:
         assert main(["protocols", name]) == 0
         assert max(map(len, capsys.readouterr().out.splitlines())) <= 80
-        assert all(meanings(load_protocol(name).Parameters).values())
+        assert all(describe_parameters(load_protocol(name).Parameters).values())
     assert main(["protocols", "mysticeti"]) == 0
     text = capsys.readouterr().out
     assert '  family = "mysticeti"\n      The protocol whose numbers' in text
@@ -211,10 +211,10 @@ def test_parameters_without_a_source_have_names_and_defaults():
         plain: int = 3
 
     made = msgspec.defstruct("Made", [("depth", int, 2), ("kind", Literal["a", "b"], "a")])
-    found = meanings(Nested)
+    found = describe_parameters(Nested)
     assert (found["depth"], found["plain"]) == ("Depth of it.", "")
     assert found["propose_empty"].startswith("If false")
-    assert meanings(made) == {"depth": "", "kind": 'One of "a", "b".'}
+    assert describe_parameters(made) == {"depth": "", "kind": 'One of "a", "b".'}
 
 
 def test_a_protocol_that_is_not_there(capsys):

@@ -12,7 +12,7 @@ import typer
 from quorbit.cli import main
 from quorbit.commands.progress import ProgressLine
 from quorbit.commands.run import run
-from quorbit.commands.run_folder import link_latest, read_run, run_folder, run_place
+from quorbit.commands.run_folder import link_latest, read_run, resolve_run_folder, run_folder
 from quorbit.scenario import load_scenario
 
 TINY = """
@@ -94,7 +94,7 @@ def test_where_links_cannot_be_made_a_file_names_the_latest_run(
 
     monkeypatch.setattr(Path, "symlink_to", refuse)
     link_latest(tmp_path / "second")
-    assert run_place(tmp_path / "latest") == tmp_path / "second"
+    assert resolve_run_folder(tmp_path / "latest") == tmp_path / "second"
     assert [file.name for file in tmp_path.iterdir()] == ["latest"]
 
 

@@ -76,11 +76,11 @@ def test_a_long_study_says_once_how_long_it_will_take() -> None:
     for stream in (terminal, log):
         forecast = Forecast(ProgressLine("", stream), at_once=4)
         for passed_s, made in ((0.0, 0), (14.0, 4), (29.0, 3), (30.0, 4), (60.0, 8)):
-            forecast.look(passed_s, made, 100 - made)
-        Forecast(ProgressLine("", stream), at_once=4).look(30.0, 4, 7)
+            forecast.update(passed_s, made, 100 - made)
+        Forecast(ProgressLine("", stream), at_once=4).update(30.0, 4, 7)
     sentence = "96 more runs, about 12 min; Ctrl-C stops them, and the same command resumes\n"
     assert (terminal.lines(), log.getvalue()) == (["", sentence], sentence)
-    Forecast(ProgressLine("", log), at_once=1).look(120.0, 1, 1)
+    Forecast(ProgressLine("", log), at_once=1).update(120.0, 1, 1)
     assert log.getvalue().endswith("1 more run, about 120 s; Ctrl-C stops it, and the same command resumes\n")
 
 

@@ -16,7 +16,7 @@ from quorbit.emulate.emulation_result import ProgramReport
 from quorbit.emulate.isolation import environment_inside
 from quorbit.emulate.log_text import MOST_PRINTED, last_line
 from quorbit.emulate.running_emulations import FolderError, check_folder, claimed, delete_earlier
-from quorbit.report.page.emulation_page import printed_answer, program_rows
+from quorbit.report.page.emulation_page import answer_from_last_lines, program_rows
 from quorbit.scenario import make_scenario
 from tests.realtime.emulations import in_orbit
 
@@ -179,7 +179,7 @@ def test_the_answer_is_what_all_programs_say(printed: list[str], said: str) -> N
         scenario = make_scenario({**in_orbit(4, 5, {"command": ["client"]}), "question": question})
         failed = [program for program in programs if program.exit_code]
         result: Any = SimpleNamespace(scenario=scenario, programs=programs, failed=failed, invalid=invalid)
-        return printed_answer(result)
+        return answer_from_last_lines(result)
 
     assert answered("How long does it take?") == said
     assert answered("") == ""

@@ -18,7 +18,7 @@ from quorbit.emulate.log_clock import LogClock
 from quorbit.emulate.log_events import LoggedEvent, LogPattern, RunStart, read_log_events
 from quorbit.network.delay_map import MatrixDelays
 from quorbit.report.figures.event_timeline import event_durations, event_summary, event_timeline
-from quorbit.report.page.emulation_page import told_answer, way_header, way_rows
+from quorbit.report.page.emulation_page import answer_from_events, event_latency_header, event_latency_rows
 from quorbit.scenario import make_scenario
 from quorbit.scenario.formulas import Formula
 from quorbit.scenario.programs import LogEvent
@@ -157,6 +157,6 @@ def test_what_only_the_first_member_tells_counts_there() -> None:
     result: Any = SimpleNamespace(
         scenario=scenario, invalid=None, events=event_times(rows), event_ways=ways, log_events=log_events_table(rows)
     )
-    assert told_answer(result) == "Done after 150 to 300 ms"
-    assert way_header(result) == ["from", "to", "network, ms", "done, ms"]
-    assert way_rows(result)[1] == ["lab/1", "lab/1", "0", "300.0"]
+    assert answer_from_events(result) == "Done after 150 to 300 ms"
+    assert event_latency_header(result) == ["from", "to", "network, ms", "done, ms"]
+    assert event_latency_rows(result)[1] == ["lab/1", "lab/1", "0", "300.0"]

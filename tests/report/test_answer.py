@@ -13,7 +13,7 @@ from rich.console import Console
 from quorbit import load_scenario, simulate
 from quorbit.checks.invariants import Violation
 from quorbit.report.answer import answer, describe_propagation, has_stalled, other_violations
-from quorbit.report.finality_breakdown import Limits, limits
+from quorbit.report.finality_breakdown import FinalityParts, split_finality
 from quorbit.report.number_format import counted_in
 from quorbit.report.page.run_page import report_page
 from quorbit.report.summary import render_summary
@@ -67,7 +67,7 @@ def test_nothing_is_the_least_if_blocks_were_faster_than_possible() -> None:
         wrong = replace(result, bound=replace(result.bound, ok=False, finality_ms=bound_ms))
         assert told in answer(wrong).text
         assert answer(wrong).headline.endswith(": this cannot be right.")
-        assert limits(wrong) is None
+        assert split_finality(wrong) is None
 
 
 def test_what_broke_comes_first() -> None:
@@ -157,8 +157,8 @@ def test_one_view_change_is_told_in_the_singular() -> None:
 
 
 def test_light_is_all_where_nothing_else_takes_time() -> None:
-    found = limits(run_matrix("pbft", constant(4, 10), 1.0))
-    assert found == Limits(light=30.0, transmission=0.0, queues=0.0, processors=0.0, timeouts=0.0)
+    found = split_finality(run_matrix("pbft", constant(4, 10), 1.0))
+    assert found == FinalityParts(light=30.0, transmission=0.0, queues=0.0, processors=0.0, timeouts=0.0)
 
 
 @pytest.mark.parametrize(
@@ -171,7 +171,7 @@ def test_light_is_all_where_nothing_else_takes_time() -> None:
 def test_what_was_made_slow_is_found(settings: list[str], part: str) -> None:
     """The parts add up to the mean, and most of what is above the bound is what was made slow."""
     result = simulate(load_scenario("smoke", settings))
-    found = limits(result)
+    found = split_finality(result)
     assert found is not None
     assert result.consensus.finality_ms is not None
     assert sum(found) == pytest.approx(result.consensus.finality_ms.mean, rel=0.01)
@@ -182,14 +182,14 @@ def test_what_was_made_slow_is_found(settings: list[str], part: str) -> None:
 def test_all_is_processors_where_no_message_takes_time() -> None:
     """Without their time, a replica alone would make blocks without end."""
     result = simulate(load_scenario("smoke", ["committee.0.count=1", "duration_s=0.01"]))
-    found = limits(result)
+    found = split_finality(result)
     assert found is not None
     assert found.processors == sum(found) > 0
 
 
 def test_timeouts_are_told_apart() -> None:
     crash = {"kind": "crash", "target": "replica/2", "window_s": [0.2]}
-    found = limits(run_matrix("hotstuff", constant(7, 10), 3.0, fault=[crash], consensus={"delta_ms": 20}))
+    found = split_finality(run_matrix("hotstuff", constant(7, 10), 3.0, fault=[crash], consensus={"delta_ms": 20}))
     assert found is not None
     assert found.timeouts > 10 > found.processors
 
@@ -200,7 +200,9 @@ def test_what_a_partition_costs_is_not_put_down_to_processors() -> None:
     away = {"kind": "partition", "target": ["replica/0", "replica/1"], "window_s": [0.5, 1.5]}
     costs = {"signatures": "modelled", "sign_us": 100, "verify_us": 0}
     consensus = {"delta_ms": 20}
-    found = limits(run_matrix("alpenglow", constant(6, 10), 3.0, fault=[away], consensus=consensus, compute=costs))
+    found = split_finality(
+        run_matrix("alpenglow", constant(6, 10), 3.0, fault=[away], consensus=consensus, compute=costs)
+    )
     assert found is not None
     assert found.timeouts > 2 > found.processors > 0
 
@@ -208,7 +210,7 @@ def test_what_a_partition_costs_is_not_put_down_to_processors() -> None:
 @pytest.mark.validate
 def test_what_a_fault_costs_that_lasts_all_the_time_is_not_said_of_links() -> None:
     away = {"kind": "partition", "target": ["replica/0", "replica/1"], "window_s": [0]}
-    found = limits(run_matrix("alpenglow", constant(6, 10), 2.0, fault=[away], consensus={"delta_ms": 20}))
+    found = split_finality(run_matrix("alpenglow", constant(6, 10), 2.0, fault=[away], consensus={"delta_ms": 20}))
     assert found is not None
     assert found.transmission == found.queues == 0
     assert found.timeouts > 5
@@ -218,7 +220,7 @@ def test_what_a_fault_costs_that_lasts_all_the_time_is_not_said_of_links() -> No
 def test_hours_of_an_outage_are_not_put_down_to_links() -> None:
     """The outage begins and ends within the life of a block, whose contacts are known, and what is out is not."""
     out = {"kind": "outage", "target": "gs/svalbard", "window_s": [3600, 25_200]}
-    found = limits(simulate(five_satellites(["svalbard"], duration_s=43_200, fault=[out])))
+    found = split_finality(simulate(five_satellites(["svalbard"], duration_s=43_200, fault=[out])))
     assert found is not None
     assert found.transmission == found.queues == 0
     assert found.timeouts > 3 * HOUR_MS

@@ -18,10 +18,10 @@ import numpy as np
 import pytest
 
 from quorbit import Result, load_scenario, make_scenario, simulate
-from quorbit.report.figures.canvas import COLOURS, HELD, RULE, blank, label_lines
+from quorbit.report.figures.canvas import COLOURS, HELD, RULE, label_lines, new_figure
 from quorbit.report.figures.gallery import FIGURES, figure_svg, figures_of
 from quorbit.report.figures.laser_map import laser_map
-from quorbit.report.figures.latency_curves import finality_curves, light_curves, propagation_curves
+from quorbit.report.figures.latency_curves import finality_curves, propagation_curves, propagation_delay_curves
 from quorbit.report.figures.message_log import message_log
 from quorbit.report.figures.message_picker import message_picker
 from tests.shipped_runs import demo
@@ -308,7 +308,7 @@ def test_a_paper_column_holds_every_label(runs: dict[str, Result]) -> None:
 
 def test_lines_too_close_for_labels_have_a_legend() -> None:
     """A longer axis would only push them together."""
-    _, axes = blank(3.5, 2.5)
+    _, axes = new_figure(3.5, 2.5)
     names = {"first": "green", "median": "black", "lower bound": "grey", "last": "green"}
     lines = [
         axes.plot([x, x + 1], [0, 1], color=colour, label=name)[0] for x, (name, colour) in enumerate(names.items())
@@ -403,7 +403,7 @@ def test_light_is_drawn_for_the_replicas_that_were_there() -> None:
     """With two satellites down, measured times and those of light are of the same others."""
     down = '[{kind="crash", target=["replica/1", "replica/4"], window_s=[0]}]'
     result = simulate(load_scenario("smoke", [f"fault={down}", "committee.count=7", "duration_s=1"]))
-    measured, light = propagation_curves(result)["orbit"], light_curves(result)["orbit"]
+    measured, light = propagation_curves(result)["orbit"], propagation_delay_curves(result)["orbit"]
     assert measured[:, 0].tolist() == light[:, 0].tolist()
     assert (measured[:, 2] >= light[:, 2] - 0.01).all()
 

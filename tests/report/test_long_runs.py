@@ -12,12 +12,12 @@ import pytest
 from rich.console import Console
 
 from quorbit import Result, make_scenario, simulate
-from quorbit.report.figures.canvas import blank
+from quorbit.report.figures.canvas import new_figure
 from quorbit.report.figures.gallery import FIGURES, figures_of
-from quorbit.report.figures.scales import span_times, with_unit
+from quorbit.report.figures.scales import set_time_range, with_unit
 from quorbit.report.notebook import notebook_html
 from quorbit.report.page.run_page import report_page
-from quorbit.report.replay import Witness
+from quorbit.report.replay import RunReplayer
 from quorbit.report.run_tables import cells, head, times_table
 from quorbit.report.summary import render_summary
 from quorbit.report.trace.excerpts import Selection, excerpt
@@ -58,7 +58,7 @@ def in_terminal(result: Result) -> str:
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_no_time_has_five_digits_before_its_unit(runs: dict[str, Result], protocol: str) -> None:
     result = runs[protocol]
-    lines = excerpt(Witness(result), Selection(), "").rows()
+    lines = excerpt(RunReplayer(result), Selection(), "").rows()
     told = [in_terminal(result), notebook_html(result), report_page(result, Path("run")), repr(result)]
     told += [FIGURES[name].summary(result) for name in figures_of(result)]
     told += [" ".join(row) for row in lines]
@@ -112,9 +112,9 @@ def test_the_messages_of_a_block_are_drawn_in_the_unit_of_its_life(runs: dict[st
 
 def test_an_axis_from_moments_to_hours_has_ticks_with_units_of_their_own() -> None:
     """Light takes a third of a second where messages wait for hours."""
-    _, axes = blank(5, 2)
+    _, axes = new_figure(5, 2)
     hours = unit_of(4.1e7)
-    span_times(axes, 343 / hours.ms, 2.0, 11.4, hours)
+    set_time_range(axes, 343 / hours.ms, 2.0, 11.4, hours)
     names = [label.get_text() for label in axes.get_xticklabels()]
     ticks = dict(zip(names, hours.ms * np.array(axes.get_xticks()), strict=True))
     assert ticks == pytest.approx({"1 s": 1e3, "10 s": 1e4, "1 min": 6e4, "10 min": 6e5, "1 h": 3.6e6, "10 h": 3.6e7})

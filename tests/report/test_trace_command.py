@@ -18,7 +18,7 @@ from quorbit.consensus.protocols.alpenglow import Certificates, Skip
 from quorbit.protocol import GENESIS, BlockId, Entered, Height, Message, Timeout, View, Vote, genesis_certificate
 from quorbit.report import story
 from quorbit.report.number_format import names
-from quorbit.report.replay import Witness, same_run
+from quorbit.report.replay import RunReplayer, same_run
 from quorbit.report.trace import excerpts
 from quorbit.report.trace.event_words import phrase
 from quorbit.report.trace.excerpts import Excerpt, Selection, around_failure, excerpt, find_blocks, first_final
@@ -183,14 +183,14 @@ def test_real_nodes_tell_the_same_story_from_what_they_wrote_down(tmp_path: Path
         Selection(replicas=frozenset({2})),
         Selection(find_blocks(real, "9")),
     ):
-        ours, theirs = (excerpt(Witness(each), choice, "") for each in (real, virtual))
+        ours, theirs = (excerpt(RunReplayer(each), choice, "") for each in (real, virtual))
         assert len(ours.lines) > 3
         assert sorted(ours.lines) == sorted(theirs.lines)
 
 
 def test_a_replica_is_shown_with_what_it_hears() -> None:
     result = run(duration_s=1)
-    witness = Witness(result)
+    witness = RunReplayer(result)
     lines = told(excerpt(witness, Selection(replicas=frozenset({2}), window_s=(0.0, 0.05)), ""))
     assert any(re.match(r"replica 2 hears 1 propose \w+ \(height 1, view 1\) on genesis$", line) for line in lines)
     assert any(re.match(r"replica 2 hears 0, 1 and 3 vote for \w+ \(view 1\)$", line) for line in lines)
@@ -207,7 +207,7 @@ def test_a_repeated_run_is_compared_as_far_as_it_went() -> None:
     assert same_run(half, whole)
     assert not same_run(whole, other)
     assert not same_run(other, half)
-    doubted = excerpt(Witness(replace(whole, digest="")), Selection(), "")
+    doubted = excerpt(RunReplayer(replace(whole, digest="")), Selection(), "")
     assert "not the run that was stored" in doubted.doubt
 
 
@@ -289,7 +289,7 @@ def test_a_view_has_the_name_that_its_protocol_gives_it() -> None:
     """Tendermint's numbers of views are made of a height and a round, and who votes for nil names no block."""
     scenario = {**LABORATORY, "duration_s": 0.3, "consensus": {"protocol": "tendermint", "delta_ms": 20}}
     result = simulate(make_scenario({**scenario, "fault": [{"kind": "crash", "target": "replica/1", "window_s": [0]}]}))
-    texts = [line.text for line in excerpt(Witness(result), Selection(), "").lines]
+    texts = [line.text for line in excerpt(RunReplayer(result), Selection(), "").lines]
     assert "replicas 0, 2 and 3 vote for no block (prevote, height 1, round 0)" in texts
     assert any(text.startswith("replicas 0, 2 and 3 enter height 1, round 1 after a timeout") for text in texts)
     assert any(re.match(r"replica 2 proposes \w+ \(height 1, round 1\) on genesis", text) for text in texts)

@@ -12,7 +12,7 @@ from quorbit.network.delivery.faults import FaultSpec, Strike
 from quorbit.network.routes.timetable import Timetable
 from quorbit.network.transport.connections import TransportConfig
 from quorbit.network.transport.rules import TransportRules
-from quorbit.report.finality_breakdown import limits
+from quorbit.report.finality_breakdown import split_finality
 from quorbit.report.page.run_page import report_page
 from quorbit.scenario import ScenarioError
 from tests.laboratory import MS, constant
@@ -164,7 +164,7 @@ def test_what_a_full_queue_drops_is_sent_again():
 
 def test_the_transport_takes_its_share_of_finality_and_the_bound_stays_that_of_light():
     result = run(block_bytes=10**6, kind="tcp")
-    parts = limits(result)
+    parts = split_finality(result)
     assert result.ok
     assert parts.light == pytest.approx(240)
     assert parts.transport == pytest.approx(result.consensus.finality_ms.mean - 240)

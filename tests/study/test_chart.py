@@ -11,7 +11,7 @@ from quorbit.cli import main
 from quorbit.report.figures.canvas import FULL_IN, PAPER
 from quorbit.study.analysis import analyse
 from quorbit.study.chart import PHONE_IN, chart
-from quorbit.study.metric import Metric, _known
+from quorbit.study.metric import Metric, _metric_definitions
 from quorbit.study.row import Row
 from quorbit.study.tables import make_tables
 from quorbit.study.variants import design_of, variants_of
@@ -99,7 +99,7 @@ def test_each_series_has_its_own_place_and_look_and_the_legend_covers_nothing(se
 
 
 def test_every_metric_has_a_label_without_underscores():
-    assert [key for key in _known() if "_" in Metric(key).label.text] == []
+    assert [key for key in _metric_definitions() if "_" in Metric(key).label.text] == []
 
 
 def test_transactions_under_way_at_the_end_are_not_lost():

@@ -13,7 +13,7 @@ import pytest
 from distributed import Client, LocalCluster
 
 from quorbit import load_scenario
-from quorbit.study.cluster import on_cluster, pack, rows_there
+from quorbit.study.cluster import on_cluster, pack, run_portable_jobs
 from quorbit.study.row import GONE, rows_of
 from quorbit.study.sweep import Rows, Sweep, carry_out
 
@@ -44,7 +44,7 @@ def test_a_parcel_has_the_protocol_and_the_files_and_gives_the_same_run(
     for name in ("mine_alone.py", "mine_beside.py", "delays.csv", "mine.toml"):
         (tmp_path / name).unlink()
     del sys.modules["mine_alone"], sys.modules["mine_beside"]  # the other machine has never heard of them
-    assert [row.digest for row in rows_there(parcels)] == [row.digest for row in here]
+    assert [row.digest for row in run_portable_jobs(parcels)] == [row.digest for row in here]
     assert all(row.ok for row in here)
 
 

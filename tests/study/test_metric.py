@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorbit.study.analysis import analyse
-from quorbit.study.metric import Metric, _known
+from quorbit.study.metric import Metric, _metric_definitions
 from quorbit.study.row import Row
 
 COMMITTED = {"consensus.committed_blocks": 9.0, "network.messages": 90.0, "network.bytes": 900.0}
@@ -22,7 +22,7 @@ def verdict(metric: str, runs: dict[str, list[dict[str, float]]]) -> str:
 
 def test_every_number_of_a_result_says_what_is_better() -> None:
     """A new one needs LESS, MORE or NEITHER in its annotation, or in that of what it is part of."""
-    assert [key for key, definition in _known().items() if definition.better is None] == []
+    assert [key for key, definition in _metric_definitions().items() if definition.better is None] == []
 
 
 @pytest.mark.parametrize(

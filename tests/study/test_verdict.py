@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from quorbit.measure.statistics import wilson
-from quorbit.study.ranking import estimate, pooled, standings
+from quorbit.study.ranking import estimate, pool_rate, rank_variants
 
 STUDIES = 2000
 
@@ -20,7 +20,7 @@ def share_that_differs(seed: int, truth: float, spread: float, repetitions: int,
         common = 100 * (1 + 0.2 * rng.standard_normal(repetitions))  # places and starts, the same for all
         rows = {str(i): common + 100 * spread * rng.standard_normal(repetitions) for i in range(variants)}
         rows[str(variants - 1)] += 100 * (truth - 1)
-        found += not all(standing.ties for standing in standings({name: list(row) for name, row in rows.items()}))
+        found += not all(standing.ties for standing in rank_variants({name: list(row) for name, row in rows.items()}))
     return found / STUDIES
 
 
@@ -41,13 +41,13 @@ def test_a_difference_of_two_percent_is_found_with_twenty_repetitions() -> None:
 
 
 def test_a_certain_but_negligible_difference_is_a_tie() -> None:
-    one, other = standings({"a": [100.0, 110.0, 120.0], "b": [100.5, 110.5, 120.5]})
+    one, other = rank_variants({"a": [100.0, 110.0, 120.0], "b": [100.5, 110.5, 120.5]})
     assert (one.name, other.name, other.ties) == ("a", "b", True)
 
 
 def test_who_fails_more_often_is_never_ahead() -> None:
     steady = [100.0, 101.0, 102.0, 103.0, 104.0]
-    first, second = standings({"hasty": [50.0, 51.0, None, 52.0, 53.0], "steady": steady})
+    first, second = rank_variants({"hasty": [50.0, 51.0, None, 52.0, 53.0], "steady": steady})
     assert (first.name, first.failures, second.failures) == ("steady", 0, 1)
     assert second.ratio == pytest.approx(51.5 / 102.0, rel=1e-3)
 
@@ -55,7 +55,7 @@ def test_who_fails_more_often_is_never_ahead() -> None:
 def test_who_never_has_a_value_ties_with_nobody() -> None:
     """Nor who has one in a single repetition: there is nothing to compare."""
     steady = [100.0, 101.0, 102.0]
-    first, *others = standings({"steady": steady, "never": [None] * 3, "once": [None, 101.0, None]})
+    first, *others = rank_variants({"steady": steady, "never": [None] * 3, "once": [None, 101.0, None]})
     assert (first.name, first.compared, first.ties) == ("steady", True, True)
     assert [(each.name, each.compared, each.ties) for each in others] == [
         ("once", False, False),
@@ -67,20 +67,23 @@ def test_one_very_slow_repetition_does_not_hide_that_all_others_agree() -> None:
     """HotStuff beside PBFT with a third silent, as once measured: twice as long each time, and once twenty times."""
     pbft = [300.0, 290.0, 310.0, 305.0, 295.0, 300.0, 302.0, 298.0, 301.0, 299.0]
     hotstuff = [600.0, 6103.0, 620.0, 645.0, 596.0, 610.0, 604.0, 599.0, 630.0, 615.0]
-    first, second = standings({"hotstuff": hotstuff, "pbft": pbft})
+    first, second = rank_variants({"hotstuff": hotstuff, "pbft": pbft})
     assert (first.name, second.ties) == ("pbft", False)
     assert 1 < second.low < 2 < second.ratio < 3
 
 
 def test_a_best_of_zero_has_no_ratios() -> None:
     """As when no block goes stale, which is what longest chains are compared by."""
-    first, second = standings({"calm": [0.0, 0.0, 0.0, 0.0], "forks": [0.1, 0.11, 0.12, 0.11]})
+    first, second = rank_variants({"calm": [0.0, 0.0, 0.0, 0.0], "forks": [0.1, 0.11, 0.12, 0.11]})
     assert (first.name, second.ties) == ("calm", False)
     assert np.isnan(second.ratio)
 
 
 def test_more_can_be_better() -> None:
-    assert [each.name for each in standings({"a": [1.0, 2.0], "b": [5.0, 7.0]}, higher_is_better=True)] == ["b", "a"]
+    assert [each.name for each in rank_variants({"a": [1.0, 2.0], "b": [5.0, 7.0]}, higher_is_better=True)] == [
+        "b",
+        "a",
+    ]
 
 
 def test_intervals_are_students() -> None:
@@ -99,12 +102,12 @@ def test_shares_of_all_repetitions_have_honest_intervals(unlike: float) -> None:
     rng, of, inside = np.random.default_rng(1), np.full(10, 200.0), 0
     for _ in range(1000):
         shares = np.clip(rng.normal(0.2, unlike, 10), 0, 1)
-        found = pooled(rng.binomial(200, shares).astype(np.float64), of)
+        found = pool_rate(rng.binomial(200, shares).astype(np.float64), of)
         inside += found.low <= 0.2 <= found.high
     assert 0.91 < inside / 1000 < 0.985
 
 
 def test_no_hits_at_all_leave_an_interval() -> None:
-    found = pooled(np.zeros(4), np.full(4, 25.0))
+    found = pool_rate(np.zeros(4), np.full(4, 25.0))
     assert (found.mean, found.low) == (0.0, 0.0)
     assert found.high == pytest.approx(wilson(0, 100)[1])

@@ -20,7 +20,7 @@ from rich.console import Console
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.protocol import Seat
-from quorbit.report.number_format import number, rate
+from quorbit.report.number_format import format_percent, number
 from quorbit.report.run_tables import bound_table
 from quorbit.report.summary import render_summary
 from quorbit.result.model import TABLES, EngineMetrics, LatenessPercentiles, Result
@@ -232,7 +232,7 @@ def test_numbers_as_people_read_them() -> None:
         "1,234,567",
         "text",
     ]
-    assert (rate(None), rate(0.04893)) == ("–", "4.89 %")
+    assert (format_percent(None), format_percent(0.04893)) == ("–", "4.89 %")
 
 
 @pytest.mark.parametrize("protocol", ["pbft", "hotstuff", "simplex", "streamlet", "minimmit", "longest_chain"])

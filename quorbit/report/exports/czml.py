@@ -51,12 +51,17 @@ def czml_packets(result: Result) -> list[Packet]:
     places = {packet["id"]: packet for packet in (*_satellites(world.constellation, end_s), *_stations(world))}
     _mark_committee(places, result, start)
     span = _interval(start, 0.0, end_s)
-    clock = {"interval": span, "currentTime": span.split("/")[0], "multiplier": _speed(result), "range": "LOOP_STOP"}
+    clock = {
+        "interval": span,
+        "currentTime": span.split("/")[0],
+        "multiplier": _playback_speed(result),
+        "range": "LOOP_STOP",
+    }
     document = {"id": "document", "name": result.scenario.title or "Quorbit", "version": "1.0", "clock": clock}
     return [document, *places.values(), *_links(result, places, start)]
 
 
-def _speed(result: Result) -> float:
+def _playback_speed(result: Result) -> float:
     """Return a playback speed, to one digit, that shows about one block per second. Faster flashing is unpleasant."""
     return float(f"{result.engine.virtual_s / max(1, result.blocks.num_rows):.0e}") or 1.0
 
@@ -67,7 +72,7 @@ def _satellites(constellation: Constellation | None, end_s: float) -> Iterator[P
         return
     times_s = np.linspace(0.0, end_s, max(DEGREE, ceil(end_s / LONGEST_STEP_S)) + 1)
     position_m = np.array([constellation.positions_itrs_km(at_s) for at_s in times_s.tolist()]) * 1000
-    epoch = _instant(constellation.start, 0.0)
+    epoch = _iso_time(constellation.start, 0.0)
     for number, endpoint in enumerate(constellation.endpoints):
         flying = np.isfinite(position_m[:, number]).all(axis=1)
         if flying.any():
@@ -123,8 +128,8 @@ def _mark_committee(places: Mapping[str, Packet], result: Result, start: datetim
                 "pixelSize": 10,
                 "outlineWidth": 1,
                 "color": {
-                    "epoch": _instant(start, 0.0),
-                    "rgba": _steps(news[replicas[0]]),
+                    "epoch": _iso_time(start, 0.0),
+                    "rgba": _colour_steps(news[replicas[0]]),
                     "forwardExtrapolationType": "HOLD",
                 },
             }
@@ -145,7 +150,7 @@ def _newest_blocks(result: Result) -> list[list[tuple[int, int]]]:
     return news
 
 
-def _steps(news: list[tuple[int, int]]) -> list[float]:
+def _colour_steps(news: list[tuple[int, int]]) -> list[float]:
     """Return CZML colour samples (time, red, green, blue, alpha, …) that change abruptly with each new block."""
     colour = _EMPTY
     colours = {0.0: colour}
@@ -173,14 +178,14 @@ def _links(result: Result, places: Mapping[str, Packet], start: datetime) -> Ite
             "name": f"{one} - {other}: {megabytes(total[row])}",
             "availability": [_interval(start, begin_s, end_s) for begin_s, end_s in windows[row]],
             "polyline": {
-                **_way(places[one], places[other]),
+                **_line_geometry(places[one], places[other]),
                 "width": round(1 + 3 * share, 1),
                 "material": {"solidColor": {"color": {"rgba": [*_LINK, round(60 + 195 * share)]}}},
             },
         }
 
 
-def _way(one: Packet, other: Packet) -> Packet:
+def _line_geometry(one: Packet, other: Packet) -> Packet:
     """Return the geometry of a line that follows its two ends. Between two ground stations it is a static geodesic."""
     ends = [end["position"].get("cartographicDegrees") for end in (one, other)]
     if all(ends):
@@ -214,9 +219,9 @@ def _windows_in_use(result: Result, row_of: IntArray) -> dict[int, list[tuple[fl
 
 
 def _interval(start: datetime, begin_s: float, end_s: float) -> str:
-    return f"{_instant(start, begin_s)}/{_instant(start, end_s)}"
+    return f"{_iso_time(start, begin_s)}/{_iso_time(start, end_s)}"
 
 
-def _instant(start: datetime, at_s: float) -> str:
+def _iso_time(start: datetime, at_s: float) -> str:
     """Format the time `at_s` seconds after `start` in ISO 8601."""
     return (start + timedelta(seconds=at_s)).isoformat().replace("+00:00", "Z")

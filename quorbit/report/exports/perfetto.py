@@ -13,7 +13,7 @@ from itertools import count, groupby
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from quorbit.network.space.constants import SECOND_NS
-from quorbit.report.number_format import counted_in, targeted
+from quorbit.report.number_format import counted_in, format_targets
 
 if TYPE_CHECKING:
     from pyarrow import Table
@@ -83,7 +83,7 @@ def _marks(result: Result) -> Mapping[int, list[Slice]]:
 def _faults(result: Result) -> Iterator[Slice]:
     for fault in result.faults:
         about = {
-            "target": targeted(fault.target, fault.during),
+            "target": format_targets(fault.target, fault.during),
             "effect": counted_in(fault.effect.count, fault.effect.unit),
         }
         for begin_s, end_s in fault.times_s(result.engine.virtual_s):

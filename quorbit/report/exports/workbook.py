@@ -31,9 +31,9 @@ LARGEST_SHOWN: Final = 10**15 - 1
 """Largest integer that spreadsheets show with all digits. It applies to the sheet `result`, whose seed is copied."""
 _WIDEST: Final = 50
 """Greatest width of a column in characters."""
-_AS_IT_IS: Final = dict.fromkeys(("strings_to_formulas", "strings_to_numbers", "strings_to_urls"), False)
+_NO_STRING_CONVERSION: Final = dict.fromkeys(("strings_to_formulas", "strings_to_numbers", "strings_to_urls"), False)
 """XlsxWriter options that stop it from converting text to formulas, numbers or URLs."""
-_ANY_DAY: Final = datetime(2000, 1, 1)
+_FIXED_DATE: Final = datetime(2000, 1, 1)
 """Fixed creation date, which makes the file reproducible."""
 
 Row: TypeAlias = Sequence[object]
@@ -42,8 +42,8 @@ Row: TypeAlias = Sequence[object]
 def workbook_of(result: Result, tables: Iterable[str]) -> bytes:
     """Return the bytes of an .xlsx workbook with the run's metrics and the named tables."""
     stream = BytesIO()
-    with Workbook(stream, {"constant_memory": True, **_AS_IT_IS}) as book:
-        book.set_properties({"created": _ANY_DAY})
+    with Workbook(stream, {"constant_memory": True, **_NO_STRING_CONVERSION}) as book:
+        book.set_properties({"created": _FIXED_DATE})
         _fill(book.add_worksheet("result"), [("key", "value", "unit", "meaning"), *_numbers(result)], LARGEST_SHOWN)
         for name in tables:
             _fill(book.add_worksheet(name), _rows(name, getattr(result, name)), LARGEST_STORED)
@@ -64,10 +64,10 @@ def _numbers(result: Result) -> Iterator[Row]:
     meanings = {definition.key: definition for definition in definitions(Result)}
     for key, value in result.reported():
         if key not in (*TABLES, "scenario"):
-            yield from _leaves(key, value, meanings[key].unit, meanings[key].meaning)
+            yield from _flatten(key, value, meanings[key].unit, meanings[key].meaning)
 
 
-def _leaves(key: str, value: object, unit: str, meaning: str) -> Iterator[Row]:
+def _flatten(key: str, value: object, unit: str, meaning: str) -> Iterator[Row]:
     """Flatten a part of a result into rows of key, value, unit and meaning."""
     if isinstance(value, ReportPart):
         known = {definition.key: definition for definition in definitions(type(value))}
@@ -75,13 +75,13 @@ def _leaves(key: str, value: object, unit: str, meaning: str) -> Iterator[Row]:
             own = known[name]
             # A statistic inherits the meaning and unit of its metric. Counts have no unit.
             said = meaning if isinstance(value, Summary | Rate) else own.meaning
-            yield from _leaves(f"{key}.{name}", inner, own.unit or unit * (own.type in (float, Summary)), said)
+            yield from _flatten(f"{key}.{name}", inner, own.unit or unit * (own.type in (float, Summary)), said)
     elif isinstance(value, Mapping):
         for name, inner in value.items():
-            yield from _leaves(f"{key}.{name}", inner, unit, meaning)
+            yield from _flatten(f"{key}.{name}", inner, unit, meaning)
     elif isinstance(value, list | tuple):
         for place, inner in enumerate(value):
-            yield from _leaves(f"{key}[{place}]", inner, unit, meaning)
+            yield from _flatten(f"{key}[{place}]", inner, unit, meaning)
     else:
         yield key, value, unit, meaning
 

@@ -39,10 +39,12 @@ def block_times(result: Result) -> BlockTimes:
         at_ns = result.arrivals[column].to_numpy().astype(np.float64).reshape(shape)
         return np.where(np.isnan(at_ns), np.inf, (at_ns - proposed_ns[:, None]) / MS)
 
-    return BlockTimes(proposed_ns, _base(result, proposed_ns), since_ms("held_ns"), since_ms("committed_ns"))
+    return BlockTimes(
+        proposed_ns, _counted_replicas(result, proposed_ns), since_ms("held_ns"), since_ms("committed_ns")
+    )
 
 
-def _base(result: Result, proposed_ns: IntArray) -> BoolArray:
+def _counted_replicas(result: Result, proposed_ns: IntArray) -> BoolArray:
     base: BoolArray = np.tile(result.replicas["honest"].to_numpy(), (len(proposed_ns), 1))
     up = np.ones(base.shape, dtype=np.bool_)
     columns = (result.events[name].to_pylist() for name in ("at_ns", "event", "replica"))
@@ -52,7 +54,7 @@ def _base(result: Result, proposed_ns: IntArray) -> BoolArray:
     return base & up
 
 
-def at_shares(times_ms: FloatArray, base: BoolArray, shares: FloatArray) -> FloatArray:
+def times_to_reach_shares(times_ms: FloatArray, base: BoolArray, shares: FloatArray) -> FloatArray:
     """Return the time at which each share of the replicas in `base` was reached, float64[blocks, shares].
 
     For a block with m such replicas, this is the ⌈share·m⌉-th smallest of their times.

@@ -88,11 +88,11 @@ STYLE: Final = {
 
 LETTER_IN: Final = 0.07
 """Approximate width of one character of a label, in inches."""
-MOST_FOR_NAMES: Final = 0.6
+MAX_LABEL_SHARE: Final = 0.6
 """Largest share of a figure's width that the labels left of its axes may take."""
 DASHES: Final = (0, (4, 2))
 """Dash pattern of lines that show computed values, such as lower bounds, rather than measurements."""
-MOST_WIDENED: Final = 3
+MAX_WIDENINGS: Final = 3
 """Maximum number of times that an axis is extended to make space for line labels."""
 _MARGINS_IN: Final = (0.46, 0.2, 0.3, 0.42)
 """Left, right, top and bottom margins in inches. They are fixed so that stacked figures align."""
@@ -143,7 +143,7 @@ def save_figure(figure: Figure, file: Path) -> str:
     return "" if form == "svg" else "".join(signs)
 
 
-def blank(width_in: float, height_in: float, *, left_in: float = _MARGINS_IN[0]) -> tuple[Figure, Axes]:
+def new_figure(width_in: float, height_in: float, *, left_in: float = _MARGINS_IN[0]) -> tuple[Figure, Axes]:
     """Create an empty figure with one pair of axes."""
     _, right, top, bottom = _MARGINS_IN
     figure = Drawing(figsize=(width_in, height_in))
@@ -151,18 +151,18 @@ def blank(width_in: float, height_in: float, *, left_in: float = _MARGINS_IN[0])
     return figure, figure.add_axes((left_in / width_in, bottom / height_in, *size))
 
 
-def names_beside(names: Sequence[str], width_in: float) -> tuple[list[str], float]:
+def shorten_labels(names: Sequence[str], width_in: float) -> tuple[list[str], float]:
     """Shorten labels to fit left of the axes. Returns the labels and the width of the longest in inches.
 
     A label that is too long has its middle replaced by an ellipsis.
     """
-    most = int(MOST_FOR_NAMES * width_in / LETTER_IN)
+    most = int(MAX_LABEL_SHARE * width_in / LETTER_IN)
     lines = [" ".join(name.splitlines()) for name in names]
     shown = [line if len(line) <= most else f"{line[: most // 2]}…{line[1 - (most + 1) // 2 :]}" for line in lines]
     return shown, LETTER_IN * max(map(len, shown), default=0)
 
 
-def entitle(axes: Axes, text: str, *, from_edge: bool = False, **more: Any) -> None:
+def set_axes_title(axes: Axes, text: str, *, from_edge: bool = False, **more: Any) -> None:
     """Write a left-aligned title above the axes, which replaces a rotated y-axis label.
 
     With `from_edge`, the title starts at the edge of the figure instead of the edge of the axes.
@@ -173,7 +173,7 @@ def entitle(axes: Axes, text: str, *, from_edge: bool = False, **more: Any) -> N
     axes.set_title(text, x=begin, ha="left", **more)
 
 
-def name_faults(axes: Axes, faults: Sequence[FaultReport], end_s: float, unit_s: float, height: float) -> None:
+def label_faults(axes: Axes, faults: Sequence[FaultReport], end_s: float, unit_s: float, height: float) -> None:
     """Label each fault at its start time, at `height` (a fraction of the axes' height).
 
     A label that would extend past the end of the run is moved left. Overlapping labels are merged.
@@ -194,7 +194,7 @@ def name_faults(axes: Axes, faults: Sequence[FaultReport], end_s: float, unit_s:
         axes.annotate(name, place, (3, 0), axes.get_xaxis_transform(), "offset points", color=LOST, va="top")
 
 
-def thinned(count: int, most: int) -> list[int]:
+def evenly_spaced_indices(count: int, most: int) -> list[int]:
     """Return at most `most` evenly spaced indices below `count`, including the first and the last."""
     return sorted({round(place) for place in np.linspace(0, count - 1, min(most, count)).tolist()})
 
@@ -213,12 +213,12 @@ def add_legend(axes: Axes, entries: Mapping[str, Artist]) -> Legend:
             marks, names, ncols=columns, loc="lower left", bbox_to_anchor=corner, bbox_transform=figure.transFigure
         )
         if below.get_window_extent().x1 <= figure.bbox.x1 or columns == 1:
-            _grow(figure, axes, below.get_window_extent().height / figure.dpi)
+            _extend_bottom(figure, axes, below.get_window_extent().height / figure.dpi)
             break
     return below
 
 
-def _grow(figure: Figure, axes: Axes, more_in: float) -> None:
+def _extend_bottom(figure: Figure, axes: Axes, more_in: float) -> None:
     """Add `more_in` inches at the bottom of a figure without resizing its axes."""
     width_in, height_in = figure.get_size_inches()
     left, bottom, width, height = axes.get_position().bounds
@@ -234,13 +234,13 @@ def label_lines(axes: Axes, lines: Sequence[Line2D]) -> None:
     for all lines of the same style.
     """
     limits = axes.get_xlim()
-    for _ in range(1 + MOST_WIDENED):
-        texts = [_text(axes, line) for line in lines]
-        if _place(axes, texts, [_track(axes, line) for line in lines]):
+    for _ in range(1 + MAX_WIDENINGS):
+        texts = [_add_label(axes, line) for line in lines]
+        if _place_labels(axes, texts, [_sample_line(axes, line) for line in lines]):
             return
         for text in texts:
             text.remove()
-        _widen(axes)
+        _widen_x_axis(axes)
     axes.set_xlim(limits)
     alike: dict[tuple[object, ...], list[Line2D]] = {}
     for line in lines:
@@ -248,18 +248,18 @@ def label_lines(axes: Axes, lines: Sequence[Line2D]) -> None:
     add_legend(axes, {" and ".join(str(line.get_label()) for line in same): same[0] for same in alike.values()})
 
 
-def _text(axes: Axes, line: Line2D) -> Text:
+def _add_label(axes: Axes, line: Line2D) -> Text:
     weight = "bold" if line.get_linewidth() > 2 else "normal"
     return axes.text(0, 0, str(line.get_label()), color=str(line.get_color()), weight=weight, va="center")
 
 
-def _widen(axes: Axes) -> None:
+def _widen_x_axis(axes: Axes) -> None:
     """Extend the x-axis by a tenth at both ends, but not below zero."""
     left, right = (axes.transAxes + axes.transData.inverted()).transform([(-0.1, 0), (1.1, 0)])[:, 0]
     axes.set_xlim(left if left > 0 else None, right)
 
 
-def _place(axes: Axes, texts: Sequence[Text], tracks: Sequence[FloatArray]) -> bool:
+def _place_labels(axes: Axes, texts: Sequence[Text], tracks: Sequence[FloatArray]) -> bool:
     """Move each label to the best free position near its line. Returns False if any label covers something."""
     taken = [axes.get_window_extent()]
     worst = 0.0
@@ -274,7 +274,7 @@ def _place(axes: Axes, texts: Sequence[Text], tracks: Sequence[FloatArray]) -> b
     return worst < 1
 
 
-def _track(axes: Axes, line: Line2D) -> FloatArray:
+def _sample_line(axes: Axes, line: Line2D) -> FloatArray:
     """Sample points along a line, in pixels, as float64[points, 2]."""
     corners = line.get_path().vertices if line.get_drawstyle() == "default" else _steps(line)
     corners = axes.transData.transform(corners)

@@ -11,8 +11,18 @@ from quorbit.emulate.event_times import later_rows, rows_in
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import FloatArray
 from quorbit.network.space.constants import SECOND_NS
-from quorbit.report.figures.canvas import DIM, FINAL, FULL_IN, LOST, blank, entitle, name_faults, segments, styled
-from quorbit.report.figures.scales import MUCH_LONGER, around_same, number_axis, with_unit
+from quorbit.report.figures.canvas import (
+    DIM,
+    FINAL,
+    FULL_IN,
+    LOST,
+    label_faults,
+    new_figure,
+    segments,
+    set_axes_title,
+    styled,
+)
+from quorbit.report.figures.scales import LOG_SCALE_RATIO, format_axis_ticks, limits_for_equal_values, with_unit
 from quorbit.report.number_format import time_text
 from quorbit.time_units import clock_unit, unit_of
 
@@ -32,22 +42,22 @@ CAPTION: Final = (
 @styled
 def event_timeline(result: EmulationResult, event: str, width_in: float = FULL_IN) -> Figure:
     """Draw the latency of `event` for each key, such as a block, against the time of the key's first log event."""
-    figure, axes = blank(width_in, 2.5)
+    figure, axes = new_figure(width_in, 2.5)
     at_s, took_ms = event_durations(result, event)
     unit, clock = unit_of(took_ms.max()), clock_unit(result.lasted_s)
     at, (soonest, middle, latest) = at_s / clock.s, took_ms.T / unit.ms
     axes.plot(*segments(at, soonest, at, latest), color=DIM, lw=0.9, alpha=0.7)
     axes.plot(at, middle, "o", color=FINAL, ms=2.8, gid="dots")
-    if latest.max() > MUCH_LONGER * np.median(middle) and soonest.min() > 0:
+    if latest.max() > LOG_SCALE_RATIO * np.median(middle) and soonest.min() > 0:
         axes.set_yscale("log")
-    elif (ends := around_same(soonest.min(), latest.max())) is not None:
+    elif (ends := limits_for_equal_values(soonest.min(), latest.max())) is not None:
         axes.set_ylim(ends)
-    number_axis(axes.yaxis, unit)
+    format_axis_ticks(axes.yaxis, unit)
     _shade_faults(axes, result, clock.s)
     end = result.lasted_s / clock.s
     axes.set_xlim(min(0.0, at.min()) - 0.004 * end, 1.004 * end)
-    number_axis(axes.xaxis, clock)
-    entitle(axes, with_unit(axes.yaxis, unit, f"Time until {event}"))
+    format_axis_ticks(axes.xaxis, clock)
+    set_axes_title(axes, with_unit(axes.yaxis, unit, f"Time until {event}"))
     axes.set_xlabel(f"Time ({clock.name})")
     return figure
 
@@ -75,7 +85,7 @@ def event_summary(result: EmulationResult, event: str) -> str:
 
 
 def _shade_faults(axes: Axes, result: EmulationResult, unit_s: float) -> None:
-    name_faults(axes, result.faults, result.lasted_s, unit_s, 0.98)
+    label_faults(axes, result.faults, result.lasted_s, unit_s, 0.98)
     for fault in result.faults:
         for begin_s, end_s in fault.times_s(result.lasted_s):
             axes.axvspan(begin_s / unit_s, end_s / unit_s, color=LOST, alpha=0.09, lw=0)

@@ -35,7 +35,7 @@ class FigureEntry(NamedTuple):
     """Returns a one-sentence description of the figure with its numbers, for screen readers."""
     width_in: float = FULL_IN
     """Width of the figure in the report, in inches."""
-    says_something: Callable[[Result], bool] = lambda result: True
+    is_informative: Callable[[Result], bool] = lambda result: True
     """Returns False if the figure can be drawn for a run but would be uninformative. Reports then omit it."""
 
 
@@ -56,7 +56,7 @@ FIGURES: Final[Mapping[str, FigureEntry]] = {
         lambda result: result.propagation.t50_ms is not None,
         propagation_summary,
         HALF_IN,
-        says_something=lambda result: len(result.replicas) > 1,
+        is_informative=lambda result: len(result.replicas) > 1,
     ),
     "blocks": FigureEntry(
         "Block latency over time",
@@ -64,7 +64,7 @@ FIGURES: Final[Mapping[str, FigureEntry]] = {
         blocks,
         lambda result: len(result.blocks) > 0,
         blocks_summary,
-        says_something=lambda result: bool(np.isfinite(block_durations(result)[1]).any()),
+        is_informative=lambda result: bool(np.isfinite(block_durations(result)[1]).any()),
     ),
     "forks": FigureEntry(
         "Forks",

@@ -16,14 +16,14 @@ from quorbit.report.figures.canvas import (
     PAPER,
     VOTE,
     add_legend,
-    blank,
-    entitle,
-    names_beside,
+    new_figure,
     segments,
+    set_axes_title,
+    shorten_labels,
     styled,
 )  # fmt: skip
-from quorbit.report.figures.scales import number_axis
-from quorbit.report.number_format import number, rate
+from quorbit.report.figures.scales import format_axis_ticks
+from quorbit.report.number_format import format_percent, number
 from quorbit.scenario import WalkerDelta, WalkerStar
 from quorbit.scenario.places import ORBIT, place_of
 
@@ -38,7 +38,7 @@ MOST_BARS: Final = 12
 """Maximum number of links in the bar chart."""
 
 
-class Unrolled(NamedTuple):
+class ShellLayout(NamedTuple):
     """The layout of a shell on a flat map whose opposite edges wrap around.
 
     place       x and y of satellites, by endpoint
@@ -64,7 +64,7 @@ class LaserMap(NamedTuple):
     busy       bool[lasers], True if either direction is among the busiest 10 %
     """
 
-    sky: Unrolled
+    sky: ShellLayout
     lasers: list[tuple[str, str]]
     megabytes: FloatArray
     busy: BoolArray
@@ -77,8 +77,8 @@ def lasers(result: Result, width_in: float = FULL_IN) -> Figure:
     chart = laser_map(result)
     assert chart is not None, "see `applies` in the menu"
     sky, (across, up) = chart.sky, chart.sky.size
-    figure, axes = blank(width_in, min(3.6, 1.2 + 0.12 * up) if width_in > 5 else 2.6)
-    ends, laser = _unrolled(chart)
+    figure, axes = new_figure(width_in, min(3.6, 1.2 + 0.12 * up) if width_in > 5 else 2.6)
+    ends, laser = _link_segments(chart)
     busy = chart.busy
     least = chart.megabytes[busy].min(initial=chart.megabytes.max())
     level = np.minimum((len(WIDTHS) * chart.megabytes / least).astype(np.int64), len(WIDTHS) - 1)
@@ -96,9 +96,9 @@ def lasers(result: Result, width_in: float = FULL_IN) -> Figure:
     axes.grid(visible=False)
     axes.set_xlim(-1.4 * sky.stub, across - 0.6 * sky.stub)
     axes.set_ylim(-1.6 * sky.stub, up - 0.4 * sky.stub)
-    number_axis(axes.xaxis)
-    number_axis(axes.yaxis)
-    entitle(axes, sky.names[1])
+    format_axis_ticks(axes.xaxis)
+    format_axis_ticks(axes.yaxis)
+    set_axes_title(axes, sky.names[1])
     axes.set_xlabel(sky.names[0])
     add_legend(axes, entries)
     return figure
@@ -126,7 +126,7 @@ def laser_map(result: Result) -> LaserMap | None:
     named = {
         name for name in chain(*loads, result.replicas["endpoint"].to_pylist()) if name.startswith(f"sat/{shell}/")
     }
-    sky = _unroll(result, shell, named)
+    sky = _lay_out_shell(result, shell, named)
     chosen = sorted(pair for pair in loads if pair[0] in sky.place and pair[1] in sky.place)
     busy = _busiest(result, directed)
     is_busy = np.array([pair in busy or pair[::-1] in busy for pair in chosen])
@@ -152,14 +152,14 @@ def _busiest(result: Result, directed: Mapping[tuple[str, str], float]) -> set[t
     return set(order[: int(np.searchsorted(shares, share - 1e-6)) + 1])
 
 
-def _unroll(result: Result, shell: str, satellites: Iterable[str]) -> Unrolled:
+def _lay_out_shell(result: Result, shell: str, satellites: Iterable[str]) -> ShellLayout:
     """Lay out satellites of a shell on a flat map: by plane and slot for a Walker shell, otherwise by orbital
     angles."""
     table = next(each for each in result.scenario.shell if each.name == shell)
     if isinstance(table, WalkerDelta | WalkerStar):
         place = {name: (int(plane), int(index)) for name in satellites for *_, plane, index in [name.split("/")]}
         size = table.all_planes, table.satellites_per_plane
-        return Unrolled(place, size[0] * size[1], size, 0.5, (f"Plane of {shell}", "Slot in plane"))
+        return ShellLayout(place, size[0] * size[1], size, 0.5, (f"Plane of {shell}", "Slot in plane"))
     constellation = result.sky.constellation
     assert constellation is not None
     chosen = constellation.satellites_of(shell)
@@ -167,10 +167,10 @@ def _unroll(result: Result, shell: str, satellites: Iterable[str]) -> Unrolled:
     assert planes_found is not None
     angles = np.degrees((planes_found.elements.node_rad, planes_found.elements.phase_rad)).T.tolist()
     named = {constellation.endpoints[each]: (node, phase) for each, (node, phase) in zip(chosen, angles, strict=True)}
-    return Unrolled(named, len(named), (360, 360), 3.0, (f"Ascending node in {shell} (°)", "Angle along orbit (°)"))
+    return ShellLayout(named, len(named), (360, 360), 3.0, (f"Ascending node in {shell} (°)", "Angle along orbit (°)"))
 
 
-def _unrolled(chart: LaserMap) -> tuple[FloatArray, IntArray]:
+def _link_segments(chart: LaserMap) -> tuple[FloatArray, IntArray]:
     """Return the segments to draw, float64[lines, 4] as x0, y0, x1, y1, and the index of each segment's link.
 
     A link that wraps around the map has two segments, one stub at each edge.
@@ -190,15 +190,15 @@ def _unrolled(chart: LaserMap) -> tuple[FloatArray, IntArray]:
 def links(result: Result, width_in: float = FULL_IN) -> Figure:
     """Draw the load of the busiest links as bars."""
     names, megabytes = busiest_links(result)
-    shown, names_in = names_beside(names, width_in)
-    figure, axes = blank(width_in, 0.75 + 0.19 * len(names), left_in=0.2 + names_in)
+    shown, names_in = shorten_labels(names, width_in)
+    figure, axes = new_figure(width_in, 0.75 + 0.19 * len(names), left_in=0.2 + names_in)
     axes.barh(range(len(names)), megabytes, height=0.62, color=VOTE)
     axes.set_yticks(range(len(names)), shown)
     axes.invert_yaxis()
     axes.set_ylim(len(names) - 0.4, -0.6)
     axes.grid(visible=False, axis="y")
-    number_axis(axes.xaxis)
-    entitle(axes, f"Busiest {len(names)} of {len(result.links):,} links", from_edge=True)
+    format_axis_ticks(axes.xaxis)
+    set_axes_title(axes, f"Busiest {len(names)} of {len(result.links):,} links", from_edge=True)
     axes.set_xlabel("Total traffic (MB)")
     return figure
 
@@ -216,8 +216,9 @@ def lasers_summary(result: Result) -> str:
     chart = laser_map(result)
     assert chart is not None, "see `applies` in the menu"
     one, other = chart.lasers[int(chart.megabytes.argmax())]
+    share = format_percent(result.network.busiest_lasers_share)
     return (
-        f"The busiest 10 % of ISLs carried {rate(result.network.busiest_lasers_share)} of the inter-satellite traffic; "
+        f"The busiest 10 % of ISLs carried {share} of the inter-satellite traffic; "
         f"the busiest, between {one} and {other}, carried {number(float(chart.megabytes.max()))} MB."
     )
 

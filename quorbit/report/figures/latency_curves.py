@@ -10,7 +10,7 @@ from matplotlib.ticker import PercentFormatter
 
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import BoolArray, FloatArray
-from quorbit.report.figures.block_times import at_shares, block_times
+from quorbit.report.figures.block_times import block_times, times_to_reach_shares
 from quorbit.report.figures.canvas import (
     DASHES,
     DIM,
@@ -19,15 +19,15 @@ from quorbit.report.figures.canvas import (
     HELD,
     OTHER,
     VOTE,
-    blank,
-    entitle,
+    evenly_spaced_indices,
     label_lines,
+    new_figure,
+    set_axes_title,
     styled,
-    thinned,
 )  # fmt: skip
-from quorbit.report.figures.scales import number_axis, span_times, with_unit
+from quorbit.report.figures.scales import format_axis_ticks, set_time_range, with_unit
 from quorbit.report.number_format import time_text
-from quorbit.report.replay import finds_routes
+from quorbit.report.replay import can_recompute_routes
 from quorbit.scenario.places import place_of
 from quorbit.time_units import unit_of
 
@@ -40,11 +40,11 @@ if TYPE_CHECKING:
 
 MOST_STEPS: Final = 120
 """Maximum number of steps in a curve; more would not be visible."""
-APART: Final = 0.03
+MIN_SEPARATION: Final = 0.03
 """The first or last replica gets its own curve if it differs from the median by this share of the axis."""
-LIGHT_BLOCKS: Final = 12
+BOUND_SAMPLE_BLOCKS: Final = 12
 """Number of blocks, spread over the run, for which the pure propagation delay is computed."""
-MOST_LIGHT: Final = 400
+MAX_BOUND_REPLICAS: Final = 400
 """Largest committee for which the pure propagation delay is drawn; routing for more replicas takes seconds."""
 
 
@@ -54,25 +54,25 @@ MOST_LIGHT: Final = 400
 @styled
 def finality(result: Result, width_in: float = HALF_IN) -> Figure:
     """Draw the share of final blocks against the time since proposal, for the first, median and last replica."""
-    figure, axes = blank(width_in, 2.5)
+    figure, axes = new_figure(width_in, 2.5)
     curves = finality_curves(result)
-    unit = unit_of(max(_reached(ms)[-1] for ms in curves.values()))
+    unit = unit_of(max(_finite(ms)[-1] for ms in curves.values()))
     curves = {name: ms / unit.ms for name, ms in curves.items()}
-    ends = [(values[0], _reached(values)[-1]) for values in curves.values()]
-    spread = span_times(axes, min(ends)[0], float(np.median(curves["median"])), max(high for _, high in ends), unit)
+    ends = [(values[0], _finite(values)[-1]) for values in curves.values()]
+    spread = set_time_range(axes, min(ends)[0], float(np.median(curves["median"])), max(high for _, high in ends), unit)
     least = curves.pop("lower bound", None)
     lines = [
-        _shares(axes, values, name, color=FINAL, linewidth=2.4 if name not in ("first", "last") else 0.9)
-        for name, values in _told_apart(curves, APART * spread).items()
+        _draw_cdf(axes, values, name, color=FINAL, linewidth=2.4 if name not in ("first", "last") else 0.9)
+        for name, values in _merge_similar_curves(curves, MIN_SEPARATION * spread).items()
     ]
     if least is not None:
-        lines.append(_shares(axes, least, "lower bound", color=DIM, linewidth=1.2, linestyle=DASHES))
-    _percent(axes, "Blocks final (%), by replica", with_unit(axes.xaxis, unit, "Time since proposal"))
+        lines.append(_draw_cdf(axes, least, "lower bound", color=DIM, linewidth=1.2, linestyle=DASHES))
+    _label_percent_axes(axes, "Blocks final (%), by replica", with_unit(axes.xaxis, unit, "Time since proposal"))
     label_lines(axes, lines)
     return figure
 
 
-def _told_apart(curves: Mapping[str, FloatArray], least: float) -> dict[str, FloatArray]:
+def _merge_similar_curves(curves: Mapping[str, FloatArray], least: float) -> dict[str, FloatArray]:
     """Return the curves to draw, by label. The first or last replica's curve is merged into the median's if they differ
     by less than `least` everywhere."""
     median = curves["median"]
@@ -93,7 +93,7 @@ def finality_curves(result: Result) -> dict[str, FloatArray]:
     finality_ns = result.blocks["finality_ns"].to_numpy()
     final = ~np.isnan(finality_ns.astype(np.float64))
     times = block_times(result)
-    first, last = at_shares(times.committed_ms[final], times.base[final], np.array([0.0, 1.0])).T
+    first, last = times_to_reach_shares(times.committed_ms[final], times.base[final], np.array([0.0, 1.0])).T
     curves = {"first": first, "median": finality_ns[final] / MS}
     if np.isfinite(last).any():
         curves["last"] = last
@@ -122,9 +122,9 @@ def finality_summary(result: Result) -> str:
 @styled
 def propagation(result: Result, width_in: float = HALF_IN) -> Figure:
     """Draw the share of replicas that have received a block against time: the median and middle 90 % of blocks."""
-    figure, axes = blank(width_in, 2.5)
+    figure, axes = new_figure(width_in, 2.5)
     curves = propagation_curves(result)
-    light = light_curves(result)
+    light = propagation_delay_curves(result)
     unit = unit_of(max(float(curve[-1, 3]) for curve in curves.values()))
     scale = unit.ms
     lines: list[Line2D] = []
@@ -138,9 +138,9 @@ def propagation(result: Result, width_in: float = HALF_IN) -> Figure:
             dashed = axes.plot(way / scale, share, drawstyle="steps-post", color=DIM, lw=1.1, ls=DASHES)
             dashed[0].set_label("propagation delay only" if result.network.storage is None else "contacts only")
             lines += dashed if len(lines) == 1 else []  # one label is enough
-    number_axis(axes.xaxis, unit)
+    format_axis_ticks(axes.xaxis, unit)
     axes.set_xlim(0, None)
-    _percent(axes, "Replicas reached (%)", f"Time since proposal ({unit.name})")
+    _label_percent_axes(axes, "Replicas reached (%)", f"Time since proposal ({unit.name})")
     label_lines(axes, lines)
     return figure
 
@@ -152,42 +152,47 @@ def propagation_curves(result: Result) -> dict[str, FloatArray]:
     that blocks took to reach that share.
     """
     times = block_times(result)
-    curves = {place: _over_blocks(times.held_ms, times.base & there) for place, there in _places(result).items()}
+    curves = {
+        place: _percentiles_over_blocks(times.held_ms, times.base & there)
+        for place, there in _replicas_by_location(result).items()
+    }
     return {place: curve for place, curve in curves.items() if len(curve)}
 
 
-def light_curves(result: Result) -> dict[str, FloatArray]:
+def propagation_delay_curves(result: Result) -> dict[str, FloatArray]:
     """Return lower bounds for `propagation_curves`, computed for a sample of blocks.
 
     They count only the propagation delay of the fastest routes, or the wait for contacts. The result is empty if the
     run has no satellites, or too many replicas or satellites.
     """
-    if not result.scenario.shell or len(result.replicas) > MOST_LIGHT or not finds_routes(result):
+    if not result.scenario.shell or len(result.replicas) > MAX_BOUND_REPLICAS or not can_recompute_routes(result):
         return {}
-    some = thinned(len(result.blocks), LIGHT_BLOCKS)
+    some = evenly_spaced_indices(len(result.blocks), BOUND_SAMPLE_BLOCKS)
     chosen = result.blocks.take(some)
     proposed_ns, proposer = (chosen[name].to_numpy() for name in ("proposed_ns", "proposer"))
     ways_ms = result.sky.network.travel_ms(proposed_ns, proposer)[:, : len(result.replicas)]
     base = block_times(result).base[some]
-    return {place: _over_blocks(ways_ms, base & there) for place, there in _places(result).items()}
+    return {
+        place: _percentiles_over_blocks(ways_ms, base & there) for place, there in _replicas_by_location(result).items()
+    }
 
 
-def _places(result: Result) -> dict[str, BoolArray]:
+def _replicas_by_location(result: Result) -> dict[str, BoolArray]:
     """Return a mask of the honest replicas, bool[replicas], for each class of location."""
     places = np.array([place_of(endpoint) for endpoint in result.replicas["endpoint"].to_pylist()])
     honest = result.replicas["honest"].to_numpy()
     return {str(place): honest & (places == place) for place in np.unique(places) if (honest & (places == place)).any()}
 
 
-def _over_blocks(times_ms: FloatArray, base: BoolArray) -> FloatArray:
+def _percentiles_over_blocks(times_ms: FloatArray, base: BoolArray) -> FloatArray:
     """Return rows of a share of the replicas in `base` and the 5th, 50th and 95th percentile of the time to reach it.
 
     The percentiles are over the blocks that reached the share. Shares that fewer than half of the blocks reached are
     omitted.
     """
-    steps = thinned(int(base.sum(axis=1).max(initial=1)), MOST_STEPS)
+    steps = evenly_spaced_indices(int(base.sum(axis=1).max(initial=1)), MOST_STEPS)
     shares = (np.array(steps) + 1) / (steps[-1] + 1)
-    reached = np.sort(at_shares(times_ms, base, shares), axis=0)
+    reached = np.sort(times_to_reach_shares(times_ms, base, shares), axis=0)
     count = np.isfinite(reached).sum(axis=0)
     usual = 2 * count >= max(1, len(reached))
     rank = np.ceil(np.array([[0.05], [0.5], [0.95]]) * count[usual]).astype(np.int64) - 1
@@ -204,23 +209,23 @@ def propagation_summary(result: Result) -> str:
 # Helpers of both figures
 
 
-def _shares(axes: Axes, ascending: FloatArray, label: str, **looks: Any) -> Line2D:
+def _draw_cdf(axes: Axes, ascending: FloatArray, label: str, **looks: Any) -> Line2D:
     """Draw the empirical cumulative distribution of sorted values."""
-    reached = _reached(ascending)
-    kept = np.array(thinned(len(reached), MOST_STEPS))
+    reached = _finite(ascending)
+    kept = np.array(evenly_spaced_indices(len(reached), MOST_STEPS))
     x, y = [reached[0], *reached[kept]], [0.0, *(kept + 1) / len(ascending)]
     (line,) = axes.plot(x, y, drawstyle="steps-post", label=label, **looks)
     return line
 
 
-def _reached(ms: FloatArray) -> FloatArray:
+def _finite(ms: FloatArray) -> FloatArray:
     """Return the finite times, dropping those of events that never happened."""
     return ms[np.isfinite(ms)]
 
 
-def _percent(axes: Axes, of: str, along: str) -> None:
+def _label_percent_axes(axes: Axes, of: str, along: str) -> None:
     axes.set_ylim(0, 1.005)
     axes.set_yticks([0, 0.25, 0.5, 0.75, 1])
     axes.yaxis.set_major_formatter(PercentFormatter(1, symbol=""))
-    entitle(axes, of)
+    set_axes_title(axes, of)
     axes.set_xlabel(along)

@@ -19,14 +19,14 @@ from quorbit.report.figures.canvas import (
     RULE,
     VOTE,
     add_legend,
-    blank,
-    entitle,
-    names_beside,
+    new_figure,
     segments,
+    set_axes_title,
+    shorten_labels,
     styled,
 )  # fmt: skip
 from quorbit.report.figures.message_log import MessageLog, message_log
-from quorbit.report.figures.scales import number_axis
+from quorbit.report.figures.scales import format_axis_ticks
 from quorbit.report.number_format import time_text
 from quorbit.time_units import TimeUnit, clock_unit, unit_of
 
@@ -51,12 +51,12 @@ def messages(result: Result, width_in: float = FULL_IN, block: int | None = None
     Raises ValueError if the block's messages were not recorded.
     """
     log = message_log(result)
-    chosen = telling_block(result, log) if block is None else _recorded(result, log, block)
+    chosen = default_block(result, log) if block is None else _find_recorded_block(result, log, block)
     lanes = len(log.replicas)
     named = lanes <= MOST_NAMED
     height_in = min(1.1 + 0.3 * lanes, 0.55 * width_in) if width_in > 5 else min(1.1 + 0.22 * lanes, 3.4)
-    endpoints, names_in = names_beside(result.replicas["endpoint"].take(log.replicas).to_pylist(), width_in)
-    figure, axes = blank(width_in, height_in, left_in=0.12 + named * names_in)
+    endpoints, names_in = shorten_labels(result.replicas["endpoint"].take(log.replicas).to_pylist(), width_in)
+    figure, axes = new_figure(width_in, height_in, left_in=0.12 + named * names_in)
     place, unit = lane_order(log, chosen), unit_of(log.end_ms[chosen])
     axes.hlines(range(lanes), 0, 1, color=RULE, lw=0.5, transform=axes.get_yaxis_transform(), gid="lanes")
     _draw_messages(axes, log, chosen, place, unit)
@@ -73,14 +73,14 @@ def messages(result: Result, width_in: float = FULL_IN, block: int | None = None
     end = log.end_ms[chosen] / unit.ms
     axes.set_xlim(-0.01 * end, 1.02 * end)
     axes.xaxis.set_gid("time")
-    number_axis(axes.xaxis, unit)
-    entitle(axes, block_title(result, log, chosen), from_edge=True, gid="title")
+    format_axis_ticks(axes.xaxis, unit)
+    set_axes_title(axes, block_title(result, log, chosen), from_edge=True, gid="title")
     axes.set_xlabel(f"Time since proposal ({unit.name})")
     _legend(axes, log)
     return figure
 
 
-def telling_block(result: Result, log: MessageLog) -> int:
+def default_block(result: Result, log: MessageLog) -> int:
     """Return the index in `log` of the block to show by default: the median one, or the slowest if the run failed."""
     took_ms = log.end_ms if is_mined(result) else _median_ms(log)
     if not result.ok:
@@ -93,7 +93,7 @@ def _median_ms(log: MessageLog) -> FloatArray:
     return np.sort(log.final_ms[:, :-1], axis=1)[:, (len(log.replicas) - 1) // 2]
 
 
-def _recorded(result: Result, log: MessageLog, row: int) -> int:
+def _find_recorded_block(result: Result, log: MessageLog, row: int) -> int:
     found = np.flatnonzero(log.rows == row)
     if not len(found):
         heights = result.blocks["height"].to_numpy()
@@ -181,7 +181,7 @@ def _legend(axes: Axes, log: MessageLog) -> None:
 def messages_summary(result: Result) -> str:
     """Describe the message diagram in one sentence."""
     log = message_log(result)
-    chosen = telling_block(result, log)
+    chosen = default_block(result, log)
     held_ms, final_ms = (each[chosen, :-1][np.isfinite(each[chosen, :-1])] for each in (log.held_ms, log.final_ms))
     title = block_title(result, log, chosen)
     within = time_text(float(held_ms.max(initial=0.0)))

@@ -11,14 +11,14 @@ import pyarrow.compute as pc
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import FloatArray, IntArray
 from quorbit.report.figures.block_times import block_times, is_mined
-from quorbit.report.figures.canvas import thinned
+from quorbit.report.figures.canvas import evenly_spaced_indices
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
 
 MOST_LINES: Final = 300
 """Maximum number of messages of one kind per block. Above it, only a sample of the senders is drawn."""
-LONGEST: Final = 3
+MAX_DURATION_FACTOR: Final = 3
 """Longest time shown for a block, as a multiple of the typical time. A replica that was down may commit much later."""
 
 
@@ -67,7 +67,7 @@ def message_log(result: Result) -> MessageLog:
     )
     replicas = np.unique(table["target"].to_numpy()).astype(np.int64)
     rows = np.flatnonzero(result.blocks["recorded"].to_numpy())
-    begin_ms, end_ms, held_ms, final_ms = _lives(result, rows, replicas)
+    begin_ms, end_ms, held_ms, final_ms = _block_timings(result, rows, replicas)
     kinds = tuple(dict.fromkeys(table["kind"].to_pylist()))
     kind = np.array([kinds.index(name) for name in table["kind"].to_pylist()], dtype=np.int64)
     sent_ms = table["sent_ns"].to_numpy() / MS
@@ -85,7 +85,7 @@ def message_log(result: Result) -> MessageLog:
     for number, name in enumerate(kinds):
         share = MOST_LINES * max(1, len(rows)) / max(1, int((kept & (kind == number)).sum()))
         if share < 1:
-            some = thinned(len(replicas), max(2, int(share * len(replicas))))
+            some = evenly_spaced_indices(len(replicas), max(2, int(share * len(replicas))))
             kept &= (kind != number) | np.isin(sender, some)
             few.append(name)
     return MessageLog(
@@ -111,7 +111,9 @@ def _slots(replicas: IntArray, of: IntArray) -> IntArray:
     return np.where(np.isin(of, replicas), place, len(replicas))
 
 
-def _lives(result: Result, rows: IntArray, replicas: IntArray) -> tuple[FloatArray, FloatArray, FloatArray, FloatArray]:
+def _block_timings(
+    result: Result, rows: IntArray, replicas: IntArray
+) -> tuple[FloatArray, FloatArray, FloatArray, FloatArray]:
     """Compute the fields `begin_ms`, `end_ms`, `held_ms` and `final_ms` of a `MessageLog`."""
     times = block_times(result)
     proposer = result.blocks["proposer"].to_numpy()[rows]
@@ -120,7 +122,7 @@ def _lives(result: Result, rows: IntArray, replicas: IntArray) -> tuple[FloatArr
     done_ms = held_ms if is_mined(result) else final_ms
     last_ms = np.where(np.isfinite(done_ms), done_ms, 0.0).max(axis=1, initial=0.0)
     # If no block became final, derive the typical time from the reception times.
-    known_ms = last_ms[last_ms > 0] if last_ms.any() else LONGEST * held_ms[np.isfinite(held_ms)]
+    known_ms = last_ms[last_ms > 0] if last_ms.any() else MAX_DURATION_FACTOR * held_ms[np.isfinite(held_ms)]
     typical_ms = float(np.median(known_ms[known_ms > 0])) if known_ms.any() else 1.0
-    end_ms = np.where(last_ms > 0, np.minimum(last_ms, LONGEST * typical_ms), typical_ms)
+    end_ms = np.where(last_ms > 0, np.minimum(last_ms, MAX_DURATION_FACTOR * typical_ms), typical_ms)
     return times.proposed_ns[rows] / MS, end_ms, held_ms, final_ms

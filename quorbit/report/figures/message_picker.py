@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import numpy as np
 
-from quorbit.report.figures.canvas import FULL_IN, names_beside
-from quorbit.report.figures.message_diagram import STUB, telling_block
+from quorbit.report.figures.canvas import FULL_IN, shorten_labels
+from quorbit.report.figures.message_diagram import STUB, default_block
 from quorbit.report.figures.message_log import MessageLog, message_log
 from quorbit.report.globe.packed_columns import LARGEST_CODE, NO_VALUE, PackedColumns
 from quorbit.time_units import clock_unit, unit_of
@@ -35,7 +35,7 @@ def message_picker(result: Result) -> str:
     log = message_log(result)
     if len(log.rows) < 2:
         return ""
-    chosen = telling_block(result, log)
+    chosen = default_block(result, log)
     data, packed = _data(result, log, chosen)
     about = json.dumps(data).replace("<", "\\u003c")  # so that it cannot close the script element
     script = "\n".join(file.read_text(encoding="utf-8") for file in _SCRIPTS)
@@ -75,7 +75,7 @@ def _data(result: Result, log: MessageLog, chosen: int) -> tuple[dict[str, Any],
         "stub": STUB,
         "typical": float(np.median(arrived_ms)) if len(arrived_ms) else 0.0,
         "names": names.tolist(),
-        "lanes": names_beside(endpoints[log.replicas].tolist(), FULL_IN)[0],
+        "lanes": shorten_labels(endpoints[log.replicas].tolist(), FULL_IN)[0],
         "columns": columns.manifest,
     }
     return about, b64encode(columns.blob()).decode()

@@ -15,16 +15,16 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.axis import Axis
 
-MUCH_LONGER: Final = 5
+LOG_SCALE_RATIO: Final = 5
 """An axis becomes logarithmic if the longest time exceeds the typical time by this factor."""
-SAME: Final = 1e-4
+EQUAL_TOLERANCE: Final = 1e-4
 """Times with a smaller relative difference than this are drawn as equal."""
-HANDS: Final = {
+CLOCK_STEPS: Final = {
     "min": (1, 2, 5, 10, 15, 20, 30, 60, 120, 180, 240, 360, 720, 1440),
     "h": (1, 2, 3, 6, 12, 24, 48, 72, 96, 120, 240),
 }
 """Allowed tick spacings for time units that are not decimal."""
-LANDMARKS: Final = {
+LOG_TIME_TICKS: Final = {
     "1 ms": 1.0,
     "10 ms": 10.0,
     "100 ms": 100.0,
@@ -38,11 +38,11 @@ LANDMARKS: Final = {
     "40 days": 3_456_000e3,
 }
 """Tick labels and their values in ms, for logarithmic time axes that span many orders of magnitude."""
-WIDE: Final = 1_000
-"""Ratio of an axis's upper to its lower limit above which `LANDMARKS` are used as ticks."""
+WIDE_RANGE_RATIO: Final = 1_000
+"""Ratio of an axis's upper to its lower limit above which `LOG_TIME_TICKS` are used as ticks."""
 
 
-class _Hands(MaxNLocator):
+class _ClockLocator(MaxNLocator):
     """Tick locator for minutes and hours, with spacings such as 5 min, 15 min and 6 h."""
 
     def __init__(self, steps: Sequence[int]) -> None:
@@ -60,7 +60,7 @@ class _Hands(MaxNLocator):
         return [float(step * number) for number in range(math.floor(vmin / step), math.ceil(vmax / step) + 1)]
 
 
-def number_axis(axis: Axis, unit: TimeUnit | None = None) -> None:
+def format_axis_ticks(axis: Axis, unit: TimeUnit | None = None) -> None:
     """Give an axis a few round ticks, written in full with thousands separators.
 
     If `unit` is minutes or hours, the ticks use clock spacings such as 15 min.
@@ -68,21 +68,21 @@ def number_axis(axis: Axis, unit: TimeUnit | None = None) -> None:
     if axis.get_scale() == "log":
         axis.set_minor_locator(NullLocator())
         low, high = axis.axes.get_xlim() if axis is axis.axes.xaxis else axis.axes.get_ylim()
-        if unit is not None and unit > SECONDS and high > WIDE * low:
-            seen = {name: ms / unit.ms for name, ms in LANDMARKS.items() if low <= ms / unit.ms <= high}
+        if unit is not None and unit > SECONDS and high > WIDE_RANGE_RATIO * low:
+            seen = {name: ms / unit.ms for name, ms in LOG_TIME_TICKS.items() if low <= ms / unit.ms <= high}
             axis.set_ticks(list(seen.values()), list(seen))
             return
         axis.set_major_locator(LogLocator(subs=[1, 3]))
-    elif unit is not None and unit.name in HANDS:
-        axis.set_major_locator(_Hands(HANDS[unit.name]))
+    elif unit is not None and unit.name in CLOCK_STEPS:
+        axis.set_major_locator(_ClockLocator(CLOCK_STEPS[unit.name]))
     else:
         axis.set_major_locator(MaxNLocator("auto", steps=[1, 2, 5, 10]))
     axis.set_major_formatter(FuncFormatter(lambda value, _: f"{round(value, 9):,.10g}"))
 
 
-def around_same(low: float, high: float) -> tuple[float, float] | None:
+def limits_for_equal_values(low: float, high: float) -> tuple[float, float] | None:
     """Return axis limits 5 % around values that are almost equal. Returns None if matplotlib's defaults will do."""
-    return (0.95 * low, 1.05 * high) if 0 < high - low < SAME * high else None
+    return (0.95 * low, 1.05 * high) if 0 < high - low < EQUAL_TOLERANCE * high else None
 
 
 def with_unit(axis: Axis, unit: TimeUnit, text: str) -> str:
@@ -91,19 +91,19 @@ def with_unit(axis: Axis, unit: TimeUnit, text: str) -> str:
     return text if named else f"{text} ({unit.name})"
 
 
-def span_times(axes: Axes, low: float, typical: float, high: float, unit: TimeUnit | None = None) -> float:
+def set_time_range(axes: Axes, low: float, typical: float, high: float, unit: TimeUnit | None = None) -> float:
     """Set the x-axis to cover `low` to `high`, on a logarithmic scale if `high` is far above `typical`.
 
     Returns the width of the range in data units; on a logarithmic axis, as measured at its lower end.
     """
-    number_axis(axes.xaxis, unit)
-    if low > 0 and high > MUCH_LONGER * typical:
+    format_axis_ticks(axes.xaxis, unit)
+    if low > 0 and high > LOG_SCALE_RATIO * typical:
         room = (high / low) ** 0.04
         axes.set_xscale("log")
         axes.set_xlim(low / room, high * room)
-        number_axis(axes.xaxis, unit)
+        format_axis_ticks(axes.xaxis, unit)
         return low * float(np.log(high / low))
-    if (ends := around_same(low, high)) is not None:
+    if (ends := limits_for_equal_values(low, high)) is not None:
         axes.set_xlim(ends)
         return ends[1] - ends[0]
     room = 0.04 * (high - low) or 0.1 * high or 1.0

@@ -32,10 +32,10 @@ def themed_svg(figure: Figure, name: str, title: str, summary: str) -> str:
     file = BytesIO()
     figure.savefig(file, format="svg", facecolor="none", metadata=dict.fromkeys(("Date", "Creator", "Format", "Type")))
     root = ElementTree.fromstring(file.getvalue())
-    _drop_unseen(root)
-    _rename(root, name)
+    _remove_invisible(root)
+    _prefix_ids(root, name)
     for element in root.iter():
-        _shorten(element)
+        _minify(element)
     for group in root.iter(f"{_SVG}g"):
         if group.get("id", "").startswith(f"{name}-dots"):
             _merge_dots(group)
@@ -63,7 +63,7 @@ def _scale(figure: Figure) -> tuple[float, float, float, float]:
     return 2 * x0 - x1, x1 - x0, top - 2 * y0 + y1, y0 - y1
 
 
-def _drop_unseen(root: Element) -> None:
+def _remove_invisible(root: Element) -> None:
     """Remove metadata, invisible paths, indentation and the style element, which would affect the whole page."""
     for parent in root.iter():
         for child in list(parent):
@@ -76,7 +76,7 @@ def _drop_unseen(root: Element) -> None:
             parent.text = None
 
 
-def _rename(root: Element, name: str) -> None:
+def _prefix_ids(root: Element, name: str) -> None:
     """Prefix ids with the figure's name and drop unused generated ids, so that ids are unique within a page."""
     text = ElementTree.tostring(root, encoding="unicode")
     asked = dict.fromkeys(re.findall(r'(?:url\(|href=")#(\w+)', text))
@@ -93,7 +93,7 @@ def _rename(root: Element, name: str) -> None:
             element.set("clip-path", f"url(#{short[element.attrib['clip-path'][5:-1]]})")
 
 
-def _shorten(element: Element) -> None:
+def _minify(element: Element) -> None:
     """Replace an element's colours by CSS variables, round its coordinates and remove redundant attributes."""
     if "style" in element.attrib:
         style = _USELESS.sub("", element.attrib["style"].replace(": ", ":").replace("; ", ";")).rstrip(";")

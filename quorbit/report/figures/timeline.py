@@ -12,7 +12,7 @@ from quorbit.measure.metrics import is_stale
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 from quorbit.network.space.constants import SECOND_NS
-from quorbit.report.figures.block_times import at_shares, block_times, is_mined
+from quorbit.report.figures.block_times import block_times, is_mined, times_to_reach_shares
 from quorbit.report.figures.canvas import (
     DIM,
     FINAL,
@@ -21,14 +21,14 @@ from quorbit.report.figures.canvas import (
     PAPER,
     VOTE,
     add_legend,
-    blank,
-    entitle,
-    name_faults,
+    label_faults,
+    new_figure,
     segments,
+    set_axes_title,
     styled,
 )  # fmt: skip
-from quorbit.report.figures.scales import MUCH_LONGER, around_same, number_axis, with_unit
-from quorbit.report.number_format import counted, lasting, times_between
+from quorbit.report.figures.scales import LOG_SCALE_RATIO, format_axis_ticks, limits_for_equal_values, with_unit
+from quorbit.report.number_format import counted, format_seconds, format_time_range
 from quorbit.time_units import clock_unit, format_duration, unit_of
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ MOST_IN_TREE: Final = 80
 """Number of blocks in a fork tree that is ten inches wide. For a longer run, the part with most forks is shown."""
 
 
-BELOW: Final = 0.82
+DATA_HEIGHT_SHARE: Final = 0.82
 """Share of the axes' height used for block latencies. The strip above it shows faults and unfinished blocks."""
 LONG_PAUSE: Final = 0.25
 """A pause without new blocks is labelled if it lasts longer than this share of the run."""
@@ -58,7 +58,7 @@ LONG_PAUSE: Final = 0.25
 @styled
 def blocks(result: Result, width_in: float = FULL_IN) -> Figure:
     """Draw each block's latency against the time of its proposal, with faults, view changes and link changes."""
-    figure, axes = blank(width_in, 2.7)
+    figure, axes = new_figure(width_in, 2.7)
     at_s, took_ms = block_durations(result)
     tree = block_tree(result)
     bound_ms = result.blocks["bound_ns"].to_numpy().astype(np.float64) / MS
@@ -78,21 +78,21 @@ def blocks(result: Result, width_in: float = FULL_IN) -> Figure:
         gid = "dots" if name == "final" else None  # `themed_svg` merges these many markers into one path
         marks = at[chosen], took_ms[chosen] / unit.ms
         axes.plot(*marks, marker, color=colour, mfc=inside, ms=size, mew=0.9, label=name, gid=gid)
-    if known.any() and took_ms[known].max() > MUCH_LONGER * np.median(took_ms[known]) > 0:
+    if known.any() and took_ms[known].max() > LOG_SCALE_RATIO * np.median(took_ms[known]) > 0:
         axes.set_yscale("log")
     elif known.any():
         drawn = np.append(took_ms[known], bound_ms[bounded]) / unit.ms
-        if (ends := around_same(drawn.min(), drawn.max())) is not None:
+        if (ends := limits_for_equal_values(drawn.min(), drawn.max())) is not None:
             axes.set_ylim(ends)
-    number_axis(axes.yaxis, unit)
+    format_axis_ticks(axes.yaxis, unit)
     if not known.any():
         axes.set_yticks([])
     until = "Propagation to 90 %" if is_mined(result) else "Finality"
-    entitle(axes, with_unit(axes.yaxis, unit, until))
+    set_axes_title(axes, with_unit(axes.yaxis, unit, until))
     _mark_events(axes, result, at_s[~known & tree.stale], at_s[~known & ~tree.stale])
     end = result.engine.virtual_s / clock.s
     axes.set_xlim(-0.004 * end, 1.004 * end)
-    number_axis(axes.xaxis, clock)
+    format_axis_ticks(axes.xaxis, clock)
     axes.set_xlabel(f"Time ({clock.name})")
     _legend(axes)
     return figure
@@ -107,7 +107,7 @@ def block_durations(result: Result) -> tuple[FloatArray, FloatArray]:
     at_s = result.blocks["proposed_ns"].to_numpy() / SECOND_NS
     times = block_times(result)
     reached_ms, share = (times.held_ms, 0.9) if is_mined(result) else (times.committed_ms, 0.5)
-    return at_s, at_shares(reached_ms, times.base, np.array([share]))[:, 0]
+    return at_s, times_to_reach_shares(reached_ms, times.base, np.array([share]))[:, 0]
 
 
 def _mark_events(axes: Axes, result: Result, stale_s: FloatArray, never_s: FloatArray) -> None:
@@ -116,13 +116,15 @@ def _mark_events(axes: Axes, result: Result, stale_s: FloatArray, never_s: Float
     windows = {on_s for fault in result.faults for on_s in fault.times_s(result.engine.virtual_s)}
     if windows or len(stale_s) or len(never_s):
         axes.autoscale_view()
-        low, high = (axes.transAxes + axes.transData.inverted()).transform([(0, 0), (0, 1 / BELOW)])[:, 1]
+        low, high = (axes.transAxes + axes.transData.inverted()).transform([(0, 0), (0, 1 / DATA_HEIGHT_SHARE)])[:, 1]
         axes.set_ylim(low, high)
-        _clear_edge(axes)
+        _remove_top_ticks(axes)
     for begin_s, end_s in sorted(windows):
-        axes.axvspan(begin_s / unit_s, end_s / unit_s, BELOW, 1, color=LOST, alpha=0.14, lw=0)
-        axes.vlines([begin_s / unit_s, end_s / unit_s], 0, BELOW, color=LOST, alpha=0.4, lw=0.7, transform=edge)
-    name_faults(axes, result.faults, result.engine.virtual_s, unit_s, 0.91)
+        axes.axvspan(begin_s / unit_s, end_s / unit_s, DATA_HEIGHT_SHARE, 1, color=LOST, alpha=0.14, lw=0)
+        axes.vlines(
+            [begin_s / unit_s, end_s / unit_s], 0, DATA_HEIGHT_SHARE, color=LOST, alpha=0.4, lw=0.7, transform=edge
+        )
+    label_faults(axes, result.faults, result.engine.virtual_s, unit_s, 0.91)
     never = "did not reach 90 %" if is_mined(result) else UNDECIDED
     for times_s, marker, name in ((stale_s, "x", "stale"), (never_s, "v", never)):
         if len(times_s):
@@ -134,7 +136,9 @@ def _mark_events(axes: Axes, result: Result, stale_s: FloatArray, never_s: Float
     pauses_s = np.diff(proposed_s, append=result.engine.virtual_s)
     if len(pauses_s) and (longest_s := float(pauses_s.max())) > LONG_PAUSE * result.engine.virtual_s:
         middle = (proposed_s[pauses_s.argmax()] + longest_s / 2) / unit_s
-        axes.text(middle, 0.4, f"no new block for {lasting(longest_s, 0.01)}", transform=edge, color=DIM, ha="center")
+        axes.text(
+            middle, 0.4, f"no new block for {format_seconds(longest_s, 0.01)}", transform=edge, color=DIM, ha="center"
+        )
     changed = _times_s(result, "view change")
     if len(changed):
         axes.plot(
@@ -145,11 +149,11 @@ def _mark_events(axes: Axes, result: Result, stale_s: FloatArray, never_s: Float
         axes.vlines(turns / unit_s, 0, 1, color=VOTE, lw=0.9, ls=":", transform=edge, label="link change")
 
 
-def _clear_edge(axes: Axes) -> None:
+def _remove_top_ticks(axes: Axes) -> None:
     """Remove the y-axis ticks beside the top strip, whose markers have no latency."""
     if axes.get_yscale() == "linear":
         low, high = axes.get_ylim()
-        axes.set_yticks([tick for tick in axes.get_yticks() if low <= tick <= low + BELOW * (high - low)])
+        axes.set_yticks([tick for tick in axes.get_yticks() if low <= tick <= low + DATA_HEIGHT_SHARE * (high - low)])
 
 
 def _times_s(result: Result, event: str) -> FloatArray:
@@ -169,15 +173,15 @@ def blocks_summary(result: Result) -> str:
     """Describe the figure of block latencies in one sentence."""
     _, took_ms = block_durations(result)
     known, stale = took_ms[np.isfinite(took_ms)], block_tree(result).stale[np.isinf(took_ms)]
-    deed = "reached 90 % of the replicas" if is_mined(result) else "became final"
+    outcome = "reached 90 % of the replicas" if is_mined(result) else "became final"
     if not len(known):
-        return f"None of the {len(took_ms):,} blocks {deed}."
+        return f"None of the {len(took_ms):,} blocks {outcome}."
     rest = f"; {stale.sum():,} went stale" * bool(stale.any())
     rest += f"; {(~stale).sum():,} did not by the end of the run" * (not stale.all())
     disturbed = {"view change": result.consensus.view_changes, "fault": len(result.faults)}
     there = " and ".join(counted(count, what) for what, count in disturbed.items() if count)
     return (
-        f"{len(known):,} blocks {deed} after {times_between(float(known.min()), float(known.max()))}"
+        f"{len(known):,} blocks {outcome} after {format_time_range(float(known.min()), float(known.max()))}"
         f"{rest}{f', with {there}' if there else ''}."
     )
 
@@ -211,7 +215,7 @@ def forks(result: Result, width_in: float = FULL_IN) -> Figure:
     begin_s, end_s = forks_window(result, tree, width_in)
     shown = (tree.at_s >= begin_s) & (tree.at_s <= end_s)
     lanes, clock = tree.lane[shown], clock_unit(result.engine.virtual_s)
-    figure, axes = blank(width_in, 1.15 + 0.24 * int(np.ptp(lanes)) if shown.any() else 1.15, left_in=0.12)
+    figure, axes = new_figure(width_in, 1.15 + 0.24 * int(np.ptp(lanes)) if shown.any() else 1.15, left_in=0.12)
     child = np.flatnonzero(shown & (tree.parent >= 0))
     parent = tree.parent[child]
     begin, end, at = begin_s / clock.s, end_s / clock.s, tree.at_s / clock.s
@@ -228,13 +232,13 @@ def forks(result: Result, width_in: float = FULL_IN) -> Figure:
             at[chosen & shown], tree.lane[chosen & shown], marker, color=colour, ms=5.6, mec=edge, mew=0.8, label=name
         )
     axes.set_xlim(begin, end)
-    number_axis(axes.xaxis, clock)
+    format_axis_ticks(axes.xaxis, clock)
     axes.set_yticks([])
     axes.set_ylim(lanes.min(initial=0) - 0.7, lanes.max(initial=0) + 0.7)
     places = 0 if end - begin >= 20 else 1
     part = f"{begin:,.{places}f} to {end:,.{places}f} {clock.name} of {format_duration(result.engine.virtual_s)}"
     where = ", where forks are most frequent" if result.consensus.stale_blocks else ""
-    entitle(axes, part + where if shown.sum() < len(shown) else "Whole run")
+    set_axes_title(axes, part + where if shown.sum() < len(shown) else "Whole run")
     axes.set_xlabel(f"Time ({clock.name})")
     _legend(axes)
     return figure
@@ -259,13 +263,13 @@ def _lanes(at_s: FloatArray, parent: IntArray, main: BoolArray) -> IntArray:
     """Assign each block a lane, int64[blocks]. A side branch takes the nearest lane that is free when it begins."""
     lane = np.zeros(len(at_s), dtype=np.int64)
     busy_until: dict[int, float] = {}
-    heirs: set[int] = set()
+    continued: set[int] = set()
     room_s = 0.02 * float(np.ptp(at_s)) / max(1.0, len(at_s) / MOST_IN_TREE) if len(at_s) else 0.0
     for block in np.flatnonzero(~main).tolist():
-        mother = int(parent[block])
-        if mother >= 0 and not main[mother] and mother not in heirs:
-            lane[block] = lane[mother]
-            heirs.add(mother)
+        parent_row = int(parent[block])
+        if parent_row >= 0 and not main[parent_row] and parent_row not in continued:
+            lane[block] = lane[parent_row]
+            continued.add(parent_row)
         else:
             order = (side * distance for distance in range(1, len(at_s) + 1) for side in (-1, 1))
             lane[block] = next(each for each in order if busy_until.get(each, -1.0) <= at_s[block])

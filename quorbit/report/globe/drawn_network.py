@@ -30,7 +30,7 @@ _KIND_OF: Final = np.array([LASER, LASER, LASER, RADIO, RADIO, FIBRE])
 assert len(_KIND_OF) == len(LinkClass)
 
 
-class StandingLinks(NamedTuple):
+class LinkLifetimes(NamedTuple):
     """The lifetimes of undirected links, in order of setup. A link that is set up again has another row.
 
     ends      int64[links, 2], endpoint indices, the smaller first
@@ -89,9 +89,9 @@ class DrawnNetwork:
         self._ground_km = positions_itrs_km(places)
         self.every_s = 0.0
         self.relays: BoolArray = np.arange(len(self.names)) < self.satellites
-        self.links = self._standing(plan, world.whole_plan, until_ns) if self.satellites <= MOST_LINKED else None
+        self.links = self._link_lifetimes(plan, world.whole_plan, until_ns) if self.satellites <= MOST_LINKED else None
 
-    def course(self, places: IntArray) -> Callable[[float], FloatArray]:
+    def position_function(self, places: IntArray) -> Callable[[float], FloatArray]:
         """Return a function from a time in seconds to the Earth-fixed positions in km of the endpoints in `places`.
 
         `places` must be sorted. Positions are float64[places, 3], with NaN for a decayed satellite. Only the orbits of
@@ -105,10 +105,10 @@ class DrawnNetwork:
         flying = self._constellation if all_of_them else self._constellation.subset(satellites)
         return lambda at_s: np.concatenate((flying.positions_itrs_km(at_s), ground_km))
 
-    def _standing(self, plan: MeshSource, delays: DelayMap, until_ns: int) -> StandingLinks:
+    def _link_lifetimes(self, plan: MeshSource, delays: DelayMap, until_ns: int) -> LinkLifetimes:
         """Compute the lifetime of each link by sampling the topology at every time at which it can change."""
-        moments: list[tuple[int, _Moment]] = []
-        positions_km = self.course(np.arange(len(self.names)))
+        moments: list[tuple[int, _LinkSnapshot]] = []
+        positions_km = self.position_function(np.arange(len(self.names)))
         choices_ns = [0, *sorted(at_ns for at_ns in delays.link_changes_ns(until_ns) if at_ns < until_ns)]
         if len(choices_ns) > MOST_CHOICES:
             every_ns = -(-until_ns // MOST_CHOICES)
@@ -128,11 +128,11 @@ class DrawnNetwork:
         rows = np.lexsort((code[order][first], number[order][first]))
         begin, end = order[first][rows], order[last][rows]
         ends = np.stack(np.divmod(code[begin], len(self.names)), axis=1)
-        return StandingLinks(ends, times_ns[number[begin]], times_ns[number[end] + 1], kind[begin], extra_ns[begin])
+        return LinkLifetimes(ends, times_ns[number[begin]], times_ns[number[end] + 1], kind[begin], extra_ns[begin])
 
-    def _moment(self, mesh: Mesh, position_km: FloatArray) -> _Moment:
+    def _moment(self, mesh: Mesh, position_km: FloatArray) -> _LinkSnapshot:
         tail, head = self._place_of[mesh.graph.tail], self._place_of[mesh.graph.head]
-        self.relays |= np.isin(np.arange(len(self.names)), _passed(mesh, self._place_of))
+        self.relays |= np.isin(np.arange(len(self.names)), _relaying_endpoints(mesh, self._place_of))
         kind = _KIND_OF[mesh.link_class]
         length_km = np.sqrt(np.sum((position_km[tail] - position_km[head]) ** 2, axis=1))
         extra_ns = mesh.delay_ns - np.where(kind == FIBRE, 0, propagation_ns(length_km))
@@ -140,10 +140,10 @@ class DrawnNetwork:
         # Both directions are drawn as one line, with the smaller of their delays.
         order = np.lexsort((extra_ns, code))
         order = order[np.diff(code[order], prepend=-1) > 0]
-        return _Moment(code[order], kind[order], extra_ns[order])
+        return _LinkSnapshot(code[order], kind[order], extra_ns[order])
 
 
-class _Moment(NamedTuple):
+class _LinkSnapshot(NamedTuple):
     """The links at one time, as int64[links] arrays sorted by `code` = first end * endpoint count + second end."""
 
     code: IntArray
@@ -151,6 +151,6 @@ class _Moment(NamedTuple):
     extra_ns: IntArray
 
 
-def _passed(mesh: Mesh, place_of: IntArray) -> IntArray:
+def _relaying_endpoints(mesh: Mesh, place_of: IntArray) -> IntArray:
     """Return the endpoints that can forward messages: those with a graph node that has incoming and outgoing links."""
     return place_of[np.intersect1d(mesh.graph.tail, mesh.graph.head)]

@@ -24,8 +24,8 @@ import pyarrow as pa
 
 from quorbit.measure.ledger import NOT_YET, Ledger
 from quorbit.node.protocol_menu import load_protocol
-from quorbit.report.globe.page import page_of
-from quorbit.report.globe.scene import MOST_ARRIVALS, Scene, SeenRun, Stage, scene_of, shown_s, why_no_globe
+from quorbit.report.globe.page import render_scene_page
+from quorbit.report.globe.scene import MOST_ARRIVALS, Scene, SceneBuilder, SceneRun, scene_of, shown_s, why_no_globe
 from quorbit.result.columns import events_table
 from quorbit.world.run_settings import Setup
 
@@ -39,7 +39,7 @@ LEAST_PAUSE_S: Final = 1.0
 """Minimum time between two scenes."""
 PAUSES: Final = 20
 """The pause after a scene is at least this multiple of the time taken to build it, which limits the slowdown to 5 %."""
-FAREWELL_S: Final = 10.0
+FINAL_SCENE_TIMEOUT_S: Final = 10.0
 """Time that browsers get to fetch the last scene after the run has ended."""
 _HEADERS: Final = {
     "Cache-Control": "no-store",
@@ -78,7 +78,7 @@ class SceneServer(ThreadingHTTPServer):
             self.number += 1
             self._changed.notify_all()
 
-    def later(self, number: int) -> tuple[int, Scene, bool]:
+    def wait_for_newer(self, number: int) -> tuple[int, Scene, bool]:
         """Wait for a scene newer than scene `number`. Returns its number, the scene, and whether it is the last."""
         with self._changed:
             self.watched = True
@@ -98,9 +98,11 @@ class SceneServer(ThreadingHTTPServer):
             self._changed.notify_all()
 
     def wait_for_pages(self, expected: int) -> None:
-        """Wait up to `FAREWELL_S` until the scene streams of all served pages, and at least `expected`, have ended."""
+        """Wait, with a timeout, until the scene streams of all served pages, and at least `expected`, have ended."""
         with self._changed:
-            self._changed.wait_for(lambda: self._served["told"] >= max(expected, self._served["pages"]), FAREWELL_S)
+            self._changed.wait_for(
+                lambda: self._served["told"] >= max(expected, self._served["pages"]), FINAL_SCENE_TIMEOUT_S
+            )
 
 
 class _Request(BaseHTTPRequestHandler):
@@ -113,8 +115,8 @@ class _Request(BaseHTTPRequestHandler):
         elif self._asks_for(self.server.path):
             self.server.count("pages")
             self._begin("text/html; charset=utf-8")
-            _, scene, _ = self.server.later(0)
-            self.wfile.write(page_of(scene, live=True).encode())
+            _, scene, _ = self.server.wait_for_newer(0)
+            self.wfile.write(render_scene_page(scene, live=True).encode())
         elif self._asks_for(f"{self.server.path}scenes"):
             self._begin("text/event-stream")
             try:
@@ -136,7 +138,7 @@ class _Request(BaseHTTPRequestHandler):
     def _send_scenes(self) -> None:
         number, over = 0, False
         while not over:
-            number, scene, over = self.server.later(number)
+            number, scene, over = self.server.wait_for_newer(number)
             news = {"manifest": scene.manifest, "columns": b64encode(scene.blob).decode(), "over": over}
             self.wfile.write(f"data: {json.dumps(news)}\n\n".encode())
 
@@ -154,7 +156,7 @@ class LiveView:
         self.visitors = 0
         """Number of browsers that are expected to connect."""
         self._world = world
-        self._stage = Stage(world, shown_s(world, float(world.scenario.duration_s), np.zeros(0, dtype=np.int64)))
+        self._stage = SceneBuilder(world, shown_s(world, float(world.scenario.duration_s), np.zeros(0, dtype=np.int64)))
         setup = Setup(world, load_protocol(world.scenario.consensus.protocol))
         self._honest = np.array([replica in setup.honest for replica in range(setup.committee.n)])
         self._began_s = self._next_s = 0.0
@@ -197,14 +199,14 @@ class LiveView:
         """Publish the last scene, built from the finished run's result."""
         self._server.publish(scene_of(result, self._world), over=True)
 
-    def _seen(self, ledger: Ledger, disturbances: Sequence[Disturbance]) -> SeenRun:
+    def _seen(self, ledger: Ledger, disturbances: Sequence[Disturbance]) -> SceneRun:
         """Copy the run's data so far from the ledger. Link loads and finality times are only known at the end."""
         most = MOST_ARRIVALS // ledger.n
         # Copy the arrays, because the ledger cannot grow while a view of them exists.
         blocks, proposed_ns = ledger.blocks[:most], ledger.proposed_ns[:most].copy()
         held_ns, committed_ns = ledger.held_ns[:most].copy(), ledger.committed_ns[:most].copy()
         columns = {name: [getattr(block, name) for block in blocks] for name in ("height", "view", "proposer")}
-        return SeenRun(
+        return SceneRun(
             until_s=float(self._world.scenario.duration_s),
             honest=self._honest,
             blocks=pa.table(

@@ -49,22 +49,22 @@ _HERE: Final = Path(__file__).parent
 
 def globe_page(result: Result) -> str:
     """Return the HTML of a run's globe. Raises ValueError for a laboratory network, see `why_no_globe`."""
-    return page_of(scene_of(result))
+    return render_scene_page(scene_of(result))
 
 
-def page_of(scene: Scene, *, live: bool = False) -> str:
+def render_scene_page(scene: Scene, *, live: bool = False) -> str:
     """Return the HTML of a globe that shows `scene`. A `live` page fetches later scenes from its server."""
-    shaders = f"const SHADERS = {_in_script({name: _file(name) for name in SHADERS})};"
-    units = f"const TIME_UNITS = {_in_script(UNITS)};"
+    shaders = f"const SHADERS = {_script_safe_json({name: _file(name) for name in SHADERS})};"
+    units = f"const TIME_UNITS = {_script_safe_json(UNITS)};"
     pages = Environment(
         loader=FileSystemLoader(_HERE), autoescape=True, undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True
     )
     return pages.get_template("page.html").render(
         title=scene.manifest["title"],
-        about=list(_about(scene)),
+        about=list(_header_notes(scene)),
         wrong=next(map(violation_text, scene.manifest["violations"]), None),
         style=Markup(_file("page.css")),
-        manifest=_in_script(scene.manifest),
+        manifest=_script_safe_json(scene.manifest),
         columns=b64encode(scene.blob).decode(),
         script=Markup("\n".join([shaders, units, *map(_file, (*SCRIPTS, "live.js") if live else SCRIPTS)])),
         live=live,
@@ -77,12 +77,12 @@ def _file(name: str) -> str:
     return (_HERE / name).read_text(encoding="utf-8")
 
 
-def _in_script(value: object) -> Markup:
+def _script_safe_json(value: object) -> Markup:
     """Encode a value as JSON that is safe inside an HTML script element."""
     return Markup(json.dumps(value, ensure_ascii=False).replace("<", "\\u003c"))
 
 
-def _about(scene: Scene) -> Iterator[str]:
+def _header_notes(scene: Scene) -> Iterator[str]:
     """Yield the notes shown below the globe's title."""
     about, columns = scene.manifest, scene.manifest["columns"]
     parts = [] if about["alone"] else [about["protocol"], counted(columns["honest"]["shape"][0], "replica")]

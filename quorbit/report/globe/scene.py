@@ -22,9 +22,9 @@ from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.frames import Epoch
 from quorbit.network.space.sunlight import sun_itrs_km
 from quorbit.network.space.terrestrial import MILLISECOND_NS
-from quorbit.report.globe.drawn_network import MOST_CHOICES, DrawnNetwork, StandingLinks
+from quorbit.report.globe.drawn_network import MOST_CHOICES, DrawnNetwork, LinkLifetimes
 from quorbit.report.globe.packed_columns import LARGEST_CODE, PackedColumns
-from quorbit.report.number_format import targeted
+from quorbit.report.number_format import format_targets
 from quorbit.report.protocol_notes import ProtocolNotes, stored_notes, voting_of
 from quorbit.result.columns import COLUMNS
 from quorbit.scenario.quantities import seconds
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 SCENE_SCHEMA: Final = "quorbit/scene/1"
 KEYFRAME_S: Final = 300.0
 """Longest time between position keyframes. In low orbits, cubic interpolation is then accurate to 0.2 km."""
-MOST_PLACED: Final = 4_000_000
+MAX_POSITIONS: Final = 4_000_000
 """Maximum number of stored positions, summed over all keyframes."""
 MOST_DRAWN: Final = 100_000
 """Maximum number of satellites drawn. For a larger constellation, only every n-th plane is drawn."""
@@ -88,7 +88,7 @@ def why_no_globe(scenario: Scenario) -> str | None:
     return None
 
 
-class SeenRun(NamedTuple):
+class SceneRun(NamedTuple):
     """The data of a finished or running run that a scene shows, as tables in the format of a result."""
 
     until_s: float
@@ -101,7 +101,7 @@ class SeenRun(NamedTuple):
     violations: Sequence[str] = ()
 
     @classmethod
-    def of(cls, result: Result) -> SeenRun:
+    def of(cls, result: Result) -> SceneRun:
         """Collect the data of a finished run from its result."""
         honest = result.replicas["honest"].to_numpy(zero_copy_only=False)
         tables = result.blocks, result.arrivals, result.links, result.loads, result.events
@@ -123,12 +123,12 @@ def scene_of(result: Result, world: World | None = None) -> Scene:
     if (why := why_no_globe(result.scenario)) is not None:
         raise ValueError(why)
     world = result.sky if world is None else world
-    run = SeenRun.of(result)
+    run = SceneRun.of(result)
     until_s = shown_s(world, run.until_s, run.blocks["proposed_ns"].to_numpy())
-    return Stage(world, until_s, notes=stored_notes(result)).scene(run)
+    return SceneBuilder(world, until_s, notes=stored_notes(result)).scene(run)
 
 
-class Stage:
+class SceneBuilder:
     """The part of a scene that is known before the run starts: endpoint positions, links and the coastline."""
 
     def __init__(
@@ -142,16 +142,16 @@ class Stage:
         assert start is not None, "element sets decide it where the scenario does not"
         self._world, self._until_s = world, until_s
         self._network = network = DrawnNetwork(world, round(until_s * SECOND_NS))
-        self._drawn = drawn = _drawn(world, network)
+        self._drawn = drawn = _endpoints_to_draw(world, network)
         self._columns = columns = PackedColumns()
-        _add_places(columns, network, drawn, until_s, Epoch(start))
+        _add_endpoints(columns, network, drawn, until_s, Epoch(start))
         columns.add_counts("member", np.searchsorted(drawn, network.at[: 0 if alone else None]))
         if network.links is not None:
             _add_links(columns, network.links)
         _add_land(columns)
         quorum, self._view_name = (None, NUMBERED) if alone else voting_of(world, notes)
         self._model = world.network
-        self._about = _about(world, quorum) | {
+        self._about = _scenario_manifest(world, quorum) | {
             "start": start.isoformat(),
             "satellites": network.satellites,
             "satellites_shown": int((drawn < network.satellites).sum()),
@@ -161,7 +161,7 @@ class Stage:
             "alone": alone,
         }
 
-    def scene(self, run: SeenRun) -> Scene:
+    def scene(self, run: SceneRun) -> Scene:
         """Add a run's blocks, link loads and outages to the prepared data, and return the scene."""
         columns, network = self._columns.copy(), self._network
         columns.add("honest", run.honest.astype("u1"))
@@ -177,7 +177,7 @@ def shown_s(world: World, until_s: float, proposed_ns: IntArray) -> float:
     """Return how many seconds of a run the globe shows: all `until_s`, unless the browser would need too much
     memory."""
     places = len(world.constellation) if world.constellation is not None else 1
-    keyframes = MOST_PLACED // min(places, MOST_DRAWN)
+    keyframes = MAX_POSITIONS // min(places, MOST_DRAWN)
     too_late_ns = np.sort(proposed_ns)[MOST_ARRIVALS // max(1, len(world.plan.endpoints)) :][:1]
     limits_s: list[float] = (too_late_ns / SECOND_NS).tolist()
     links_s = max(LINKS_S, world.scenario.network.reconfiguration_interval_s)
@@ -185,11 +185,15 @@ def shown_s(world: World, until_s: float, proposed_ns: IntArray) -> float:
     return min(until_s, *limits_s)
 
 
-def _about(world: World, quorum: float | None) -> dict[str, Any]:
+def _scenario_manifest(world: World, quorum: float | None) -> dict[str, Any]:
     """Return the manifest entries that describe the scenario."""
     scenario = world.scenario
     faults = [
-        {"what": fault.behaviour or fault.kind, "target": targeted(fault.targets, fault.during), "window_s": window_s}
+        {
+            "what": fault.behaviour or fault.kind,
+            "target": format_targets(fault.targets, fault.during),
+            "window_s": window_s,
+        }
         for fault, episodes in zip(scenario.fault, world.episodes, strict=True)
         for window_s in _times_s(fault, episodes, seconds(scenario.duration_s))
     ]
@@ -214,7 +218,7 @@ def _times_s(fault: Fault, episodes: Episodes, until_ns: int) -> list[list[float
 # -- endpoints and links ---------------------------------------------------------------------------------------------
 
 
-def _drawn(world: World, network: DrawnNetwork) -> IntArray:
+def _endpoints_to_draw(world: World, network: DrawnNetwork) -> IntArray:
     """Return the sorted indices of the endpoints to draw.
 
     Above `MOST_DRAWN` satellites, these are the ground endpoints, the hosts of replicas and clients, and every n-th
@@ -230,9 +234,11 @@ def _drawn(world: World, network: DrawnNetwork) -> IntArray:
     return np.union1d(np.concatenate((np.flatnonzero(chosen), places[network.satellites :])), network.at)
 
 
-def _add_places(columns: PackedColumns, network: DrawnNetwork, drawn: IntArray, until_s: float, epoch: Epoch) -> None:
+def _add_endpoints(
+    columns: PackedColumns, network: DrawnNetwork, drawn: IntArray, until_s: float, epoch: Epoch
+) -> None:
     keyframe_s = np.linspace(0.0, until_s, 1 + max(1, ceil(until_s / KEYFRAME_S)))
-    positions, velocities, positions_km = [], [], network.course(drawn)
+    positions, velocities, positions_km = [], [], network.position_function(drawn)
     for at_s in keyframe_s.tolist():
         positions.append(positions_km(at_s))
         # Central differences over a second: the third derivative of an orbit is far too small to matter.
@@ -251,7 +257,7 @@ def _lines(texts: Iterable[str]) -> npt.NDArray[np.uint8]:
     return np.frombuffer("\n".join(texts).encode(), dtype=np.uint8)
 
 
-def _add_links(columns: PackedColumns, links: StandingLinks) -> None:
+def _add_links(columns: PackedColumns, links: LinkLifetimes) -> None:
     columns.add_counts("link", links.ends)
     columns.add("link_begin_s", (links.begin_ns / SECOND_NS).astype("f4"))
     columns.add("link_end_s", (links.end_ns / SECOND_NS).astype("f4"))
@@ -264,12 +270,12 @@ def load_window_ns(loads: Table) -> int:
     return loads["end_ns"][0].as_py() - loads["begin_ns"][0].as_py() if len(loads) else SECOND_NS
 
 
-def _add_loads(columns: PackedColumns, run: SeenRun, links: StandingLinks, names: Sequence[str]) -> None:
+def _add_loads(columns: PackedColumns, run: SceneRun, links: LinkLifetimes, names: Sequence[str]) -> None:
     """Add the load of each link in each time window. Links are full duplex, so the busier direction is used."""
     begin_ns, size = (run.loads[name].to_numpy() for name in ("begin_ns", "bytes"))
     begins_ns = np.unique(begin_ns)
     window_ns = load_window_ns(run.loads)
-    ends = _places_of_links(run.links, names)[run.loads["link"].to_numpy()]
+    ends = _link_endpoints(run.links, names)[run.loads["link"].to_numpy()]
     row = links.rows_at(ends, begin_ns + window_ns)
     seen = row >= 0
     cell, load = np.unique(
@@ -291,7 +297,7 @@ def _add_loads(columns: PackedColumns, run: SeenRun, links: StandingLinks, names
     columns.add("load", np.maximum(0, LARGEST_CODE["u1"] + steps).astype("u1"), peak_mbps=peak_mbps)
 
 
-def _places_of_links(links: Table, names: Sequence[str]) -> IntArray:
+def _link_endpoints(links: Table, names: Sequence[str]) -> IntArray:
     """Return the sorted endpoint indices of each row of `links`, int64[rows, 2]; -1 for an endpoint that is
     not drawn."""
     number = {name: place for place, name in enumerate(names)}
@@ -302,7 +308,7 @@ def _places_of_links(links: Table, names: Sequence[str]) -> IntArray:
 # -- blocks and disturbances ------------------------------------------------------------------------------------------
 
 
-def _add_blocks(columns: PackedColumns, run: SeenRun, until_s: float, name_of: ViewNames, model: NetworkModel) -> None:
+def _add_blocks(columns: PackedColumns, run: SceneRun, until_s: float, name_of: ViewNames, model: NetworkModel) -> None:
     """Add the blocks proposed up to `until_s`, with the times at which replicas received and committed them."""
     proposed_ns = run.blocks["proposed_ns"].to_numpy()
     rows = np.flatnonzero(proposed_ns <= until_s * SECOND_NS)
@@ -333,7 +339,7 @@ def _milliseconds(column: ChunkedArray) -> FloatArray:
 
 
 def _add_disturbances(
-    columns: PackedColumns, run: SeenRun, world: World, network: DrawnNetwork, drawn: IntArray
+    columns: PackedColumns, run: SceneRun, world: World, network: DrawnNetwork, drawn: IntArray
 ) -> None:
     """Add the outages of endpoints and the times of view changes."""
     number = {network.names[place]: row for row, place in enumerate(drawn.tolist())}
@@ -353,7 +359,7 @@ def _add_disturbances(
     columns.add("view_change_s", np.array(sorted(given_up.values()), dtype="f4"))
 
 
-def _crashes(run: SeenRun) -> Iterator[tuple[int, float, float]]:
+def _crashes(run: SceneRun) -> Iterator[tuple[int, float, float]]:
     """Yield the replica, start and end in seconds of each period in which a node was down."""
     since_s: dict[int, float] = {}
     for event in run.events.to_pylist():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from quorbit.report.globe.scene import Scene, SeenRun, Stage, empty_table, shown_s
+from quorbit.report.globe.scene import Scene, SceneBuilder, SceneRun, empty_table, shown_s
 from quorbit.world.build import World
 
 
@@ -18,6 +18,6 @@ def sky_scene(world: World, until_s: float) -> Scene:
     world = world.over(world.plan_between(world.stations))
     none = np.zeros(0, dtype=np.int64)
     tables = {name: empty_table(name) for name in ("blocks", "arrivals", "links", "loads", "events")}
-    run = SeenRun(until_s, np.zeros(0, dtype=np.bool_), **tables)
-    scene = Stage(world, shown_s(world, until_s, none), alone=True).scene(run)
+    run = SceneRun(until_s, np.zeros(0, dtype=np.bool_), **tables)
+    scene = SceneBuilder(world, shown_s(world, until_s, none), alone=True).scene(run)
     return Scene(scene.manifest | {"title": world.scenario.title or "The constellation"}, scene.blob)

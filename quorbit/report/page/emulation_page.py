@@ -20,9 +20,9 @@ from quorbit.escaping import command_line
 from quorbit.measure.statistics import MS, percentile
 from quorbit.report.figures.event_timeline import CAPTION, event_summary, event_timeline
 from quorbit.report.figures.themed_svg import themed_svg
-from quorbit.report.globe.page import page_of
-from quorbit.report.globe.scene import Scene, SeenRun, Stage, empty_table, shown_s, why_no_globe
-from quorbit.report.number_format import counted, counted_in, in_unit, number, targeted, times_between
+from quorbit.report.globe.page import render_scene_page
+from quorbit.report.globe.scene import Scene, SceneBuilder, SceneRun, empty_table, shown_s, why_no_globe
+from quorbit.report.number_format import counted, counted_in, format_targets, format_time_range, in_unit, number
 from quorbit.report.page.run_page import page_template, report_style
 from quorbit.report.run_tables import BAD
 from quorbit.report.summary import status_marks
@@ -47,22 +47,22 @@ HEADER: Final = ("from", "to", "packets", "MB", "delay, ms")
 def emulation_page(result: EmulationResult, folder: Path) -> str:
     """Return the HTML report of the emulation stored in `folder`."""
     scenario, ran = result.scenario, headline(result)
-    said = told_answer(result) or printed_answer(result) or ran
+    text = answer_from_events(result) or answer_from_last_lines(result) or ran
     return page_template(Path(__file__).with_name("emulation.html")).render(
         title=scenario.title or ran,
         style=Markup(report_style()),
         question=scenario.question or scenario.title,
         expectation=scenario.expectation,
-        ran="" if said == ran else ran,
-        headline=said + status_marks(partial=result.partial, invalid=result.invalid),
+        ran="" if text == ran else ran,
+        headline=text + status_marks(partial=result.partial, invalid=result.invalid),
         warnings=[*result.warnings, *filter(None, (result.invalid, result.never_started))],
-        globe="" if why_no_globe(scenario) else page_of(emulation_scene(result)),
+        globe="" if why_no_globe(scenario) else render_scene_page(emulation_scene(result)),
         program_header=PROGRAM_HEADER,
         programs=program_rows(result),
         figures=[_figure(result, each.event, place) for place, each in enumerate(result.events) if each.after_ms],
         caption=CAPTION,
-        way_header=way_header(result),
-        events=way_rows(result),
+        way_header=event_latency_header(result),
+        events=event_latency_rows(result),
         header=HEADER,
         pairs=pair_rows(result),
         facts=list(emulation_facts(result)),
@@ -83,8 +83,8 @@ def emulation_scene(result: EmulationResult) -> Scene:
     world = build_world(result.scenario)
     blocks, arrivals, events = (empty_table(name) for name in ("blocks", "arrivals", "events"))
     honest = np.ones(len(world.plan.endpoints), dtype=np.bool_)
-    run = SeenRun(result.lasted_s, honest, blocks, arrivals, result.links, result.loads, events)
-    scene = Stage(world, shown_s(world, result.lasted_s, np.zeros(0, dtype=np.int64))).scene(run)
+    run = SceneRun(result.lasted_s, honest, blocks, arrivals, result.links, result.loads, events)
+    scene = SceneBuilder(world, shown_s(world, result.lasted_s, np.zeros(0, dtype=np.int64))).scene(run)
     programs = ", ".join(dict.fromkeys(program.name for program in result.programs))
     return Scene(scene.manifest | {"protocol": programs, "quorum": None}, scene.blob)
 
@@ -96,7 +96,7 @@ def emulation_table(result: EmulationResult) -> Group:
         programs.add_column(name, justify="right" if name == "CPU, s" else "left")
     for *about, line in program_rows(result):
         programs.add_row(*about, line if len(line) <= MOST_IN_LINE else f"{line[: MOST_IN_LINE - 1]}…")
-    events = _pair_table(way_header(result), way_rows(result))
+    events = _pair_table(event_latency_header(result), event_latency_rows(result))
     pairs = _pair_table(HEADER, pair_rows(result))
     facts = Table(show_header=False, box=None)
     for name, text in emulation_facts(result):
@@ -104,7 +104,7 @@ def emulation_table(result: EmulationResult) -> Group:
     title = Text.assemble(
         (headline(result), "bold"), (status_marks(partial=result.partial, invalid=result.invalid), BAD)
     )
-    answer = [told_answer(result)] if told_answer(result) else []
+    answer = [answer_from_events(result)] if answer_from_events(result) else []
     parts = [part for table in (events, programs, pairs) if table.rows for part in (table, "")]
     return Group(title, *answer, "", *parts, facts)
 
@@ -126,7 +126,7 @@ def headline(result: EmulationResult) -> str:
     return f"{names} at {counted(members, 'member')}, {format_duration(float(f'{result.lasted_s:.3g}'))}"
 
 
-def told_answer(result: EmulationResult) -> str:
+def answer_from_events(result: EmulationResult) -> str:
     """Answer the scenario's question with the latency of each log event, as its range from p5 to p95.
 
     Latency is measured from the first event with the same key, such as a block. Returns "" if there is no question or
@@ -134,15 +134,15 @@ def told_answer(result: EmulationResult) -> str:
     """
     if not result.scenario.question or result.invalid:
         return ""
-    later, said = later_rows(rows_in(result.log_events)), []
+    later, text = later_rows(rows_in(result.log_events)), []
     for event in (each.event for each in result.events if each.after_ms is not None):
         took_ms = np.sort([row.after_ns / MS for row in later[event]])
-        said.append(f"{event} after {times_between(percentile(took_ms, 0.05), percentile(took_ms, 0.95))}")
-    sentence = " and ".join(filter(None, (", ".join(said[:-1]), *said[-1:])))
+        text.append(f"{event} after {format_time_range(percentile(took_ms, 0.05), percentile(took_ms, 0.95))}")
+    sentence = " and ".join(filter(None, (", ".join(text[:-1]), *text[-1:])))
     return sentence[:1].upper() + sentence[1:]
 
 
-def printed_answer(result: EmulationResult) -> str:
+def answer_from_last_lines(result: EmulationResult) -> str:
     """Answer the scenario's question by merging the programs' last log lines, with each number replaced by its range.
 
     Returns "" if the lines differ in more than their numbers, if there is no question, or if the run failed or is
@@ -150,14 +150,14 @@ def printed_answer(result: EmulationResult) -> str:
     """
     if not result.scenario.question or result.failed or result.invalid:
         return ""
-    lines = _last_words(result)
+    lines = _last_log_lines(result)
     words = {tuple(_NUMBER.split(line)) for line in lines}
     if len(words) != 1 or not any(map(_NUMBER.search, lines)):
         return ""
     (between,) = words
     numbers = [_range(found) for found in zip(*map(_NUMBER.findall, lines), strict=True)]
-    said = "".join(chain.from_iterable(zip_longest(between, numbers, fillvalue="")))
-    return said[:1].upper() + said[1:]
+    text = "".join(chain.from_iterable(zip_longest(between, numbers, fillvalue="")))
+    return text[:1].upper() + text[1:]
 
 
 def _range(numbers: Sequence[str]) -> str:
@@ -166,7 +166,7 @@ def _range(numbers: Sequence[str]) -> str:
     return least if float(least) == float(most) else f"{least} to {most}"
 
 
-def _last_words(result: EmulationResult) -> list[str]:
+def _last_log_lines(result: EmulationResult) -> list[str]:
     """Return the last log line of each program, except servers (programs with a `ready` text)."""
     servers = {program.title for program in result.scenario.program if program.ready is not None}
     return [program.printed for program in result.programs if program.printed and program.name not in servers]
@@ -184,13 +184,13 @@ def program_rows(result: EmulationResult) -> list[tuple[str, str, str, str]]:
     return rows[:MOST_PROGRAMS]
 
 
-def way_header(result: EmulationResult) -> list[str]:
+def event_latency_header(result: EmulationResult) -> list[str]:
     """Return the column headings of the table of event latencies."""
     units = _event_units(result)
     return ["from", "to", "network, ms", *(f"{event}, {unit.name}" for event, unit in units.items())]
 
 
-def way_rows(result: EmulationResult) -> list[list[str]]:
+def event_latency_rows(result: EmulationResult) -> list[list[str]]:
     """Return a row for each pair of members, with their network delay and the median latency of each log event."""
     units, pairs = _event_units(result), dict.fromkeys((way.source, way.target) for way in result.event_ways)
     found = {(way.source, way.target, way.event): way for way in result.event_ways}
@@ -239,7 +239,7 @@ def emulation_facts(result: EmulationResult) -> Iterator[tuple[str, str]]:
     for fault in result.faults:
         yield (
             f"fault: {fault.kind}",
-            f"{targeted(fault.target, fault.during)}: {counted_in(fault.effect.count, fault.effect.unit)}",
+            f"{format_targets(fault.target, fault.during)}: {counted_in(fault.effect.count, fault.effect.unit)}",
         )
     ended = Counter((program.name, program.exit_code) for program in result.programs if program.exit_code is not None)
     for (name, code), count in ended.items():

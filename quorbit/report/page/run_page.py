@@ -52,7 +52,7 @@ _PARTS: Final = {
     "others": ("everything else", "Links and processors. Telling them apart would take as long as the run."),
 }
 """The label and the explanation of each part of finality on the page."""
-_WHERE_MESSAGES_WAIT: Final = {
+_STORE_AND_FORWARD_PARTS: Final = {
     "light": ("contacts", "The lower bound, which the times of the contacts set."),
     "transmission": ("missed contacts", "Pauses between blocks and busy links make messages miss contacts."),
     "timeouts": ("faults and timeouts", ""),
@@ -66,12 +66,12 @@ def report_page(result: Result, folder: Path, progress: Callable[[Progress], Non
     A failed run is replayed up to its failure, and `progress` receives that replay's progress.
     """
     lacking: dict[str, None] = {}
-    names = [name for name in figures_of(result) if FIGURES[name].says_something(result)]
-    figures = [_unless_gone(partial(_figure, result, name), lacking) for name in names]
+    names = [name for name in figures_of(result) if FIGURES[name].is_informative(result)]
+    figures = [_build_if_possible(partial(_figure, result, name), lacking) for name in names]
     shown = {
-        "limits": _unless_gone(lambda: _limits(result), lacking),
-        "story": _unless_gone(lambda: failure_excerpt(result, progress), lacking),
-        "globe": _unless_gone(lambda: "" if why_no_globe(result.scenario) else globe_page(result), lacking),
+        "limits": _build_if_possible(lambda: _finality_parts(result), lacking),
+        "story": _build_if_possible(lambda: failure_excerpt(result, progress), lacking),
+        "globe": _build_if_possible(lambda: "" if why_no_globe(result.scenario) else globe_page(result), lacking),
         "figures": list(filter(None, figures)),
     }
     return page_template(_HERE / "report.html").render(
@@ -83,13 +83,13 @@ def report_page(result: Result, folder: Path, progress: Callable[[Progress], Non
         glossary=Glossary(),
         lacking=list(lacking),
         **shown,
-        **_head(result),
-        **_numbers(result),
-        **_commands(result, folder),
+        **_header_context(result),
+        **_table_context(result),
+        **_command_context(result, folder),
     )
 
 
-def _unless_gone(make: Callable[[], Part], lacking: dict[str, None]) -> Part | None:
+def _build_if_possible(make: Callable[[], Part], lacking: dict[str, None]) -> Part | None:
     """Call `make` to build a part of the page. On ScenarioError, add the reasons to `lacking` and return None.
 
     That happens if the run's protocol is not loaded, its files are missing, or its network does not fit in memory.
@@ -109,7 +109,7 @@ def page_template(file: Path) -> Template:
     folder = FileSystemLoader(file.parent)
     pages = Environment(loader=folder, autoescape=True, undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True)
     pages.filters["prose"] = _prose
-    pages.filters["whole"] = _whole
+    pages.filters["whole"] = _keep_units_together
     return pages.get_template(file.name)
 
 
@@ -117,7 +117,7 @@ def _prose(text: str) -> Markup:
     return Markup(re.sub(r"`([^`]+)`", r"<code>\1</code>", str(escape(text.strip()))))
 
 
-def _whole(text: str) -> str:
+def _keep_units_together(text: str) -> str:
     """Join each number to its unit and its ± interval with no-break spaces."""
     return re.sub(r"(?<=\d) (?=(ms|s|min|h|%)(?!\w)|±)|(?<=±) ", "\N{NO-BREAK SPACE}", text)
 
@@ -127,7 +127,7 @@ def report_style() -> str:
     return "".join((_HERE / name).read_text(encoding="utf-8") for name in _STYLES)
 
 
-def _head(result: Result) -> dict[str, Any]:
+def _header_context(result: Result) -> dict[str, Any]:
     """Return the template variables for the top of the page: title, question, verdict and warnings."""
     scenario, safety = result.scenario, result.safety
     replicas = counted(len(result.replicas), "replica")
@@ -153,11 +153,11 @@ def _verdict(result: Result) -> str:
     return "INVALID" if result.invalid else "As expected" if result.safety.violations else "No safety violation"
 
 
-def _limits(result: Result) -> list[dict[str, Any]]:
+def _finality_parts(result: Result) -> list[dict[str, Any]]:
     """Return the parts of finality that are large enough to show, each with its label and explanation."""
     parts, words = finality_parts_ms(result), _PARTS
     if result.network.storage is not None:
-        words = words | _WHERE_MESSAGES_WAIT
+        words = words | _STORE_AND_FORWARD_PARTS
     return [
         {"name": name, "called": words[name][0], "meaning": words[name][1], "ms": ms}
         for name, ms in parts.items()
@@ -178,7 +178,7 @@ def _figure(result: Result, name: str) -> dict[str, Any]:
     }
 
 
-def _numbers(result: Result) -> dict[str, Any]:
+def _table_context(result: Result) -> dict[str, Any]:
     """Return the template variables for the page's tables and the scenario listing."""
     times = times_table(result)
     return {
@@ -191,7 +191,7 @@ def _numbers(result: Result) -> dict[str, Any]:
     }
 
 
-def _commands(result: Result, folder: Path) -> dict[str, Any]:
+def _command_context(result: Result, folder: Path) -> dict[str, Any]:
     """Return the template variables for the follow-up commands, the Quorbit version and the digest."""
     scenario = folder / "scenario.toml"
     return {

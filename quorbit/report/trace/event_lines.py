@@ -10,14 +10,14 @@ from quorbit.consensus.messages import Message, Vote
 from quorbit.consensus.types import ReplicaId
 from quorbit.report.number_format import named_replicas, names, time_text
 from quorbit.report.trace.event_words import Phrase, phrase
-from quorbit.report.trace.transcript import CRASHED, RESTARTED, Happening
+from quorbit.report.trace.transcript import CRASHED, RESTARTED, ReplicaEvent
 from quorbit.time_units import format_timestamps
 from quorbit.world.stakes import format_stake
 
 if TYPE_CHECKING:
     from quorbit.world.run_settings import Setup
 
-_NOTICED_NS: Final = 1_000_000
+_SIMULTANEOUS_NS: Final = 1_000_000
 """Events that are closer together than this count as simultaneous."""
 
 
@@ -40,8 +40,8 @@ class _Group(NamedTuple):
     hearer: int | None
 
 
-def lines_of(
-    happenings: Sequence[Happening], setup: Setup, *, votes_known: bool, hearers: Collection[int] = ()
+def format_events(
+    happenings: Sequence[ReplicaEvent], setup: Setup, *, votes_known: bool, hearers: Collection[int] = ()
 ) -> list[Line]:
     """Format events as lines, merging equal events of different replicas. A gap longer than Δ starts a new line.
 
@@ -50,22 +50,22 @@ def lines_of(
     """
     n, name_of = setup.committee.n, setup.view_name
     to_all = {phrase(each.what, name_of) for each in happenings if isinstance(each.what, Vote) and each.to is None}
-    groups: dict[_Group, list[tuple[int, Happening]]] = {}
-    for happening in happenings:
-        words, to = phrase(happening.what, name_of), None if happening.to is None else frozenset(happening.to)
+    groups: dict[_Group, list[tuple[int, ReplicaEvent]]] = {}
+    for event in happenings:
+        words, to = phrase(event.what, name_of), None if event.to is None else frozenset(event.to)
         if to is not None and (len(to) == n - 1 > 1 or words in to_all):
             to = None  # merge a twin's votes with those of the other replicas
-        if not hearers or happening.replica in hearers:
-            groups.setdefault(_Group(words, to, None), []).append((happening.at_ns, happening))
+        if not hearers or event.replica in hearers:
+            groups.setdefault(_Group(words, to, None), []).append((event.at_ns, event))
             continue
-        for hearer in set(hearers) & happening.came_ns.keys():
-            groups.setdefault(_Group(words, None, hearer), []).append((happening.came_ns[hearer], happening))
-    order = {id(happening): number for number, happening in enumerate(happenings)}
+        for hearer in set(hearers) & event.arrived_ns.keys():
+            groups.setdefault(_Group(words, None, hearer), []).append((event.arrived_ns[hearer], event))
+    order = {id(event): number for number, event in enumerate(happenings)}
     lines: list[tuple[int, int, Line]] = []
     for group, events in groups.items():
-        fate = _fate(group, [happening for _, happening in events], setup, votes_known)
+        fate = _describe_delivery(group, [event for _, event in events], setup, votes_known)
         sudden = group.phrase in (phrase(CRASHED), phrase(RESTARTED))
-        together = _together(events, _NOTICED_NS if sudden else setup.config.delta_ns)
+        together = _split_at_gaps(events, _SIMULTANEOUS_NS if sudden else setup.config.delta_ns)
         for each in together:
             (at_ns, first), line = each[0], _line(group, each)
             told = line._replace(text=line.text + fate) if each is together[-1] else line
@@ -73,7 +73,7 @@ def lines_of(
     return [line for _, _, line in sorted(lines)]
 
 
-def _together(events: list[tuple[int, Happening]], gap_ns: int) -> list[list[tuple[int, Happening]]]:
+def _split_at_gaps(events: list[tuple[int, ReplicaEvent]], gap_ns: int) -> list[list[tuple[int, ReplicaEvent]]]:
     """Sort events by time and split them wherever the gap between two exceeds `gap_ns`."""
     events.sort(key=lambda event: event[0])
     parts = [events[:1]]
@@ -84,33 +84,33 @@ def _together(events: list[tuple[int, Happening]], gap_ns: int) -> list[list[tup
     return parts
 
 
-def _line(group: _Group, events: Sequence[tuple[int, Happening]]) -> Line:
-    happenings = [happening for _, happening in events]
-    replicas = sorted({happening.replica for happening in happenings})
+def _line(group: _Group, events: Sequence[tuple[int, ReplicaEvent]]) -> Line:
+    happenings = [event for _, event in events]
+    replicas = sorted({event.replica for event in happenings})
     (first_ns, _), (last_ns, _) = events[0], events[-1]
-    who, several = _who(happenings), len(replicas) > 1
+    who, several = _format_replicas(happenings), len(replicas) > 1
     if group.hearer is not None:
         text = f"replica {group.hearer} hears {who} {group.phrase.verb} {group.phrase.rest}".rstrip()
         return Line(first_ns / 1e9, (group.hearer, *replicas), text)
     text = group.phrase.of(f"replica{'s' * several} {who}", several=several)
     if group.to is not None:
         text += f", to {names(group.to)}"
-    if several and not isinstance(events[0][1].what, Message) and last_ns - first_ns >= _NOTICED_NS:
+    if several and not isinstance(events[0][1].what, Message) and last_ns - first_ns >= _SIMULTANEOUS_NS:
         text += f", within {time_text(round((last_ns - first_ns) / 1e6))}"
-    if (times := max(happening.times for happening in happenings)) > 1:
-        last_s = max(happening.last_ns for happening in happenings) / 1e9
+    if (times := max(event.times for event in happenings)) > 1:
+        last_s = max(event.last_ns for event in happenings) / 1e9
         text += f", {times} times until {format_timestamps([last_s])[0]}"
     return Line(first_ns / 1e9, tuple(replicas), text)
 
 
-def _who(happenings: Sequence[Happening]) -> str:
+def _format_replicas(happenings: Sequence[ReplicaEvent]) -> str:
     """Format the numbers of the events' replicas, including the copy number of a Byzantine twin."""
     copies = sorted({(each.replica, each.copy) for each in happenings if each.copy is not None})
     twins = {replica for replica, _ in copies}
     return names({each.replica for each in happenings} - twins, [f"{twin} (copy {copy})" for twin, copy in copies])
 
 
-def _fate(group: _Group, happenings: Sequence[Happening], setup: Setup, votes_known: bool) -> str:
+def _describe_delivery(group: _Group, happenings: Sequence[ReplicaEvent], setup: Setup, votes_known: bool) -> str:
     """Return a clause that says which replicas miss a message or, for broadcast votes, which ones reach a quorum."""
     if group.hearer is not None:
         return ""
@@ -122,11 +122,11 @@ def _fate(group: _Group, happenings: Sequence[Happening], setup: Setup, votes_kn
     return ""
 
 
-def _count_votes(votes: Sequence[Happening], setup: Setup) -> str:
+def _count_votes(votes: Sequence[ReplicaEvent], setup: Setup) -> str:
     """Return a clause that says which replicas get a quorum of these votes, or "" if all do. Votes in flight count."""
     committee, needed = setup.committee, setup.facts.certificate_size(setup.committee)
 
-    def enough(some: Iterable[Happening]) -> bool:
+    def enough(some: Iterable[ReplicaEvent]) -> bool:
         return committee.votes({ReplicaId(vote.replica) for vote in some}) >= needed
 
     wanted = format_stake(needed, committee)
@@ -141,7 +141,7 @@ def _count_votes(votes: Sequence[Happening], setup: Setup) -> str:
     return f"; only {named_replicas(decided)} get{'s' * (len(decided) == 1)} the {wanted} that are needed"
 
 
-def _reaches(message: Happening, hearer: int) -> bool:
+def _reaches(message: ReplicaEvent, hearer: int) -> bool:
     if hearer == message.replica:
         return True
     return hearer not in message.lost and (message.to is None or hearer in message.to)

@@ -37,44 +37,45 @@ def phrase(what: Occurrence, name_of: ViewNames = NUMBERED) -> Phrase:
         case Entered(view, timed_out):
             return Phrase("enter", name_of(view) + " after a timeout" * timed_out)
         case Held(block):
-            return Phrase("hold", short(block.id))
+            return Phrase("hold", short_block_name(block.id))
         case Adopted(block):
-            return Phrase("build", f"on {short(block.id)} from now on")
+            return Phrase("build", f"on {short_block_name(block.id)} from now on")
         case Committed(block):
-            return Phrase("commit", f"{short(block.id)} ({_place(block, name_of)})")
+            return Phrase("commit", f"{short_block_name(block.id)} ({_format_height_and_view(block, name_of)})")
         case Rejected(sender, reason):
             return Phrase("reject", f"a message of replica {sender}: {reason.value}")
         case Message():
-            return _said(what, name_of)
+            return _describe_message(what, name_of)
     return {CRASHED: Phrase("crash"), RESTARTED: Phrase("restart")}[what]
 
 
-def short(block_id: bytes) -> str:
+def short_block_name(block_id: bytes) -> str:
     """Return the short name of a block. An empty id, as in a nil vote, gives "no block"."""
     return "genesis" if block_id == GENESIS.id else block_id.hex()[:DIGITS] or "no block"
 
 
-def _place(block: Block, name_of: ViewNames) -> str:
+def _format_height_and_view(block: Block, name_of: ViewNames) -> str:
     """Format a block's height and view. The height is not repeated if the view's name includes it."""
     height, view = f"height {block.height}", name_of(block.view)
     return view if view.startswith(f"{height},") else f"{height}, {view}"
 
 
-def _said(message: Message, name_of: ViewNames) -> Phrase:
+def _describe_message(message: Message, name_of: ViewNames) -> Phrase:
     block = message.proposes()
     if block is not None:
-        reasons = _reasons(message, block, name_of)
-        return Phrase("propose", f"{short(block.id)} ({_place(block, name_of)}) on {short(block.parent)}{reasons}")
+        reasons = _describe_certificates(message, block, name_of)
+        proposed = f"{short_block_name(block.id)} ({_format_height_and_view(block, name_of)})"
+        return Phrase("propose", f"{proposed} on {short_block_name(block.parent)}{reasons}")
     if isinstance(message, Vote):
         phase = "" if message.phase == "vote" else f"{message.phase}, "
-        return Phrase("vote", f"for {short(message.block)} ({phase}{name_of(message.view)})")
+        return Phrase("vote", f"for {short_block_name(message.block)} ({phase}{name_of(message.view)})")
     if isinstance(message, Timeout):
         return Phrase("end", f"{name_of(message.view)}, knowing the {_field('', message.high_certificate, name_of)}")
     told = ", ".join(_fields(message, name_of))
-    return Phrase("send", _spaced(message.kind) + f" ({told})" * bool(told))
+    return Phrase("send", _split_words(message.kind) + f" ({told})" * bool(told))
 
 
-def _reasons(message: Message, block: Block, name_of: ViewNames) -> str:
+def _describe_certificates(message: Message, block: Block, name_of: ViewNames) -> str:
     """Describe the certificates that justify a proposal."""
     texts = []
     for certificate in message.certificates():
@@ -84,7 +85,7 @@ def _reasons(message: Message, block: Block, name_of: ViewNames) -> str:
         if isinstance(certificate, QuorumCertificate) and certificate.block == block.parent:
             texts.append(f", certified {by}")
         else:
-            texts.append(f", with a {_spaced(type(certificate).__name__)} {by}")
+            texts.append(f", with a {_split_words(type(certificate).__name__)} {by}")
     return "".join(texts[:2]) + f", and {len(texts) - 2} more" * (len(texts) > 2)
 
 
@@ -99,14 +100,14 @@ def _field(name: str, value: object, name_of: ViewNames) -> str:
     """Describe one field of a message. Returns "" for empty values and for bytes that are not a hash."""
     match value:
         case bytes():
-            return f"{name} {short(value)}" if len(value) == _HASH_BYTES else ""
+            return f"{name} {short_block_name(value)}" if len(value) == _HASH_BYTES else ""
         case Block():
-            return f"block {short(value.id)}"
+            return f"block {short_block_name(value.id)}"
         case QuorumCertificate():
             phase = "" if value.phase == "vote" else f"{value.phase} "
-            return f"{phase}certificate of {short(value.block)}"
+            return f"{phase}certificate of {short_block_name(value.block)}"
         case Certificate():
-            return f"{_spaced(type(value).__name__)} of {name_of(value.view)}"
+            return f"{_split_words(type(value).__name__)} of {name_of(value.view)}"
         case msgspec.Struct():
             return ", ".join(_fields(value, name_of))
         case () | []:
@@ -123,6 +124,6 @@ def _field(name: str, value: object, name_of: ViewNames) -> str:
     return f"{name} {value}"
 
 
-def _spaced(name: str) -> str:
+def _split_words(name: str) -> str:
     """Convert a name such as `QuorumCertificate` or `new_view` to lower-case words."""
     return re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name).replace("_", " ").lower()

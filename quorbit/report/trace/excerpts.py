@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, NamedTuple
 from quorbit.consensus.effects import Adopted, Held
 from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import Lottery
-from quorbit.report.replay import Witness
-from quorbit.report.trace.event_lines import Line, lines_of
-from quorbit.report.trace.transcript import Happening
-from quorbit.report.trace.violation_causes import causes
+from quorbit.report.replay import RunReplayer
+from quorbit.report.trace.event_lines import Line, format_events
+from quorbit.report.trace.transcript import ReplicaEvent
+from quorbit.report.trace.violation_causes import explain_violation
 from quorbit.scenario.quantities import MAX_TIME_S, seconds
 from quorbit.time_units import format_timestamps
 
@@ -55,12 +55,12 @@ def around_failure(result: Result, progress: Callable[[Progress], None] | None =
     violation = result.safety.first_violation
     if violation is None:
         return None
-    witness = Witness(result, progress)
-    lines = causes(witness, violation)  # the replay sets `witness.doubt`, so it must come first
+    witness = RunReplayer(result, progress)
+    lines = explain_violation(witness, violation)  # the replay sets `witness.doubt`, so it must come first
     return Excerpt("what led to the first violation", lines, witness.doubt)
 
 
-def excerpt(witness: Witness, choice: Selection, about: str) -> Excerpt:
+def excerpt(witness: RunReplayer, choice: Selection, about: str) -> Excerpt:
     """Replay a run and return the events that match `choice`, under the title `about`."""
     begin_s, end_s = choice.window_s or (0.0, witness.result.engine.virtual_s)
     begin_ns, end_ns = seconds(begin_s), seconds(min(end_s, MAX_TIME_S))
@@ -68,7 +68,7 @@ def excerpt(witness: Witness, choice: Selection, about: str) -> Excerpt:
         end_ns = min(end_ns, _settled_ns(witness.result, choice.blocks))
     mined = isinstance(witness.setup.facts.shape, Lottery)
 
-    def wanted(happening: Happening) -> bool:
+    def wanted(happening: ReplicaEvent) -> bool:
         what, whose = happening.what, {happening.replica}
         if not begin_ns <= happening.at_ns <= end_ns:
             return False
@@ -80,8 +80,8 @@ def excerpt(witness: Witness, choice: Selection, about: str) -> Excerpt:
             whose |= choice.replicas if happening.to is None else happening.to
         return not (choice.replicas and whose.isdisjoint(choice.replicas)) and _is_about(happening, choice.blocks)
 
-    happenings = witness.recall(wanted, end_ns)
-    lines = lines_of(happenings, witness.setup, votes_known=not choice.replicas, hearers=choice.replicas)
+    happenings = witness.replay_events(wanted, end_ns)
+    lines = format_events(happenings, witness.setup, votes_known=not choice.replicas, hearers=choice.replicas)
     return Excerpt(about, lines, witness.doubt)
 
 
@@ -106,7 +106,7 @@ def first_final(result: Result) -> str | None:
     return next((name for name, finality_ns in finality if finality_ns is not None), None)
 
 
-def _is_about(happening: Happening, blocks: Collection[str]) -> bool:
+def _is_about(happening: ReplicaEvent, blocks: Collection[str]) -> bool:
     """Return True if an event concerns one of `blocks` or proposes a child of one, or if `blocks` is empty."""
     if not blocks:
         return True

@@ -29,7 +29,7 @@ Occurrence = Message | Entered | Held | Adopted | Committed | Rejected | str
 
 
 @dataclass(eq=False, slots=True)
-class Happening:
+class ReplicaEvent:
     """One event of one replica. A message to several recipients is a single event."""
 
     at_ns: int
@@ -43,7 +43,7 @@ class Happening:
     """Recipients that never get the message, because it is lost or their node is down."""
     absent: frozenset[int] = frozenset()
     """Replicas whose nodes were down when the message was sent."""
-    came_ns: dict[int, int] = field(default_factory=dict)
+    arrived_ns: dict[int, int] = field(default_factory=dict)
     """Arrival time of the message by recipient, where known."""
     times: int = 1
     """Number of repetitions of this event. Only counted if the transcript keeps just the latest events."""
@@ -69,7 +69,7 @@ class Happening:
         return block.id if isinstance(block, Block) else BlockId(block) if isinstance(block, bytes) else None
 
 
-class Twinned:
+class TwinTracker:
     """The Byzantine twins of a run, and the partitions that their schedule imposes on honest replicas."""
 
     def __init__(self, setup: Setup) -> None:
@@ -85,7 +85,7 @@ class Twinned:
         """Return which copy of a twin sent the envelope, 1 or 2, or None if the sender is not a twin."""
         return 1 + envelope.second_copy if envelope.sender in self._twins else None
 
-    def deaf(self, envelope: Envelope, listener: int, due_ns: int) -> bool:
+    def is_blocked(self, envelope: Envelope, listener: int, due_ns: int) -> bool:
         """Return True if the twins' schedule blocks this message between two honest replicas.
 
         See `consensus.byzantine.twins_schedule`.
@@ -97,30 +97,30 @@ class Twinned:
         return number is not None and not self._rounds.passes(number, envelope.sender, listener, message, due_ns)
 
 
-def _goes_on(said: Happening, envelope: Envelope, copy: int | None) -> bool:
+def _continues_message(event: ReplicaEvent, envelope: Envelope, copy: int | None) -> bool:
     """Return True if `envelope` carries the message of an earlier event to a new recipient.
 
     A Byzantine replica may send one message to each recipient separately.
     """
-    if said.to is None or envelope.to is None or envelope.to in said.to or said.copy != copy:
+    if event.to is None or envelope.to is None or envelope.to in event.to or event.copy != copy:
         return False
-    return said.what == envelope.message
+    return event.what == envelope.message
 
 
 class Transcript(Observer):
     """Observer that records the events accepted by a filter, and which replicas receive each recorded message."""
 
-    def __init__(self, setup: Setup, wanted: Callable[[Happening], bool], *, latest: bool = False) -> None:
+    def __init__(self, setup: Setup, wanted: Callable[[ReplicaEvent], bool], *, latest: bool = False) -> None:
         """Record the events for which `wanted` is true. With `latest`, keep only each replica's last event per kind."""
         self._wanted = wanted
         self._latest = latest
-        self._twinned = Twinned(setup)
+        self._twinned = TwinTracker(setup)
         self._directions = Directions(setup.committee.n)
-        self._kept: dict[Hashable, Happening] = {}
-        self._under_way: dict[int, Happening] = {}
+        self._kept: dict[Hashable, ReplicaEvent] = {}
+        self._under_way: dict[int, ReplicaEvent] = {}
         """Message events by the `id()` of their envelopes. Each event references its envelopes, so the ids
         stay valid."""
-        self._said: dict[int, deque[Happening]] = {}
+        self._recent_messages: dict[int, deque[ReplicaEvent]] = {}
         """Recent message events of each replica. Several are kept because an equivocating replica alternates between
         them."""
         self._changes: list[tuple[int, int, str]] = []
@@ -130,11 +130,11 @@ class Transcript(Observer):
         self.heard_ns = 0
         """Time of the latest message arrival, which shows how far the run has progressed."""
 
-    def happenings(self) -> list[Happening]:
+    def happenings(self) -> list[ReplicaEvent]:
         """Return the recorded events in order of time."""
         for each in self._kept.values():
-            for replica in [who for who, at_ns in each.came_ns.items() if self._was_down(who, at_ns)]:
-                del each.came_ns[replica]
+            for replica in [who for who, at_ns in each.arrived_ns.items() if self._was_down(who, at_ns)]:
+                del each.arrived_ns[replica]
                 each.lost.add(replica)
         return sorted(self._kept.values(), key=lambda each: each.at_ns)
 
@@ -143,7 +143,7 @@ class Transcript(Observer):
         changes = [change for change in self._changes if change[0] == replica and change[1] <= at_ns]
         return bool(changes) and changes[-1][2] == CRASHED
 
-    def _keep(self, happening: Happening) -> Happening | None:
+    def _keep(self, happening: ReplicaEvent) -> ReplicaEvent | None:
         """Record an event if the filter accepts it. Returns the stored event, which may be an equal earlier one, or
         None."""
         if not self._wanted(happening):
@@ -165,55 +165,55 @@ class Transcript(Observer):
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
         copy = self._twinned.copy(envelope)
-        before = self._said.setdefault(envelope.sender, deque(maxlen=_TURNS))
-        said = next((each for each in before if _goes_on(each, envelope, copy)), None)
-        if said is not None:
-            said.to = {*(said.to or ()), *(() if envelope.to is None else (envelope.to,))}
+        before = self._recent_messages.setdefault(envelope.sender, deque(maxlen=_TURNS))
+        event = next((each for each in before if _continues_message(each, envelope, copy)), None)
+        if event is not None:
+            event.to = {*(event.to or ()), *(() if envelope.to is None else (envelope.to,))}
         else:
             to = None if envelope.to is None else {int(envelope.to)}
-            said = self._keep(Happening(taken_ns, envelope.sender, envelope.message, copy, to))
-            if said is None:
+            event = self._keep(ReplicaEvent(taken_ns, envelope.sender, envelope.message, copy, to))
+            if event is None:
                 return
-            said.absent = frozenset(self._down)
-            before.append(said)
-        said.envelopes.append(envelope)
-        self._under_way[id(envelope)] = said
+            event.absent = frozenset(self._down)
+            before.append(event)
+        event.envelopes.append(envelope)
+        self._under_way[id(envelope)] = event
         targets = self._directions.targets(envelope.sender, envelope.to)
         for target, at_ns in zip(targets.tolist(), due_ns.tolist(), strict=True):
-            if (at_ns < 0 and at_ns != UNDER_WAY) or self._twinned.deaf(envelope, target, at_ns):
-                said.lost.add(target)
+            if (at_ns < 0 and at_ns != UNDER_WAY) or self._twinned.is_blocked(envelope, target, at_ns):
+                event.lost.add(target)
             elif at_ns >= 0:
-                said.came_ns.setdefault(target, at_ns)
+                event.arrived_ns.setdefault(target, at_ns)
 
     def received(self, now_ns: int, replica: ReplicaId, envelope: Envelope) -> None:
         self.heard_ns = max(self.heard_ns, now_ns)
-        said = self._under_way.get(id(envelope))
-        if said is not None and replica not in said.lost:
-            said.came_ns.setdefault(replica, now_ns)
+        event = self._under_way.get(id(envelope))
+        if event is not None and replica not in event.lost:
+            event.arrived_ns.setdefault(replica, now_ns)
 
     # Facts
 
     def entered(self, now_ns: int, replica: ReplicaId, view: View, timed_out: bool) -> None:
-        self._keep(Happening(now_ns, replica, Entered(view, timed_out)))
+        self._keep(ReplicaEvent(now_ns, replica, Entered(view, timed_out)))
 
     def held(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
-        self._keep(Happening(now_ns, replica, Held(block)))
+        self._keep(ReplicaEvent(now_ns, replica, Held(block)))
 
     def adopted(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
-        self._keep(Happening(now_ns, replica, Adopted(block)))
+        self._keep(ReplicaEvent(now_ns, replica, Adopted(block)))
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
-        self._keep(Happening(now_ns, replica, Committed(block)))
+        self._keep(ReplicaEvent(now_ns, replica, Committed(block)))
 
     def rejected(self, now_ns: int, replica: ReplicaId, sender: ReplicaId, reason: str) -> None:
-        self._keep(Happening(now_ns, replica, Rejected(sender, Reason[reason.upper()])))
+        self._keep(ReplicaEvent(now_ns, replica, Rejected(sender, Reason[reason.upper()])))
 
     def stopped(self, now_ns: int, replica: ReplicaId) -> None:
         self._down.add(replica)
         self._changes.append((replica, now_ns, CRASHED))
-        self._keep(Happening(now_ns, replica, CRASHED))
+        self._keep(ReplicaEvent(now_ns, replica, CRASHED))
 
     def restarted(self, now_ns: int, replica: ReplicaId) -> None:
         self._down.discard(replica)
         self._changes.append((replica, now_ns, RESTARTED))
-        self._keep(Happening(now_ns, replica, RESTARTED))
+        self._keep(ReplicaEvent(now_ns, replica, RESTARTED))

@@ -12,10 +12,10 @@ from quorbit.consensus.effects import Adopted, Committed, Entered, Held, Reason,
 from quorbit.consensus.messages import Ancestors, Fetch, Message, Vote
 from quorbit.consensus.replica import Chained, Lockstep, Lottery
 from quorbit.report.answer import violation_text
-from quorbit.report.number_format import targeted
-from quorbit.report.replay import Witness
-from quorbit.report.trace.event_lines import Line, lines_of
-from quorbit.report.trace.transcript import CRASHED, RESTARTED, Happening
+from quorbit.report.number_format import format_targets
+from quorbit.report.replay import RunReplayer
+from quorbit.report.trace.event_lines import Line, format_events
+from quorbit.report.trace.transcript import CRASHED, RESTARTED, ReplicaEvent
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.time_units import format_duration
 
@@ -30,16 +30,16 @@ _GENERATIONS: Final = 6
 """Maximum number of descendants of a block that are examined to explain its commit."""
 
 
-def causes(witness: Witness, violation: Violation) -> list[Line]:
+def explain_violation(replayer: RunReplayer, violation: Violation) -> list[Line]:
     """Return the events that led to a violation, followed by the violation itself, in at most `MOST_LINES` lines."""
-    told = _about_blocks(witness, violation) if violation.blocks else _last_deeds(witness, violation)
-    end_s = witness.result.engine.virtual_s if violation.at_s is None else violation.at_s
-    begin_s = min((line.at_s for line in told), default=end_s)
-    faults = [line for fault in witness.result.faults for line in _fault_lines(fault, begin_s, end_s)]
+    lines = _block_event_lines(replayer, violation) if violation.blocks else _last_event_lines(replayer, violation)
+    end_s = replayer.result.engine.virtual_s if violation.at_s is None else violation.at_s
+    begin_s = min((line.at_s for line in lines), default=end_s)
+    faults = [line for fault in replayer.result.faults for line in _fault_lines(fault, begin_s, end_s)]
     last = Line(
         end_s, tuple(violation.replicas), f"FAILED {violation_text(f'{violation.check}: {violation.sentence}')}"
     )
-    return [*_shortened(sorted([*faults, *told], key=lambda line: line.at_s), MOST_LINES - 1), last]
+    return [*_shortened(sorted([*faults, *lines], key=lambda line: line.at_s), MOST_LINES - 1), last]
 
 
 def _shortened(lines: list[Line], most: int) -> list[Line]:
@@ -51,17 +51,17 @@ def _shortened(lines: list[Line], most: int) -> list[Line]:
     return [*lines[:begin], Line(lines[begin].at_s, (), f"... {end - begin} more events ..."), *lines[end:]]
 
 
-def _about_blocks(witness: Witness, violation: Violation) -> list[Line]:
+def _block_event_lines(replayer: RunReplayer, violation: Violation) -> list[Line]:
     """Return lines for the proposals, votes and commits of a violation's blocks, and for the timeouts of
     their views."""
     assert violation.at_s is not None, "what is about blocks happens at a time"
     until_ns = round(violation.at_s * 1e9)
-    lineage = _lineage(witness, violation.blocks, until_ns)
+    lineage = _lineage(replayer, violation.blocks, until_ns)
     views = {view for block, (_, view) in lineage.items() if block in violation.blocks}
     begin_ns = min((proposed_ns for proposed_ns, _ in lineage.values()), default=0)
-    mined, chained = (isinstance(witness.setup.facts.shape, shape) for shape in (Lottery, Chained))
+    mined, chained = (isinstance(replayer.setup.facts.shape, shape) for shape in (Lottery, Chained))
 
-    def wanted(happening: Happening) -> bool:
+    def wanted(happening: ReplicaEvent) -> bool:
         what, subject = happening.what, happening.subject
         if not begin_ns <= happening.at_ns <= until_ns:
             return False
@@ -79,14 +79,14 @@ def _about_blocks(witness: Witness, violation: Violation) -> list[Line]:
             return name in (violation.blocks if chained and isinstance(what, Vote) else lineage)
         return what in (CRASHED, RESTARTED)
 
-    return lines_of(witness.recall(wanted, until_ns), witness.setup, votes_known=True)
+    return format_events(replayer.replay_events(wanted, until_ns), replayer.setup, votes_known=True)
 
 
-def _lineage(witness: Witness, blocks: Collection[str], until_ns: int) -> dict[str, tuple[int, int]]:
+def _lineage(replayer: RunReplayer, blocks: Collection[str], until_ns: int) -> dict[str, tuple[int, int]]:
     """Return the proposal time in ns and the view of `blocks` and of the descendants that may have committed them."""
-    result = witness.result
+    result = replayer.result
     columns = (result.blocks[name].to_pylist() for name in ("block", "parent", "height", "proposed_ns", "view"))
-    decided_by = _decided_by(witness, until_ns)
+    decided_by = _decided_by(replayer, until_ns)
     highest: dict[str, int] = {}
     found = {}
     for row, (block, parent, height, proposed_ns, view) in enumerate(zip(*columns, strict=True)):
@@ -100,14 +100,14 @@ def _lineage(witness: Witness, blocks: Collection[str], until_ns: int) -> dict[s
     return found
 
 
-def _decided_by(witness: Witness, until_ns: int) -> Callable[[int, int], int]:
+def _decided_by(replayer: RunReplayer, until_ns: int) -> Callable[[int, int], int]:
     """Return a function from a block's row and height to the height of the last descendant that may have committed it.
 
     Descendants matter because committing a block commits its ancestors, and because chained protocols commit a block
     once later blocks confirm it.
     """
-    setup, result = witness.setup, witness.result
-    on_it = min(_confirming(setup), _GENERATIONS)
+    setup, result = replayer.setup, replayer.result
+    on_it = min(_confirmation_depth(setup), _GENERATIONS)
     heights = np.array(result.blocks["height"].to_pylist(), dtype=np.int64)
     committed_ns = result.arrivals["committed_ns"].fill_null(-1).to_numpy().reshape(len(heights), -1)
 
@@ -119,7 +119,7 @@ def _decided_by(witness: Witness, until_ns: int) -> Callable[[int, int], int]:
     return highest
 
 
-def _confirming(setup: Setup) -> int:
+def _confirmation_depth(setup: Setup) -> int:
     """Return the number of descendants that the protocol needs in order to commit a block."""
     match setup.facts.shape:
         case Chained(chain):
@@ -131,19 +131,19 @@ def _confirming(setup: Setup) -> int:
     return 0
 
 
-def _last_deeds(witness: Witness, violation: Violation) -> list[Line]:
+def _last_event_lines(replayer: RunReplayer, violation: Violation) -> list[Line]:
     """Return lines for the last event of each kind at each stalled replica."""
     stuck = frozenset(violation.replicas)
     until_ns = None if violation.at_s is None else round(violation.at_s * 1e9)
 
-    def wanted(happening: Happening) -> bool:
+    def wanted(happening: ReplicaEvent) -> bool:
         if until_ns is not None and happening.at_ns > until_ns:
             return False
         return happening.replica in stuck and not isinstance(happening.what, Held | Adopted)
 
-    happenings = witness.recall(wanted, until_ns, latest=True)
-    everybody = len(stuck) == witness.setup.committee.n
-    return lines_of(happenings, witness.setup, votes_known=everybody)
+    happenings = replayer.replay_events(wanted, until_ns, latest=True)
+    everybody = len(stuck) == replayer.setup.committee.n
+    return format_events(happenings, replayer.setup, votes_known=everybody)
 
 
 def _fault_lines(fault: FaultReport, begin_s: float, end_s: float) -> Iterator[Line]:
@@ -154,4 +154,4 @@ def _fault_lines(fault: FaultReport, begin_s: float, end_s: float) -> Iterator[L
     for from_s, to_s in fault.times_s(inf):
         if from_s <= end_s and to_s >= begin_s:
             until = "" if to_s == inf else f", until {format_duration(to_s)}"
-            yield Line(from_s, (), f"a fault begins: {what} of {targeted(fault.target, fault.during)}{until}")
+            yield Line(from_s, (), f"a fault begins: {what} of {format_targets(fault.target, fault.during)}{until}")
