@@ -1,4 +1,4 @@
-"""Every performance figure, one row each, with its goal and its limit: `python -m benchmarks`.
+"""`python -m benchmarks` measures every performance figure and prints it with its goal and its regression limit.
 
 The exit code is 1 if a figure is worse than its limit.
 """
@@ -12,7 +12,7 @@ from benchmarks.limits import HEADER, LIMITS
 
 
 def main() -> int:
-    """Measure and print."""
+    """Run all benchmarks and print their rows. Return 1 if any figure is worse than its limit."""
     missed = 0
     print(HEADER)
     for part in (geometry, sky, engine, links, schedules, sweeps, nodes, globe):

@@ -1,8 +1,8 @@
-"""A real blockchain client in orbit: eight bcoin nodes on Starlink's first shell, beside a run in virtual time.
+"""Compares eight real bcoin nodes, emulated on Starlink's first shell, with a simulation of the same network.
 
-`python -m benchmarks.bcoin` fetches bcoin with npm into a folder that is deleted afterwards, lets node 0 mine a block
-every two seconds, and then two nodes at once. It prints when each node has a block: the time that light takes, that of
-virtual replicas which announce blocks and are asked for them, as Bitcoin's nodes do, and that of bcoin.
+`python -m benchmarks.bcoin` installs bcoin with npm into a temporary folder. Node 0 mines a block every two seconds,
+and finally two nodes mine at once. The table gives three times until each node has a block: the propagation delay, the
+time in a simulation where blocks are announced and then requested as in Bitcoin, and bcoin's time.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _PACKAGE: Final = {"private": True, "dependencies": {"bcoin": "1.0.2"}, "overrid
 
 
 def tables(**more: Any) -> dict[str, Any]:
-    """The scenario that both runs share."""
+    """Return the scenario tables that the emulation and the simulation share, with the tables in `more` added."""
     return {
         "duration_s": FIRST_S + 2 * BLOCKS + 6,
         "committee": [{"on": "s1", "count": NODES}],
@@ -40,7 +40,7 @@ def tables(**more: Any) -> dict[str, Any]:
 
 
 def run_bcoin(folder: Path) -> EmulationResult:
-    """What the nodes say of blocks."""
+    """Install bcoin in `folder`, run the nodes under emulation, and return the result with their block events."""
     (folder / "package.json").write_text(json.dumps(_PACKAGE))
     (folder / "node.js").write_bytes(Path(__file__).with_name("bcoin_node.js").read_bytes())
     subprocess.run(
@@ -62,7 +62,8 @@ def run_bcoin(folder: Path) -> EmulationResult:
 
 
 def run_virtual() -> list[float]:
-    """The median time in ms until each replica has a block of replica 0, where blocks are announced and asked for."""
+    """Simulate announce-and-request gossip, and return the median time in ms until each replica receives a block of
+    replica 0."""
     gossip = {"peers": NODES - 1, "push": 0, "lazy": NODES - 1}
     network = {"dissemination": "gossip", "gossip": gossip}
     consensus = {"protocol": "longest_chain", "parameters": {"block_interval_s": 2}}

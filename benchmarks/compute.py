@@ -1,8 +1,8 @@
-"""What the presets of `[compute]` come from: `python -m benchmarks.compute` prints each cost on this machine.
+"""The source of the `[compute]` presets: `python -m benchmarks.compute` measures each CPU cost on the local machine.
 
-Signatures are those that replicas make here, Ed25519 by libsodium, and hashes are its BLAKE2b, by OpenSSL's or
-Python's. Aggregates are BLS12-381, if `chia_rs` is installed, which Quorbit does without. A transaction is a
-transfer of 250 bytes: decode it, take from one balance, give to another.
+Signatures are Ed25519 from libsodium, as replicas use, and hashes are BLAKE2b from `hashlib`. Aggregate signatures
+(BLS12-381) are measured only if the optional package `chia_rs` is installed. A transaction is a transfer of 250 bytes,
+which is decoded and applied to two balances.
 """
 
 from __future__ import annotations
@@ -21,15 +21,15 @@ import msgspec
 from quorbit.node.signing import SigningKey, is_signed
 
 _STATEMENT = b"s" * 100
-"""About as long as a vote."""
+"""The message to sign, which is about as long as a vote."""
 _MB = 1_000_000
 _SIGNERS = (1, 513)
-"""Two points of a straight line, which give its base and its slope."""
+"""The two certificate sizes from which the fixed and the per-signer cost of aggregation are derived."""
 _ROUNDS = 25
 
 
 class Cost(NamedTuple):
-    """One key of `[compute]`, measured."""
+    """The measured cost, in µs, for one key of `[compute]`."""
 
     key: str
     us: float
@@ -45,7 +45,7 @@ class Transfer(msgspec.Struct, array_like=True):
 
 
 def measure() -> Iterator[Cost]:
-    """Each key that can be measured here."""
+    """Measure and yield the cost for each key of `[compute]` that the installed libraries allow."""
     key = SigningKey(bytes(32))
     signature = key.sign(_STATEMENT)
     assert is_signed(_STATEMENT, signature, key.public)
@@ -73,7 +73,7 @@ def _transfers() -> Callable[[], None]:
 
 
 def _aggregates() -> Iterator[Cost]:
-    """BLS12-381, signatures in G2: one alone, and certificates of two sizes on one statement."""
+    """Measure and yield the costs of BLS12-381 (signatures in G2): signing, and verifying certificates of two sizes."""
     bls: Any = import_module("chia_rs").AugSchemeMPL
     keys = [bls.key_gen(i.to_bytes(32, "big")) for i in range(max(_SIGNERS))]
     public = keys[0].get_g1()
@@ -86,13 +86,14 @@ def _aggregates() -> Iterator[Cost]:
 
 
 def _certificate(bls: Any, keys: Sequence[Any]) -> Callable[[], None]:
-    """What verifies a certificate that these have signed: add their public keys, and check one signature."""
+    """Return a function that verifies a certificate signed by `keys`: it adds their public keys and checks one
+    signature."""
     publics = [key.get_g1() for key in keys]
 
     def signers() -> Any:
         return reduce(add, publics)
 
-    # The library signs a key along with the statement: theirs together, so that all sign the same.
+    # The library prepends a public key to the message. Pass the combined key, so that all sign the same bytes.
     certificate = bls.aggregate([bls.sign(key, _STATEMENT, signers()) for key in keys])
 
     def verify() -> None:
@@ -102,7 +103,7 @@ def _certificate(bls: Any, keys: Sequence[Any]) -> Callable[[], None]:
 
 
 def _us(work: Callable[[], object], calls: int = 1000) -> float:
-    """The least mean time of several rounds of calls: what disturbs a machine only makes it slower."""
+    """Return the time per call of `work` in µs, from the fastest of several rounds, since other load only adds time."""
     least_s = float("inf")
     for _ in range(_ROUNDS):
         began_s = time.perf_counter()

@@ -1,4 +1,5 @@
-"""Speed and memory of runs: each in a process of its own, so that its peak memory is its own."""
+"""Benchmarks of the simulator's speed and memory. Each run has its own process, so that its peak memory can be
+measured."""
 
 from __future__ import annotations
 
@@ -35,7 +36,7 @@ verify_us = {verify_us}
 _FIXED = 'model = "fixed"\ndelay_ms = 100'
 _DRAWN = 'model = "normal"\ndelay_mean_ms = 250\ndelay_std_ms = 50'
 _OVER_TCP = _FIXED + '\ntransport = { kind = "tcp", handshake_trips = 0 }'
-"""Without handshakes, so that the run sends the same messages as on the ideal network."""
+"""Network settings for TCP without handshakes, so that the run sends the same messages as on the ideal network."""
 _VIEWS = 7
 
 
@@ -50,7 +51,7 @@ def _peak_mib(engine: dict[str, Any]) -> float:
 
 
 def _with_outages(scenario: Path, count: int) -> str:
-    """A minute on the satellites of the demo in which so many fail for 3 s each, one after the other."""
+    """Return the text of `scenario` with `count` staggered satellite outages of 3 s each."""
     outages = (
         f'[[fault]]\nkind = "outage"\ntarget = "sat/s1/{7 * number % 72:02d}/{5 * number % 22:02d}"\n'
         f"window_s = [{1 + 0.551 * number:.3f}, {4 + 0.551 * number:.3f}]\n"
@@ -60,7 +61,7 @@ def _with_outages(scenario: Path, count: int) -> str:
 
 
 def measure() -> dict[str, float]:
-    """Each of the engine's rows in its unit."""
+    """Measure the simulator's figures, and return them by their keys in `limits.LIMITS`."""
     decisions, decisions_s = run_command(_laboratory("pbft", 128, 15))
     # Long enough for one decision, which takes longer than three delays because each verifies all votes in turn.
     thousand, _ = run_command(_laboratory("pbft", 1_000, 0.5, verify_us=130))
@@ -95,7 +96,10 @@ def measure() -> dict[str, float]:
 
 
 def run_command(scenario: str | Path, *changed: str) -> tuple[dict[str, Any], float]:
-    """(the result's engine part, CPU seconds of the whole command: start, geometry, run, checks, metrics, files)."""
+    """Run `quorbit run` in a subprocess, with the `--set` values in `changed`.
+
+    Returns the `engine` part of the result, and the CPU seconds of the entire command, including start-up and output.
+    """
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
     with TemporaryDirectory() as folder:
         file = scenario if isinstance(scenario, Path) else Path(folder) / "scenario.toml"
@@ -112,7 +116,7 @@ def run_command(scenario: str | Path, *changed: str) -> tuple[dict[str, Any], fl
 
 
 def _first_line_s() -> float:
-    """The median of five starts."""
+    """Return the wall time until `quorbit protocols` prints its first line, as the median of five runs."""
     times = []
     for _ in range(5):
         began = time.perf_counter()

@@ -1,4 +1,4 @@
-"""Raft beside etcd on five satellites: how long a write takes at each of them.
+"""Compares the write latency of Quorbit's Raft with that of etcd, at each of five satellites.
 
 `python -m benchmarks.etcd` runs the scenario `raft_in_orbit` without its faults: first Quorbit's Raft in virtual time,
 then etcd under `quorbit emulate`, with one writer at each member, once with its files in memory and once on the disk.
@@ -25,14 +25,15 @@ from quorbit.world.build import build_world
 WRITER: Final = Path(__file__).parents[1] / "tests/realtime/programs/etcd_writer.py"
 LEADER: Final = 0
 SETTLED_S: Final = 15.0
-"""Time for etcd to begin and to move its leader."""
+"""The time that etcd gets to start and to transfer its leadership to replica 0."""
 WRITING_S: Final = 40.0
-"""Time in which writes count."""
+"""The duration of the period in which writes are measured."""
 MEMORY: Final = Path("/dev/shm")
 
 
 def raft_ms() -> list[float]:
-    """The median time of a write at each replica: the way to the leader, and until its block is final there."""
+    """Simulate Raft, and return each replica's median write latency in ms: the delay to the leader plus the time until
+    the replica commits the block."""
     scenario = load_scenario("raft_in_orbit", ("fault=[]", f"duration_s={WRITING_S}"))
     result, world = simulate(scenario), build_world(scenario)
     proposed_ns = result.blocks["proposed_ns"].to_numpy()
@@ -48,7 +49,7 @@ def raft_ms() -> list[float]:
 
 
 def etcd_ms(folder: Path) -> list[float]:
-    """The median time of a write at each member, with etcd's files in this folder."""
+    """Emulate etcd with its files in `folder`, and return each member's median write latency in ms."""
     until_s = time.time() + SETTLED_S + WRITING_S
     etcd, _ = load_scenario("etcd_in_orbit").program
     command = [sys.executable, str(WRITER), "{number}", str(until_s)]
@@ -67,7 +68,7 @@ def main() -> None:
     plan = build_world(load_scenario("raft_in_orbit")).plan
     delay_ns = plan.at(0).delay_ns
     there_and_back = delay_ns[:, LEADER] + delay_ns[LEADER]
-    # The leader itself is the first of three that have a write.
+    # A write needs three replicas, and the leader is one of them.
     light_ms = (there_and_back + np.sort(there_and_back)[len(delay_ns) // 2]) / 1e6
     columns = [light_ms.tolist(), raft_ms()]
     for place in (str(MEMORY), None):

@@ -1,4 +1,5 @@
-"""CPU time of the geometry: a shell of Starlink, 100 stations, all pairs of them, routes chosen anew each step."""
+"""Benchmarks of geometry and routing: delays between all pairs of 100 stations over a Starlink shell, rerouted each
+step."""
 
 from datetime import UTC, datetime
 from time import process_time
@@ -21,7 +22,7 @@ STEPS = 100
 
 
 def measure() -> dict[str, float]:
-    """CPU seconds of each of the geometry's rows."""
+    """Measure the geometry's figures, and return them by their keys in `limits.LIMITS`."""
     plan = _plan()
     _step(plan, 0)  # imports, time scale and caches are not what is measured
     single = min(_timed(plan, [second]) for second in range(1, 6))
@@ -30,8 +31,8 @@ def measure() -> dict[str, float]:
 
 
 def _conditions(constellation: Constellation) -> dict[str, float]:
-    """Milliseconds of CPU until it is known who is dark, and who is in strong radiation, where all positions are known
-    already; and seconds for a million satellites in their place."""
+    """Measure the CPU time to compute eclipse and radiation from known positions: in ms for `constellation`, and in
+    seconds for a million satellites."""
     position_km, sun_km = constellation.positions_itrs_km(0.0), sun_itrs_km(constellation.epoch, 0.0)
     many_km = np.resize(position_km, (1_000_000, 3))
 
@@ -56,7 +57,7 @@ def _plan() -> OrbitDelays:
 
 
 def _stations() -> list[GroundStation]:
-    """Places spread evenly over the latitudes that the shell serves, by the golden angle."""
+    """Return ground stations spread evenly over the latitudes that the shell serves, along a golden-angle spiral."""
     sine = np.sin(np.radians(52)) * (2 * np.arange(STATIONS) + 1 - STATIONS) / STATIONS
     longitude_deg = (137.50776405 * np.arange(STATIONS)) % 360 - 180
     places = zip(np.degrees(np.arcsin(sine)).tolist(), longitude_deg.tolist(), strict=True)

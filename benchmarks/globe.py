@@ -1,4 +1,4 @@
-"""The globe in a browser without a graphics card: size of its page, and CPU time to open it and to play it."""
+"""Benchmarks of the globe page in a browser without a GPU: its size, and the CPU time to open and to animate it."""
 
 from __future__ import annotations
 
@@ -29,7 +29,8 @@ _PLAY: Final = """frames => new Promise(done => {
 
 
 def measure() -> dict[str, float]:
-    """Each of the globe's rows in its unit; none where there is no browser."""
+    """Measure the globe's figures, and return them by their keys in `limits.LIMITS`. The result is empty without a
+    browser."""
     with sync_playwright() as playwright, TemporaryDirectory() as folder:
         browser = start_chromium(playwright)
         if browser is None:
@@ -49,13 +50,14 @@ def measure() -> dict[str, float]:
 
 
 def _cost(browser: Browser, pages: Pages, page: str) -> tuple[float, float]:
-    """CPU seconds until the globe is drawn, and CPU ms a frame while it plays, over all processes of the browser."""
+    """Return the browser's CPU seconds until the globe is drawn, and its CPU ms per animation frame, over all its
+    processes."""
     session = browser.new_browser_cdp_session()
     began_s = _cpu_s(session)
     opened = pages.open(page, viewport={"width": 960, "height": 600}).page
     opened.wait_for_selector("#moment b")
     drawn_s = _cpu_s(session)
-    opened.wait_for_timeout(1000)  # what the browser does once after opening is not playing
+    opened.wait_for_timeout(1000)  # exclude the browser's one-time work after loading
     still_s = _cpu_s(session)
     opened.evaluate(_PLAY, FRAMES)
     return drawn_s - began_s, (_cpu_s(session) - still_s) * 1e3 / FRAMES

@@ -8,14 +8,16 @@ HEADER: Final = f"{'':<72}{'measured':>9}{'goal':>9}{'limit':>9}"
 
 
 class Limit(NamedTuple):
-    """One row of the table. Rates, in 1/s, must be at least their goal and limit; all other figures at most."""
+    """The goal and regression limit of one benchmark. For rates in 1/s, higher is better; for all other units, lower
+    is."""
 
     work: str
     unit: str
     goal: float
-    """What users need. It does not follow the measurements, and missing it fails nothing."""
+    """The value that users need. It is not adjusted to measurements, and missing it does not fail the benchmark."""
     limit: float
-    """What was reached, with a margin for a busy machine: about half for times and a fifth for memory, at most."""
+    """The regression limit: the value reached so far, plus a margin of at most about 50 % for times and 20 % for
+    memory."""
 
     def reaches(self, measured: float, bound: float) -> bool:
         """Return True if a measurement is at least as good as a goal or limit."""

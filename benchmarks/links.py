@@ -1,4 +1,4 @@
-"""Speed of links that carry load: floods, crossings with queues, and a long run of mining satellites."""
+"""Benchmarks of the link model with queues: floods, hop-by-hop forwarding, and a long run of mining satellites."""
 
 from __future__ import annotations
 
@@ -54,11 +54,11 @@ _MESSAGES = 20_000
 _MESSAGE_BYTES = 4_000
 _SECONDS = 2
 _PASSES = 3
-"""The best of so many: other work on the machine only ever makes it slower."""
+"""The number of repetitions, of which the fastest counts, since other load on the machine only adds time."""
 
 
 def measure() -> dict[str, float]:
-    """Each of the rows in its unit."""
+    """Measure the link model's figures, and return them by their keys in `limits.LIMITS`."""
     began_s = time.process_time()
     plan = _plan()
     ready_s = time.process_time() - began_s
@@ -73,7 +73,8 @@ def measure() -> dict[str, float]:
 
 
 def _plan() -> OrbitDelays:
-    """All satellites of Starlink's first shell are members; 1 Gbit/s makes queues."""
+    """Build the delay model with a replica on every satellite of Starlink's first shell. Links have 1 Gbit/s, so that
+    queues form."""
     tables = {
         "committee": [{"on": "s1", "select": "all"}],
         "shell": [SHELL],
@@ -85,7 +86,7 @@ def _plan() -> OrbitDelays:
 
 
 def _flood_s(plan: OrbitDelays) -> float:
-    """CPU seconds of one flood of nothing to everybody, the best of some."""
+    """Return the CPU seconds to flood an empty message to all satellites, as the fastest of several floods."""
     clock = VirtualClock()
     count, reached = len(plan.endpoints), [0]
 
@@ -108,7 +109,7 @@ def _flood_s(plan: OrbitDelays) -> float:
 
 
 def _crossings_per_s(plan: OrbitDelays) -> float:
-    """Link crossings per CPU second of messages between random pairs, some waiting for others."""
+    """Return the link crossings simulated per CPU-second, for messages between random pairs with some queueing."""
     clock, rng = VirtualClock(), random.Random(1)
     fabric = Fabric(clock, plan, 0, mtu_bytes=9_000)
     count = len(plan.endpoints)
@@ -121,7 +122,7 @@ def _crossings_per_s(plan: OrbitDelays) -> float:
     for _ in range(_MESSAGES):
         clock.at(rng.randrange(_SECONDS * SECOND_NS), send)
     gc.disable()
-    # Ways are found once for a whole interval: they are not what is measured here.
+    # Compute the routes first: they are cached per interval, and are not part of this measurement.
     for target in plan.receivers.tolist():
         fabric.wiring.towards(target)
     began_s = time.process_time()

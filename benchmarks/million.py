@@ -1,6 +1,6 @@
-"""The tables of docs/a-million-satellites.md: `python -m benchmarks.million` writes them anew, in some ten minutes.
+"""`python -m benchmarks.million` regenerates the tables of docs/a-million-satellites.md, in about ten minutes.
 
-With names of tables it writes only these.
+Give table names as arguments to regenerate only those.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ SOME_S: Final = (7_200, 36_000, 64_800)
 
 
 def _in_plane(shells: Sequence[str], stride: int) -> tuple[str, ...]:
-    """Settings by which lasers in the planes of these shells go to that neighbour."""
+    """Return the settings that make the in-plane links of `shells` connect satellites `stride` slots apart."""
     return tuple(f"shell.{shell}.in_plane_stride={stride}" for shell in shells)
 
 
@@ -56,7 +56,7 @@ LAYOUTS: Final[dict[str, Sequence[str]]] = {
     "Baseline, 100 µs per hop": (SLOW,),
     "SSO: next, 100 µs per hop": (SLOW, *_in_plane(SUN_SYNCHRONOUS, 1)),
 }
-"""Settings of `million/starmind` by what lasers do there."""
+"""The settings of `million/starmind` for each link topology that is compared."""
 ROWS: Final = {
     "Finality, ms": 0,
     "Lower bound, ms": 0,
@@ -70,8 +70,11 @@ ROWS: Final = {
 
 @cache
 def reached(name: str, at_s: Sequence[int], settings: Sequence[str] = ()) -> FloatArray:
-    """Times in ms at which shares of the data centres have a block, mean hops, and the times of light alone: float64
-    [places, times, 9]."""
+    """Compute block propagation from each origin in `PLACES` at each time in `at_s`, as float64[origins, times, 9].
+
+    The last axis has four times in ms until given fractions of the data centres have the block, the mean hop count, and
+    the same four times at the speed of light.
+    """
     world = build_world(load_scenario(name, settings).model_copy(update={"committee": ()}))
     plan = plan_from(world, tuple(PLACES.values()))
     assert world.constellation is not None
@@ -88,7 +91,7 @@ def reached(name: str, at_s: Sequence[int], settings: Sequence[str] = ()) -> Flo
 
 
 def groups() -> Iterator[Sequence[str]]:
-    """The constellation as the scenario has it, a row for each group of layers."""
+    """Yield the rows of the table that describes the constellation, one per group of layers."""
     yield "Group", "Altitude, km", "Layers", "Planes per layer", "Satellites per plane"
     scenario = load_scenario(LADDER[-1])
     for shell in scenario.shell:
@@ -163,7 +166,7 @@ def _chain(name: str) -> dict[str, float]:
 
 
 def _mean_delay_s(name: str) -> float:
-    """From some satellites to all, at the start."""
+    """Return the mean delay in seconds from twelve random data-centre satellites to all others, at time 0."""
     world = build_world(load_scenario(name).model_copy(update={"committee": ()}))
     assert world.constellation is not None
     ours = np.concatenate([world.constellation.satellites_of(shell) for shell in DATA_CENTRES])
@@ -192,14 +195,15 @@ TABLES: Final[dict[str, Callable[[], Iterator[Sequence[str]]]]] = {
 
 
 def markdown(rows: Iterator[Sequence[str]]) -> str:
-    """A table whose first row is its head; all columns but the first are numbers."""
+    """Format `rows` as a Markdown table. The first row is the header, and all columns but the first are
+    right-aligned."""
     head, *body = rows
     lines = [head, ["---", *["--:"] * (len(head) - 1)], *body]
     return "".join(f"| {' | '.join(line)} |\n" for line in lines)
 
 
 def main(names: Sequence[str]) -> int:
-    """Write the tables where the page has a place for them."""
+    """Regenerate the tables in `names`, or all of them, between their markers in the page."""
     for name in names or TABLES:
         table = markdown(TABLES[name]())
         print(table, flush=True)

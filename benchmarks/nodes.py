@@ -1,6 +1,7 @@
-"""Lateness of real nodes: HotStuff on Starlink's first shell, over each broker, and how many nodes stay valid.
+"""Benchmarks of real node processes, with HotStuff on Starlink's first shell: message lateness, and the largest valid
+run.
 
-`python -m benchmarks.nodes` prints both for every broker that is installed, in some ten minutes.
+`python -m benchmarks.nodes` prints both for every installed broker, in about ten minutes.
 """
 
 from __future__ import annotations
@@ -19,17 +20,17 @@ DURATION_S = 10.0
 STEP = 4
 MOST = 64
 TRIES = 1
-"""A committee is valid if one of so many runs is."""
+"""The number of runs per committee size. A size counts as valid if any of its runs is."""
 
 
 def measure() -> dict[str, float]:
-    """p99 lateness, in ms, of 20 nodes over each native broker that is installed."""
+    """Return the p99 message lateness in ms of 20 nodes, for each installed native broker."""
     native = [broker for broker in BROKERS if broker.available() and not broker.warning]
     return {f"nodes-{broker.name}": _engine(broker, NODES)["lateness_ms"]["p99"] for broker in native}
 
 
 def table() -> str:
-    """Each broker with its lateness at 20 nodes and the largest committee that it keeps valid."""
+    """Format a table of each broker's lateness at 20 nodes and the largest committee for which its runs are valid."""
     lines = [
         f"{f'HotStuff over Starlink shell 1, {os.cpu_count()} cores':<44}{'p50':>9}{'p99':>9}{'largest valid':>16}"
     ]
@@ -51,7 +52,7 @@ def _largest_valid(broker: Broker) -> int:
 
 
 def _engine(broker: Broker, n: int) -> dict[str, Any]:
-    """The engine's part of a run's result."""
+    """Run `n` node processes over `broker`, and return the `engine` part of the result."""
     tables = {
         "duration_s": DURATION_S,
         "consensus": {"protocol": "hotstuff", "delta_ms": 250},

@@ -1,12 +1,11 @@
-"""The cost of one faulty replica, for every protocol: blocks, time and messages.
+"""The cost of one Byzantine replica for every protocol, in throughput, stall time and messages.
 
 `python -m benchmarks.one_faulty [PROTOCOL ...]` prints the tables of `docs/protocol-measurements.md`.
 
-A committee is as small as can
-tolerate one Byzantine replica; where planes agree first, it is four planes of four. That replica does each thing of the
-menu in turn, and what a search of 50 runs has found to slow the protocol most (see `quorbit.fuzz.search`). Each runs in
-the same ten networks, whose pairs of replicas draw delays of 5 to 45 ms; Δ is 50 ms. Computing takes no time. What
-costs most on average is shown.
+The committee is the smallest that tolerates one Byzantine replica, or four planes of four for a protocol that agrees
+plane by plane. That replica tries each built-in behaviour, and the worst habits found in 50 runs of
+`quorbit.fuzz.search`. Each behaviour runs in the same ten networks, with pairwise delays of 5 to 45 ms, Δ = 50 ms and
+no CPU cost. The tables show the behaviour with the highest mean cost.
 """
 
 from __future__ import annotations
@@ -37,23 +36,23 @@ STUDENT: Final = 2.262
 """The 97.5th percentile of Student's t with 9 degrees of freedom, for ten networks."""
 EVIL: Final = 0
 UNFIT: Final = frozenset({"twins", "assembler"})
-"""Behaviours that need keys of their own: the search plays them."""
+"""Behaviours that are not tried with default settings, because they need further keys."""
 
 Tables = dict[str, Any]
 
 
 class Cost(NamedTuple):
-    """What a run came to, for the honest replicas."""
+    """The honest replicas' throughput, longest stall and message count in one run."""
 
     blocks_per_s: float
     pause_ms: float
     """The longest time in which no honest replica committed."""
     messages: float
-    """Messages that honest replicas sent for each block; infinite without one."""
+    """The number of messages that honest replicas sent per committed block; infinite if no block was committed."""
 
 
 class Books(Observer):
-    """Notes the honest replicas' commits and counts their messages."""
+    """An observer that records the honest replicas' commits and counts their messages."""
 
     def __init__(self) -> None:
         self.blocks: set[bytes] = set()
@@ -68,13 +67,14 @@ class Books(Observer):
             self.pause(now_ns)
 
     def pause(self, now_ns: int) -> None:
-        """Take note that somebody has committed now, or that the run is over."""
+        """Update the longest stall at `now_ns`, the time of a commit or of the end of the run."""
         self.pause_ns = max(self.pause_ns, now_ns - self.last_ns)
         self.last_ns = now_ns
 
 
 def tables_of(name: str, network: int, fault: Tables | None) -> Tables:
-    """A committee in one of the networks, with what replica 0 does there."""
+    """Return the scenario for protocol `name` in the random network number `network`. Replica 0 has `fault`, unless
+    that is None."""
     facts, n = load_protocol(name).facts, load_protocol(name).facts.resilience + 1
     tables: Tables = {
         "seed": network,
@@ -100,7 +100,7 @@ def tables_of(name: str, network: int, fault: Tables | None) -> Tables:
 
 
 def cost(tables: Tables) -> Cost:
-    """Run a scenario and look at the honest replicas."""
+    """Run a scenario and return the honest replicas' throughput, longest stall and messages per block."""
     books = Books()
     simulate(make_scenario(tables), observers=[books])
     books.pause(round(DURATION_S * 1e9))
@@ -109,7 +109,7 @@ def cost(tables: Tables) -> Cost:
 
 
 def faults(name: str) -> Iterator[tuple[str, Tables]]:
-    """What replica 0 tries, by name."""
+    """Yield the name and fault keys of each Byzantine behaviour to try against the protocol `name`."""
     for behaviour, each in BEHAVIOURS.items():
         if each.suits in ("all", "leaders") and each.aims_at == "replicas" and behaviour not in UNFIT:
             yield behaviour, {"behaviour": behaviour}
@@ -141,7 +141,7 @@ def worst_costs(name: str) -> tuple[tuple[str, str], ...]:
 
 
 def _mean(values: Sequence[float], digits: int = 0) -> str:
-    """The mean with its 95 % interval; a run without any block has no messages for one."""
+    """Format the mean of `values` with its 95 % confidence interval, or "no blocks" if any value is infinite."""
     if inf in values:
         return "no blocks"
     return f"{fmean(values):,.{digits}f} ± {STUDENT * stdev(values) / sqrt(len(values)):,.{digits}f}"

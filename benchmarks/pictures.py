@@ -16,11 +16,11 @@ from tests.browser.pages import NO_CHROMIUM, Pages, start_chromium
 
 PICTURE: Final = Path(__file__).parent.parent / "docs/pictures/globe.jpg"
 MOMENT: Final = "#block=138&ms=52&from=2.2,-0.3,4.1"
-"""A block halfway round the world."""
+"""The URL fragment that shows the globe when a block has travelled halfway round the Earth."""
 
 
 def main() -> int:
-    """Draw the picture; returns 1 where there is no browser."""
+    """Save a screenshot of the demo's globe for the README. Return 1 if no browser is installed."""
     page = globe_page(simulate(load_scenario(DEMO, ["duration_s=25"])))
     with sync_playwright() as playwright, TemporaryDirectory() as folder:
         browser = start_chromium(playwright)

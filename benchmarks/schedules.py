@@ -1,4 +1,4 @@
-"""How fast Twins schedules are played, over all protocols of four replicas."""
+"""Benchmark of the speed of Twins schedules, over all protocols whose smallest committee has four replicas."""
 
 from __future__ import annotations
 
@@ -18,7 +18,8 @@ _FAMILIES, _APART, _PASSES = 4, 7, 25
 
 
 def measure() -> dict[str, float]:
-    """Schedules per CPU-second, as many of each protocol: each family as fast as it ever was in passes over all."""
+    """Measure Twins schedules per CPU-second, with equally many for each protocol. Each family's fastest pass
+    counts."""
     families = [
         (Arena(protocol, space), list(islice(space.spread(), begin, begin + _FAMILY)))
         for protocol in map(load_protocol, PROTOCOLS)

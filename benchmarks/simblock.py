@@ -1,7 +1,8 @@
-"""SimBlock's experiments on its own nodes and edges, measured beside what SimBlock and a replay of its rules measured.
+"""Runs SimBlock's experiments on its own peer graphs, and compares the results with SimBlock's and with a replay of its
+rules.
 
-`python -m benchmarks.simblock [E1 …]` prints a table and exits with 1 if anything is out of its gate. The reference
-data (nodes, edges, tables, summaries) lie beside a checkout, in `shared/truth/simblock`.
+`python -m benchmarks.simblock [E1 …]` prints a table and exits with 1 if anything is outside its tolerance. The
+reference data (nodes, edges, tables, summaries) lie beside a checkout, in `shared/truth/simblock`.
 
 `python -m benchmarks.simblock --speed FOLDER` runs SimBlock itself, from a checkout of it in that folder, and Quorbit
 in turn, and compares the CPU time of both. It needs a Java development kit.
@@ -37,13 +38,13 @@ BLOCK_BYTES: Final = 535_000
 COMPACT_BYTES: Final = 18_000
 SEEDS: Final = (1, 2, 3)
 EACH: Final = 0.04
-"""How far the statistics of each seed may be off, as a share of the target."""
+"""The relative tolerance for the statistics of a single seed."""
 AVERAGED: Final = 0.025
-"""How far their means over three seeds may be off."""
+"""The relative tolerance for the mean of a statistic over three seeds."""
 RELEASED: Final = 0.05
-"""How far means may be off the replay in which uplinks are released after transmission."""
+"""The relative tolerance for means compared with the replay in which uplinks are released after transmission."""
 STANDARD_ERRORS: Final = 3
-"""How far stale rates may be off, combined."""
+"""The tolerance for stale rates, in combined standard errors."""
 _REPLAYED: Final = {
     "E1 released": {"p50": 668.0, "p90": 1273.0, "mean": 721.0},
     "E4 released": {"p50": 2322.0, "p90": 3806.0, "mean": 2488.0},
@@ -52,19 +53,19 @@ _CONFIRMATIONS: Final = 6
 SPEED_BLOCKS: Final = 1_000
 SPEED_PAIRS: Final = 3
 SPEED_RATIO: Final = 3.0
-"""How many times faster than SimBlock Quorbit is to be."""
+"""The required speed-up of Quorbit over SimBlock."""
 _OVERHEAD_BYTES: Final = 208
-"""What a block has beside its transactions."""
+"""The size of a block without its transactions."""
 
 
 @dataclass(frozen=True)
 class Experiment:
-    """One of SimBlock's, or of the replay's."""
+    """The settings of one experiment of SimBlock, or of the replay of its rules."""
 
     graph: str
     interval_s: float
     blocks: int
-    """For each seed."""
+    """The number of blocks to simulate per seed."""
     uplink: str = "until_arrival"
 
 
@@ -73,14 +74,15 @@ EXPERIMENTS: Final = {
     "E4": Experiment("E4_N300_nocbr_600s_s10", 600, 1_000),
     "E6": Experiment("E1_N300_cbr_600s_s10", 15, 3_334),
     "E7": Experiment("E4_N300_nocbr_600s_s10", 15, 3_334),
-    # Where the miners are moves a thousand blocks' ninth decile by 2 %, and the replay is near the gate.
+    # Over 1,000 blocks the miners' locations shift the p90 by 2 %, and the result is near the tolerance.
     "E1 released": Experiment("E1_N300_cbr_600s_s10", 600, 3_000, "until_sent"),
     "E4 released": Experiment("E4_N300_nocbr_600s_s10", 600, 1_000, "until_sent"),
 }
 
 
 def scenario_of(experiment: Experiment, seed: int, folder: Path, blocks: int | None = None) -> Scenario:
-    """What runs: about as many blocks as that. Writes the table of peers into `folder`."""
+    """Build the scenario of `experiment`, long enough for about `blocks` blocks. Its peer list is written into
+    `folder`."""
     truth = TRUTH / experiment.graph
     peers = folder / "peers.csv"
     edges = json.loads((truth / "edges.json").read_text())
@@ -143,11 +145,11 @@ def scenario_of(experiment: Experiment, seed: int, folder: Path, blocks: int | N
 
 
 def spread_of(result: Result) -> dict[str, float]:
-    """Statistics in ms over final blocks that everybody asked for: pooled, and medians over blocks.
+    """Return block propagation statistics in ms: percentiles over all arrivals, and medians over blocks.
 
-    Nobody in SimBlock asks for a block when its child has come (`simblock_tables.json`, relay), so that such a block is
-    never everybody's and its runs measured the others. They are the faster ones: at 15 s between blocks, every ninth is
-    overtaken somewhere, and with these the pooled median is 2 % higher.
+    Only final blocks count that reached every replica before their children did. A SimBlock node does not request a
+    block after its child has arrived (`simblock_tables.json`, relay), so SimBlock's statistics omit such blocks. At 15
+    s between blocks, one in nine is overtaken somewhere, and including those raises the pooled median by 2 %.
     """
     final = result.blocks["final"].to_numpy(zero_copy_only=False)
     proposed_ns = result.blocks["proposed_ns"].to_numpy()
@@ -164,7 +166,8 @@ def spread_of(result: Result) -> dict[str, float]:
 
 
 def _overtaken(blocks: pyarrow.Table, held_ns: npt.NDArray[np.int64]) -> npt.NDArray[np.bool_]:
-    """Whether somebody had a child of each block first: with us it waits for its parent, and both are held at once."""
+    """Return, for each block, whether any replica received a child of it first. The two then have the same arrival
+    time."""
     row_of = {block: row for row, block in enumerate(blocks["block"].to_pylist())}
     parent = np.array([row_of.get(block, -1) for block in blocks["parent"].to_pylist()])
     child = np.flatnonzero(parent >= 0)
@@ -175,7 +178,7 @@ def _overtaken(blocks: pyarrow.Table, held_ns: npt.NDArray[np.int64]) -> npt.NDA
 
 
 class Measured(NamedTuple):
-    """What one seed's run showed."""
+    """The propagation statistics and stale count of one seed's run."""
 
     spread: dict[str, float]
     stale: int
@@ -202,7 +205,7 @@ class Row(NamedTuple):
 
 
 def measure(experiment: Experiment, seed: int, blocks: int | None = None) -> Measured:
-    """Run one seed."""
+    """Simulate `experiment` with one seed, and return its statistics."""
     with TemporaryDirectory() as folder:
         result = simulate(scenario_of(experiment, seed, Path(folder), blocks))
     stale_rate = result.to_dict()["consensus"]["stale_rate"]
@@ -210,8 +213,11 @@ def measure(experiment: Experiment, seed: int, blocks: int | None = None) -> Mea
 
 
 def targets_of(name: str) -> dict[str, float]:
-    """What SimBlock measured: on the very graph where it has a run of its own there, else over its three graphs; with
-    uplinks released, what the replay did (`forks-and-metrics.md`, 2.3)."""
+    """Return the reference statistics of the experiment `name`.
+
+    They are SimBlock's results on the same graph if those exist, and otherwise its mean over three graphs. For released
+    uplinks they are the replay's results (`forks-and-metrics.md`, 2.3).
+    """
     if name in _REPLAYED:
         return _REPLAYED[name]
     if name in ("E1", "E4"):
@@ -228,7 +234,7 @@ def targets_of(name: str) -> dict[str, float]:
 
 
 def rows_of(name: str, runs: Sequence[Measured]) -> Iterator[Row]:
-    """Measured against target, statistic by statistic."""
+    """Yield a row for each statistic of the experiment `name`, which compares `runs` with the reference."""
     for statistic, target in targets_of(name).items():
         values = [run.spread[statistic] for run in runs]
         measured = sum(values) / len(values)
@@ -250,7 +256,7 @@ def _aggregate(name: str) -> dict[str, Any]:
 
 
 def build_simblock(checkout: Path, folder: Path, blocks: int) -> list[str]:
-    """Compile SimBlock for so many blocks, into `folder`; returns the command that runs it."""
+    """Compile SimBlock into `folder`, configured to stop after `blocks` blocks. Return the command that runs it."""
     sources = Path(shutil.copytree(checkout / "simulator" / "src", folder / "src"))
     settings = sources / "main/java/simblock/settings/SimulationConfiguration.java"
     text, found = re.subn(
@@ -266,7 +272,7 @@ def build_simblock(checkout: Path, folder: Path, blocks: int) -> list[str]:
 
 
 def cpu_s_of(command: Sequence[str], folder: Path) -> float:
-    """CPU seconds of a whole command, with all threads of it."""
+    """Run `command` in `folder`, and return the CPU seconds of all its threads."""
     root = str(Path(__file__).parent.parent)
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
     subprocess.run(command, cwd=folder, env=os.environ | {"PYTHONPATH": root}, check=True, capture_output=True)
@@ -295,7 +301,8 @@ def compare_speed(checkout: Path) -> int:
 
 
 def main(names: Sequence[str]) -> int:
-    """Run and print."""
+    """Run the experiments in `names`, or all, and print their tables. Return 1 if any statistic is outside its
+    tolerance."""
     if names and names[0] == "--speed":
         if len(names) != 2:
             sys.exit("--speed needs the folder of a checkout of https://github.com/dsg-titech/simblock")

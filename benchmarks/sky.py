@@ -1,4 +1,4 @@
-"""CPU time and memory of many satellites with their lasers: each sky in a process of its own.
+"""Benchmarks of the CPU time and memory of very large constellations with their links, each in its own process.
 
 `python -m benchmarks.sky million/1m` prints the figures of one scenario as JSON.
 """
@@ -18,7 +18,7 @@ _BLOCKS = 3
 
 
 def measure() -> dict[str, float]:
-    """Each of the rows in its unit."""
+    """Measure the million-satellite figures, and return them by their keys in `limits.LIMITS`."""
     million, fewer = costs("million/1m"), costs("million/100k")
     whole_s = [one["first_s"] + one["step_s"] + one["block_s"] for one in (million, fewer)]
     return {
@@ -31,10 +31,10 @@ def measure() -> dict[str, float]:
 
 
 def costs(scenario: str) -> dict[str, float]:
-    """What the sky of a scenario costs, without its committee.
+    """Measure the cost of a scenario's constellation, without its committee, in a subprocess.
 
-    CPU seconds of the first step, with satellites, lasers and their lengths, of each later one, and of the arrival of
-    one block at all satellites; the peak memory of all this, and how many satellites there are.
+    The result has the CPU seconds of the first step (positions, links and link lengths), of each later step, and of
+    propagating one block to all satellites. It also has the peak memory and the number of satellites.
     """
     command = [sys.executable, "-m", "benchmarks.sky", scenario]
     found: dict[str, float] = json.loads(subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout)
@@ -62,7 +62,7 @@ def _costs(name: str) -> dict[str, float]:
         delay_ns, _ = ways.arrivals(node)
         block_s.append(process_time() - begun_s)
         assert (delay_ns[: len(world.constellation)] >= 0).all(), "a block that does not arrive measures nothing"
-    # What `getrusage` tells begins with the memory of the process that started this one.
+    # `getrusage` is not used, because its peak includes the memory of the parent process.
     peak_kib = int(Path("/proc/self/status").read_text().partition("VmHWM:")[2].split()[0])
     return {
         "satellites": len(world.constellation),

@@ -1,7 +1,7 @@
-"""What studies say in docs/: `make studies` writes their tables, and draws their charts.
+"""`make studies` regenerates the tables and charts in docs/ that come from studies.
 
-All of it takes hours of CPU time. `python -m benchmarks.studies NAME ...` writes only the tables of these names. Runs
-that are in `studies/` already are not made again.
+This takes hours of CPU time. `python -m benchmarks.studies NAME ...` regenerates only the named tables. Runs that are
+already stored in `studies/` are reused.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ BLOCK: Final = re.compile(
 
 
 def main(names: Collection[str]) -> int:
-    """Write each study's table, and its chart, wherever a page has a place for it; only those of `names`, if any."""
+    """Regenerate the tables in `names`, or all of them, between their markers in the pages, and redraw their charts."""
     pages = {file: file.read_text(encoding="utf-8") for file in PAGES}
     known = {block[2] for page in pages.values() for block in BLOCK.finditer(page)}
     if unknown := set(names) - known:
@@ -54,7 +54,8 @@ def main(names: Collection[str]) -> int:
 
 @cache
 def printed(command: str) -> str:
-    """The table that a command prints: `quorbit sweep STUDY` in Markdown, or a module of the benchmarks."""
+    """Run `command`, which is `quorbit sweep STUDY` or a benchmark module, and return the Markdown table that it
+    prints."""
     program, *words = command.split()
     words = ["-m", program, *words, "--format", "markdown"] if program == "quorbit" else words
     done = subprocess.run([sys.executable, *words], check=True, stdout=subprocess.PIPE, text=True, cwd=ROOT)

@@ -1,4 +1,4 @@
-"""What a study costs beyond its runs, in a worker that has started."""
+"""Benchmark of a study's overhead per run, beyond the simulation itself, in a worker that is already running."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ PROTOCOLS: Final = ("pbft", "hotstuff")
 
 
 def measure() -> dict[str, float]:
-    """The study's row in its unit."""
+    """Measure a study's CPU overhead per run in ms, and return it by its key in `limits.LIMITS`."""
     sweep = Sweep.of({protocol: load_scenario("smoke", (f"consensus.protocol={protocol}",)) for protocol in PROTOCOLS})
     began_s = time.process_time()
     rows = [row for number in range(1, REPETITIONS + 1) for row in rows_of(sweep.jobs(number))]

@@ -1,6 +1,6 @@
-"""Makes the table of trapped protons that Quorbit brings: `python -m benchmarks.trapped_protons`, some 10 s.
+"""`python -m benchmarks.trapped_protons` regenerates Quorbit's table of trapped-proton flux, in about 10 s.
 
-It needs the package aep8, whose astropy nothing else here needs: `pip install aep8`.
+It needs `pip install aep8`. That package is not a dependency of Quorbit, because it requires astropy.
 """
 
 from __future__ import annotations
@@ -11,13 +11,14 @@ from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
 from quorbit.network.space.radiation import BELT
 
 HEIGHT_KM = (*range(300, 1000, 100), *range(1000, 2000, 200), 2000, 2500, 3000, 4000, 5000, 6000, 8000, 10000, 12000)
-"""Close together where most satellites fly; below 300 km and above 12,000 km there are hardly any protons."""
+"""The altitudes of the table, densest where most satellites fly. Below 300 km and above 12,000 km the flux is
+negligible."""
 LATITUDE_DEG = np.arange(-90, 91, 5)
 LONGITUDE_DEG = np.arange(-180, 181, 10)
 
 
 def flux(position_itrs_km):
-    """The flux of protons over 30 MeV out of the model itself, per cm² and second, at float64[n, 3]."""
+    """Return the AP8 model's flux of protons above 30 MeV, per cm² and second, at the positions float64[n, 3]."""
     from aep8 import model
     from astropy import units
     from astropy.coordinates import EarthLocation

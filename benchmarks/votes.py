@@ -1,13 +1,13 @@
-"""Finality against CPU time per vote, for PBFT: the curve for each n.
+"""PBFT's finality as a function of the CPU time v to verify one vote, for each committee size n.
 
-`python -m benchmarks.votes [N ...]` takes 100 ms between all. While a CPU is done with one phase before the next
-begins, finality is 3δ + 2(q-1)v: each phase waits for the votes of a quorum but one's own, verified one after the
-other. Beyond that replicas are never idle, and finality grows with n·v alone. One Ed25519 verification is about 0.06
-to 0.13 ms on a server.
+`python -m benchmarks.votes [N ...]` uses a delay δ of 100 ms between all replicas. As long as a CPU finishes one phase
+before the next begins, finality is 3δ + 2(q-1)v: in each phase a replica verifies q-1 votes in sequence, where q is the
+quorum. For larger v replicas are never idle, and finality depends only on n·v. One Ed25519 verification takes about
+0.06 to 0.13 ms on a server.
 
-`python -m benchmarks.votes shell [N ...]` spreads N satellites over Starlink's first shell, 1,584 of them if not told
-otherwise, and says where the curve passes agreement in planes first and then between them. There votes come in over
-100 ms and more and are verified meanwhile, so finality stays below the formula.
+`python -m benchmarks.votes shell [N ...]` spreads N replicas (default 1,584) over Starlink's first shell. It prints the
+v at which PBFT becomes slower than hierarchical agreement within and then between planes. In the shell, votes arrive
+over 100 ms or more and are verified meanwhile, so finality stays below the formula.
 """
 
 from __future__ import annotations
@@ -28,12 +28,13 @@ SIZES = (32, 128)
 
 SHELL = Path(__file__).parent.parent / "scenarios/papers/orbitbft_flat.toml"
 SHELL_VOTES_MS = (0.0, 50.0, 100.0, 150.0, 200.0, 300.0)
-"""n·v, the time for one vote of everybody; around 0.1 ms a vote for all of them."""
+"""The values of n·v to try: the time to verify one vote from every replica. The middle is about 0.1 ms per vote at n =
+1,584."""
 SATELLITES = 1_584
 HIERARCHICAL_MS: Final = 357.0
-"""PBFT in each plane and then between planes, at zero load: order statistics over the same shell.
+"""The zero-load finality of PBFT within planes and then between planes, from order statistics over the same shell.
 
-Its own votes, some 120 one after the other, would add 12 ms at 0.1 ms each and are left out.
+It omits the verification of about 120 votes in sequence, which would add 12 ms at 0.1 ms each.
 """
 
 
@@ -46,7 +47,8 @@ class Point(NamedTuple):
 
 
 def laboratory(n: int, verify_us: float) -> Scenario:
-    """As long as everybody needs to verify two phases of votes from all others, if it does nothing else."""
+    """Build a PBFT scenario with constant delays, long enough for every replica to verify two phases of votes from all
+    others."""
     return make_scenario(
         {
             "duration_s": (3.1 * DELAY_MS + 2.1 * n * verify_us / 1e3) / 1e3,
@@ -60,7 +62,8 @@ def laboratory(n: int, verify_us: float) -> Scenario:
 
 
 def shell(n: int, verify_us: float) -> Scenario:
-    """The same over the shell, whose last satellite commits after 0.22 s at zero load."""
+    """Build a PBFT scenario on the Starlink shell, long enough for one commit. At zero load, the last replica commits
+    after 0.22 s."""
     overrides: dict[str, Any] = {
         "committee.0.select": "spread",
         "committee.0.count": n,
@@ -73,23 +76,24 @@ def shell(n: int, verify_us: float) -> Scenario:
 
 
 def point(scenario: Scenario, n: int) -> Point:
-    """The first block's finality."""
+    """Simulate `scenario`, and return the first block's finality at the median and the last of its `n` replicas."""
     first_ms = sorted(at / 1e6 for at in simulate(scenario).arrivals["committed_ns"].to_pylist()[:n])
     return Point(scenario.compute.verify_us, first_ms[(n + 1) // 2 - 1], first_ms[-1])
 
 
 def curve(n: int) -> Iterator[Point]:
-    """One point after another, in the laboratory."""
+    """Yield the finality of `n` replicas with constant delays, for each verification time in `VERIFY_US`."""
     return (point(laboratory(n, verify_us), n) for verify_us in VERIFY_US)
 
 
 def shell_curve(n: int) -> Iterator[Point]:
-    """The same over the shell."""
+    """Yield the finality of `n` replicas on the shell, for each total verification time in `SHELL_VOTES_MS`."""
     return (point(shell(n, votes_ms * 1e3 / n), n) for votes_ms in SHELL_VOTES_MS)
 
 
 def crossover_us(points: Iterable[Point]) -> float | None:
-    """The time per vote at which the curve passes the hierarchy; None if it does not. Linear between points."""
+    """Return the time per vote at which finality exceeds `HIERARCHICAL_MS`, by linear interpolation; None if it never
+    does."""
     above = [(at.verify_us, at.median_ms - HIERARCHICAL_MS) for at in points]
     for (left_us, left), (right_us, right) in pairwise(above):
         if left < 0 <= right:
@@ -98,7 +102,10 @@ def crossover_us(points: Iterable[Point]) -> float | None:
 
 
 def table(n: int, points: Iterable[Point], zero_load_ms: float | None = None) -> list[Point]:
-    """Print them as they come. What finality would be if no CPU fell behind starts from the first if not told where."""
+    """Print each point as it is computed, beside the formula's prediction, and return the points.
+
+    The prediction starts from `zero_load_ms`, or from the first point's finality if that is None.
+    """
     print(f"PBFT, n = {n}\n{'vote, µs':>12}{'median, ms':>14}{'last, ms':>14}{'3δ + 2(q-1)v':>14}")
     shown = []
     for at in points:
