@@ -64,7 +64,7 @@ def fuzz(
     twins: Annotated[
         int,
         typer.Option(
-            metavar="N", min=0, help="Number of Twins schedules to play as well. As many again are aimed at safety."
+            metavar="N", min=0, help="Number of enumerated Twins schedules, and of those aimed at safety rules."
         ),
     ] = 2600,
     steps: Annotated[
@@ -84,11 +84,11 @@ def fuzz(
         runs = 100 if engine else 150
     _check_length(minutes, {"--runs": runs, "--twins": twins, "--steps": steps})
     if engine and steps is not None:
-        raise typer.BadParameter("goes without --engine, which plays no step schedules", param_hint="--steps")
+        raise typer.BadParameter("cannot be used with --engine, which plays no step schedules", param_hint="--steps")
     if engine:
         return _fuzz_engine(protocol, seed, runs, minutes, out, as_json)
     if protocol is None:
-        raise typer.BadParameter("missing; only --engine does without", param_hint="PROTOCOL")
+        raise typer.BadParameter("missing; name a protocol, or use --engine", param_hint="PROTOCOL")
     return _fuzz_protocol(protocol, seed, runs, minutes, twins, steps, out, as_json)
 
 

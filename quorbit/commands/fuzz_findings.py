@@ -101,7 +101,7 @@ def write_failure(campaign: Campaign, file: Path, number: int, tables: Tables, t
 
 def _scenario_text(campaign: Campaign, tables: Tables, trial: Trial) -> str:
     texts = {
-        "question": f"What breaks {campaign.protocol}? Found by quorbit fuzz, seed {campaign.seed}, and made small.",
+        "question": f"What breaks {campaign.protocol}? Found by quorbit fuzz, seed {campaign.seed}, and shrunk.",
         "expectation": " ".join("; ".join(trial.sentences).split()),
     }
     text = tomli_w.dumps({**texts, **{key: value for key, value in tables.items() if value != {}}})
@@ -194,7 +194,7 @@ def _schedule_table(campaign: Campaign) -> "Table":
 
     table, both = Table(box=None), (campaign.twins, campaign.aimed)
     table.add_column(f"Twins schedules, n = {space_of(load_protocol(campaign.protocol)).committee.n}")
-    table.add_column(f"even, {ROUNDS} rounds", justify="right")
+    table.add_column(f"enumerated, {ROUNDS} rounds", justify="right")
     table.add_column(f"aimed, {AIMED_ROUNDS} rounds", justify="right")
     table.add_row("played", *(f"{each.schedules:,}" for each in both))
     for name in TWINS_FEATURES:
@@ -207,9 +207,9 @@ def _search_table(campaign: Campaign) -> "Table":
     from rich.table import Table
 
     table = Table(box=None)
-    table.add_column("search for habits that stop somebody")
+    table.add_column("search for attacks on liveness")
     table.add_column(counted(campaign.search.runs, "short run"), justify="right")
-    table.add_row("slowest, against a silent replica", f"{campaign.search.slowest:.0%}")
+    table.add_row("lowest throughput, relative to a silent replica", f"{campaign.search.slowest:.0%}")
     table.add_row("that failed", f"{len(campaign.search.failures):,}")
     return table
 

@@ -137,7 +137,7 @@ def test_what_a_scenario_says_without_need_is_left_out() -> None:
 
 def test_a_protocol_is_needed_only_without_engine(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["fuzz"]) == 2
-    assert "only --engine does without" in capsys.readouterr().err
+    assert "name a protocol, or use --engine" in capsys.readouterr().err
 
 
 def test_a_value_from_a_preset_that_is_refused_is_overridden() -> None:

@@ -206,7 +206,7 @@ def test_fuzz_writes_a_script_that_run_and_trace_play(tmp_path, capsys):
 @pytest.mark.parametrize(
     ("text", "sentence"),
     [
-        ('steps = ["jump 1"]', '"jump 1" is no step'),
+        ('steps = ["jump 1"]', '"jump 1" is not a step'),
         ('steps = ["fire 4"]', "there is no replica 4"),
         ('steps = ["forge vote from 0 to 1 with view +1"]', "need a Byzantine replica"),
         ('steps = ["echo vote from 0 to 1"]', "need a Byzantine replica"),

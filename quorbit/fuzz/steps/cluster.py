@@ -67,7 +67,7 @@ def check_script(script: Script) -> None:
     except msgspec.ValidationError as error:
         raise ValueError(f"parameters: {error}") from None
     if unknown := [name for name in script.behaviours if name not in ADVERSARIES]:
-        raise ValueError(f'behaviours: "{unknown[0]}" is none for a script; use {", ".join(ADVERSARIES)}')
+        raise ValueError(f'behaviours: "{unknown[0]}" is not allowed in a script; use {", ".join(ADVERSARIES)}')
     if script.byzantine is None and (
         script.behaviours or any(step.change or step.verb == "echo" for step in script.steps)
     ):

@@ -56,7 +56,7 @@ class Step(NamedTuple):
         """Parse a step from the text that `str(step)` gives. Raises `ValueError` if the text is not a step."""
         found = _STEP.fullmatch(text)
         if found is None or (found["change"] and found["carry"] not in ("echo", "forge", "corrupt")):
-            raise ValueError(f'steps: "{text}" is no step; write e.g. "deliver vote from 0 to 1" or "fire 2"')
+            raise ValueError(f'steps: "{text}" is not a step; write e.g. "deliver vote from 0 to 1" or "fire 2"')
         if found["verb"]:
             return cls(found["verb"], int(found["replica"]))
         if found["rewound"]:
