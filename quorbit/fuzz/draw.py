@@ -65,7 +65,8 @@ def draw(protocol: str, seed: int, number: int, in_orbit: float = 0.25) -> Table
 
     With probability `in_orbit` the scenario has satellites; otherwise it has a laboratory network.
     """
-    facts = load_protocol(protocol).facts
+    replica_class = load_protocol(protocol)
+    facts = replica_class.facts
     rng = python_random(seed, f"fuzz/{protocol}/{number}")
     lottery = isinstance(facts.shape, Lottery)
     plane_size, n = rng.choice(PLANES) if facts.by_plane else (None, rng.choice(SIZES[facts.resilience]))
@@ -74,12 +75,8 @@ def draw(protocol: str, seed: int, number: int, in_orbit: float = 0.25) -> Table
         place["network"] |= (load := _draw_link_model(python_random(seed, f"fuzz/{protocol}/{number}/load")))
         delta_ms *= delays_needed(load.get("dissemination", "unicast"), load.get("compact", {}).get("enabled", False))
     consensus: Tables = {"protocol": protocol, "delta_ms": delta_ms}
-    tuning_rng = python_random(seed, f"fuzz/{protocol}/{number}/parameters")
-    if (
-        not lottery
-        and tuning_rng.random() < TUNED
-        and (parameters := draw_parameters(tuning_rng, load_protocol(protocol), delta_ms))
-    ):
+    tuning = python_random(seed, f"fuzz/{protocol}/{number}/parameters")
+    if not lottery and tuning.random() < TUNED and (parameters := draw_parameters(tuning, replica_class, delta_ms)):
         consensus["parameters"] = parameters
     if plane_size is not None:
         consensus["parameters"] = consensus.get("parameters", {}) | {"plane_size": plane_size}

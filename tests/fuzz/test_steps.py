@@ -212,7 +212,7 @@ def test_fuzz_writes_a_script_that_run_and_trace_play(tmp_path, capsys):
         ('steps = ["echo vote from 0 to 1"]', "need a Byzantine replica"),
         ('steps = ["stop 1", "stop 2"]', "at most one replica"),
         ('byzantine = 0\nsteps = ["rewind 1 by 2"]', "only the Byzantine replica can rewind"),
-        ('byzantine = 0\nbehaviours = ["rude"]', '"rude" is none'),
+        ('byzantine = 0\nbehaviours = ["rude"]', '"rude" is not allowed'),
         ("parameters = { window = 0 }", "`window`"),
         ("colour = 1", "colour"),
         ("steps = [", "wrong.steps.toml"),
