@@ -50,7 +50,8 @@ class TransportTable(Table):
     for TCP with TLS 1.3, and 0 for connections that were opened beforehand."""
     lanes: Annotated[Literal["one", "by_type"], Choice(), Label("Connections per pair", values=_LANES)] = "one"
     """Connections per pair of replicas. one: all messages from one replica to another share a connection. by_type:
-    messages with blocks, messages with transactions, and all others (such as votes) each have their own."""
+    messages with blocks, messages with transactions, and all others (such as votes) each have their own. So do the
+    acknowledgements, requests and fetched copies of batches."""
 
     @property
     def rules(self) -> TransportRules | None:

@@ -10,8 +10,9 @@ from quorbit import make_scenario, simulate
 from quorbit.consensus.messages import GENESIS, LanePayload
 from quorbit.consensus.replica import Dag, Lottery
 from quorbit.launch.supported_on_nodes import check_for_nodes
-from quorbit.node.batch_exchange import FETCH_WINDOW
+from quorbit.node.batch_exchange import FETCH_WINDOW, Acknowledgement, BatchRequest, FetchedBatch, SealedBatch
 from quorbit.node.batches import DIGEST_BYTES, BatchedLanes
+from quorbit.node.connection_lanes import BLOCKS, VOTES, lane_of
 from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
 from quorbit.node.trace import Observer
 from quorbit.scenario import ScenarioError
@@ -211,3 +212,8 @@ def test_what_cannot_go_with_batches_is_refused_by_key(setting, key):
 def test_real_nodes_refuse_batches():
     with pytest.raises(ScenarioError, match=r"workload\.batches: exists in virtual time only"):
         check_for_nodes(scenario())
+
+
+def test_each_kind_of_batch_message_has_its_own_connection():
+    parcels = SealedBatch(0, 0), FetchedBatch(0, 0), Acknowledgement(1, 1), BatchRequest(1, 0, (0,))
+    assert len({VOTES, BLOCKS, *map(lane_of, parcels)}) == 6
