@@ -29,12 +29,11 @@ from quorbit.escaping import command_line
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
-    from quorbit.study.comparison import Comparison
     from quorbit.study.findings import Findings
     from quorbit.study.plan import Plan
     from quorbit.study.row import Job, Row
     from quorbit.study.study_file import Study
-    from quorbit.study.sweep import Execute, Rows, Sweep
+    from quorbit.study.sweep import Execute, Rows
 
 FORMS: Final = ("table", "markdown", "latex", "csv", "json")
 _ONLY_STORED: Final = ("scenario_toml", "command", "asked", "runs")
@@ -110,18 +109,16 @@ def make_study(plan: "Plan", carrying: Carrying) -> int:
     return DONE if findings.has_values else FAILED
 
 
-def compare_runs(name: str, sweep: "Sweep", study: "Study", carrying: Carrying) -> "Comparison":
-    """Make the runs of a study that are missing from its folder, and compare them all, without a word of results."""
-    from quorbit.study.comparison import Comparison
-
-    folder = carrying.out or STUDIES / name
+def collect_rows(name: str, groups: "Sequence[Sequence[Job]]", workers: int | None) -> "list[Row]":
+    """Make the runs that the folder of the study `name` lacks, and return the rows of all jobs in order."""
+    folder = STUDIES / name
     check_writable(folder, "--out")
     rows = _rows_in(folder)
     folder.mkdir(parents=True, exist_ok=True)
-    with ProgressLine(f"{name}: drawing repetitions") as line:
-        groups = [sweep.jobs(number) for number in range(1, study.repeat + 1)]
-        _make(groups, rows, _execute(carrying), line, Forecast(line, _at_once(carrying, study)))
-    return Comparison.of(rows.of([job for group in groups for job in group]), study.metric, sweep.over)
+    with ProgressLine(f"{name}: starting the runs") as line:
+        forecast = Forecast(line, min(workers or os.cpu_count() or 1, len(groups)))
+        _make(groups, rows, _execute(Carrying(workers, None, None, "table")), line, forecast)
+    return rows.of([job for group in groups for job in group])
 
 
 def _search_loads(plan: "Plan", rows: "Rows", execute: "Execute") -> "Plan":

@@ -1,18 +1,16 @@
-"""`quorbit reproduce`: numbers that others have published, beside what the same experiments give here."""
+"""`quorbit reproduce`: compare published measurements with Quorbit's results for the same experiments."""
 
 import math
 import textwrap
 from collections.abc import Sequence
-from functools import partial
-from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from quorbit.commands.carrying_out import Carrying, compare_runs
+from quorbit.commands.carrying_out import collect_rows
 from quorbit.commands.options import AsJson
 from quorbit.commands.study import Workers
-from quorbit.commands.terminal import DONE, FAILED, WIDE, print_json, print_line, report_user_errors
+from quorbit.commands.terminal import DONE, FAILED, WIDE, print_json, print_line, report_user_errors, warn
 from quorbit.example_menu import published_names
 
 if TYPE_CHECKING:
@@ -21,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def names_beginning(typed: str) -> list[str]:
-    """Names that tab completion offers for an experiment."""
+    """Return the names of experiments that begin with `typed`, for tab completion."""
     return [name for name in published_names() if name.startswith(typed)]
 
 
@@ -43,7 +41,7 @@ def reproduce(
         raise typer.BadParameter(str(error), param_hint="ID") from None
     found: list[dict[str, Any]] = []
     if not as_json:
-        print_line(_line("", "published", "measured", "95 % interval", ""))
+        print_line(_format_row("", "published", "measured", "95 % interval", ""))
     for experiment in experiments:
         estimate, errors = _measure(experiment, workers)
         found.append(_as_json(experiment, estimate) | {"case_errors_percent": errors})
@@ -59,7 +57,7 @@ def reproduce(
 
 
 def _select_names(ids: Sequence[str]) -> Sequence[str]:
-    """The names that were given, or all. Raises BadParameter for one that nothing has."""
+    """Return the given names, or all names if none is given. Raises BadParameter for an unknown name."""
     from quorbit.scenario.quantities import unknown_name_message
 
     known = published_names()
@@ -70,32 +68,20 @@ def _select_names(ids: Sequence[str]) -> Sequence[str]:
 
 
 def _measure(experiment: "Experiment", workers: int | None) -> tuple["Estimate", list[float | None]]:
-    """Return the mean over the experiment's runs and, for a published table, the error of each cell in percent."""
-    import numpy as np
-
-    from quorbit.scenario import load_scenario
-    from quorbit.study.published_statistics import measure
-    from quorbit.study.ranking import estimate
-    from quorbit.study.sweep import Sweep
-    from quorbit.study.workers import map_on_all_cores
-
-    study, published = experiment.study, experiment.published
-    run = partial(measure, statistic=published.statistic, metric=study.metric, window_s=published.window_s)
-    if published.cases:
-        scenarios = [load_scenario(Path(study.scenario), [*study.settings, *case.settings]) for case in published.cases]
-        values = np.array(map_on_all_cores(run, scenarios, workers))
-        errors = 100 * (values / [case.value for case in published.cases] - 1)
-        return estimate(values.mean(keepdims=True)), [None if math.isnan(each) else each for each in errors.tolist()]
-    sweep = Sweep.of({experiment.name: load_scenario(Path(study.scenario), study.settings)}, study.over)
-    if published.statistic != "metric":
-        scenarios = [sweep.jobs(number)[0].scenario for number in range(study.repeat)]
-        return estimate(np.array(map_on_all_cores(run, scenarios, workers))), []
-    (standing,) = compare_runs(experiment.name, sweep, study, Carrying(workers, None, None, "table")).standings
-    return standing.estimate, []
+    """Make the experiment's missing runs, warn of each run without a value, and return `Experiment.summarise`."""
+    rows = collect_rows(experiment.name, [[job] for job in experiment.list_jobs()], workers)
+    warn(
+        [
+            f"{experiment.name}: run {row.repetition} has no value: {row.error or 'too few blocks were committed'}"
+            for row in rows
+            if math.isnan(experiment.read_value(row))
+        ]
+    )
+    return experiment.summarise(rows)
 
 
 def _as_json(experiment: "Experiment", estimate: "Estimate") -> dict[str, Any]:
-    """All of it, fit for JSON."""
+    """Return an experiment and its estimate as a JSON object."""
     published = experiment.published
     ends = {"from": estimate.low, "to": estimate.high} if estimate.count > 1 else {"from": None, "to": None}
     return {
@@ -103,7 +89,7 @@ def _as_json(experiment: "Experiment", estimate: "Estimate") -> dict[str, Any]:
         "question": experiment.study.question,
         "source": _one_line(published.source),
         "metric": experiment.study.metric,
-        "statistic": published.statistic,
+        "statistic": published.statistic or "metric",
         "target": published.target,
         "published": published.value,
         "measured": estimate.mean if estimate.count else None,
@@ -119,7 +105,7 @@ def _as_json(experiment: "Experiment", estimate: "Estimate") -> dict[str, Any]:
 
 
 def _format_experiment(experiment: "Experiment", estimate: "Estimate", errors: Sequence[float | None]) -> str:
-    """An experiment's line and, below, where the number is from and why ours is another."""
+    """Format an experiment's table row, followed by its source and the reason for a miss."""
     from quorbit.report.number_format import number
     from quorbit.study.metric import Metric
 
@@ -129,7 +115,7 @@ def _format_experiment(experiment: "Experiment", estimate: "Estimate", errors: S
         width = estimate.high - estimate.low
         interval = f"{number(estimate.low, width)} to {number(estimate.high, width)}{unit}"
     verdict = "hit" if published.is_hit(estimate.mean) else "MISS"
-    line = _line(
+    line = _format_row(
         experiment.name,
         f"{published.value:,.10g}{unit}",
         f"{number(estimate.mean, width)}{unit}" if estimate.count else "–",
@@ -154,7 +140,7 @@ def _format_error(ratio: float) -> str:
     return "no run has a value" if math.isnan(ratio) else f"{100 * (ratio - 1):+.1f} %"
 
 
-def _line(name: str, published: str, measured: str, interval: str, verdict: str) -> str:
+def _format_row(name: str, published: str, measured: str, interval: str, verdict: str) -> str:
     width = max(map(len, published_names())) + 2
     return f"{name:<{width}}{published:>10}{measured:>12}{interval:>22}   {verdict}".rstrip()
 

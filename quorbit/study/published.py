@@ -1,4 +1,4 @@
-"""Published experiments: studies that measure again what others have measured, each with their number.
+"""Published experiments: studies that repeat a measurement by others, each with the number that was published.
 
 They are the files in `scenarios/papers/` that have a table `[published]` beside `[study]`.
 """
@@ -7,15 +7,22 @@ from __future__ import annotations
 
 import math
 import tomllib
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Self
 
 import msgspec
+import numpy as np
 
 from quorbit.example_menu import shipped_study
-from quorbit.study.published_statistics import Statistic
+from quorbit.scenario import load_scenario
+from quorbit.study.published_statistics import Probe, Statistic
+from quorbit.study.row import Job, Row
+from quorbit.study.run_key import run_key
 from quorbit.study.study_file import Study, read_study
+from quorbit.study.sweep import Sweep
+from quorbit.study.ranking import Estimate, estimate
 
 Positive = Annotated[float, msgspec.Meta(gt=0)]
 
@@ -28,41 +35,41 @@ class Case(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Published(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A number that others have published, and how near to it ours is to be."""
+    """A published number, the tolerance for a hit, and the value that this release measures."""
 
     source: str
-    """Where it stands, and what it is there."""
+    """Where the number was published, and what it measures."""
     value: Positive
-    """The number, in the unit of the study's metric."""
+    """The published number, in the unit of the study's metric."""
     within_percent: Positive
-    """The most by which the mean of our runs may differ from it."""
+    """The largest error of the mean of our runs that counts as a hit."""
     because: str = ""
-    """Why ours is another, if it is and we know."""
+    """The known reason for a miss."""
     target: bool = True
     """False if no model could be expected to predict the number; `because` then gives the reason."""
-    statistic: Statistic = "metric"
-    """The statistic that was published, if a result does not have it."""
+    statistic: Statistic | None = None
+    """The statistic that was published, if it is not the study's metric."""
     window_s: tuple[float, float] = (0.0, math.inf)
-    """The times of proposal of the blocks that such a statistic covers."""
+    """`statistic` covers the blocks that are proposed between these times."""
     cases: tuple[Case, ...] = ()
     """The cells of a published table, each run once. `value` is then their mean."""
     ours: Positive
-    """The mean that this release measures, in the same unit."""
+    """The mean that this release measures, in the unit of `value`."""
     ours_within_percent: Positive
-    """The most by which a new mean may differ from `ours`, whatever the published number is."""
+    """The largest allowed difference between a new mean and `ours`."""
 
     def has_moved(self, mean: float) -> bool:
         """Return True if a mean is no longer our pinned value, or is NaN."""
         return not abs(mean / self.ours - 1) <= self.ours_within_percent / 100
 
     def is_hit(self, mean: float) -> bool:
-        """True if this mean is near enough; NaN is not."""
+        """Return True if a mean is within the tolerance of the published number. NaN is a miss."""
         return abs(mean / self.value - 1) <= self.within_percent / 100
 
 
 @dataclass(frozen=True)
 class Experiment:
-    """A study of ours, and the number that it is to repeat."""
+    """A study, and the published number that it should reproduce."""
 
     name: str
     study: Study
@@ -70,7 +77,7 @@ class Experiment:
 
     @classmethod
     def named(cls, name: str) -> Self:
-        """The experiment in the file of that name. Raises ValueError with a sentence."""
+        """Read the experiment with this name. Raises ValueError if its file is missing or invalid."""
         file = shipped_study(Path("papers", name))
         if file is None:
             raise ValueError(f"{name}: is no published experiment")
@@ -80,3 +87,30 @@ class Experiment:
         except msgspec.ValidationError as error:
             raise ValueError(f"{file}: [published]: {error}") from None
         return cls(name, study, published)
+
+    def list_jobs(self) -> list[Job]:
+        """Return one job for each repetition or, for a published table, for each cell."""
+        study, published, file = self.study, self.published, Path(self.study.scenario)
+        if published.cases:
+            scenarios = [load_scenario(file, [*study.settings, *case.settings]) for case in published.cases]
+            jobs = [Job(run_key(each), self.name, number, each) for number, each in enumerate(scenarios, 1)]
+        else:
+            sweep = Sweep.of({self.name: load_scenario(file, study.settings)}, study.over)
+            jobs = [job for number in range(1, study.repeat + 1) for job in sweep.jobs(number)]
+        if published.statistic is None:
+            return jobs
+        probe = Probe(published.statistic, published.window_s)
+        suffix = "/".join(map(str, (probe.statistic, *probe.window_s)))
+        return [msgspec.structs.replace(job, key=f"{job.key}/{suffix}", probe=probe) for job in jobs]
+
+    def read_value(self, row: Row) -> float:
+        """Return the value of one run; NaN if the run failed or has none."""
+        return row.numbers.get(self.published.statistic or self.study.metric, math.nan) if row.ok else math.nan
+
+    def summarise(self, rows: Sequence[Row]) -> tuple[Estimate, list[float | None]]:
+        """Return the mean over the rows of `list_jobs` and, for a published table, each cell's error in percent."""
+        values = np.array([self.read_value(row) for row in rows])
+        if not self.published.cases:
+            return estimate(values), []
+        errors = 100 * (values / [case.value for case in self.published.cases] - 1)
+        return estimate(values.mean(keepdims=True)), [None if math.isnan(each) else each for each in errors.tolist()]

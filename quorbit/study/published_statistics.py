@@ -1,30 +1,31 @@
-"""Statistics that benchmark programs publish and that a result does not have, computed from the commits of a run."""
+"""Statistics that benchmark programs publish but a result lacks. They are computed from the commits of a run."""
 
 from __future__ import annotations
 
 import math
 from collections import defaultdict
-from functools import reduce
 from typing import TYPE_CHECKING, Final, Literal
 
+import msgspec
 import numpy as np
 
 from quorbit.consensus.replica import Dag
 from quorbit.node.protocol_menu import load_protocol
 from quorbit.node.trace import Observer
 from quorbit.virtual.simulation import simulate
-from quorbit.world.build import build_world
 from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:
     from quorbit.consensus.messages import Block, Message
     from quorbit.consensus.types import ReplicaId
     from quorbit.network.arrays import FloatArray
+    from quorbit.result.model import Result
     from quorbit.scenario import Scenario
+    from quorbit.world.build import World
 
-Statistic = Literal["metric", "first_commit", "pair_mean", "pair_bucket_median"]
-"""metric: the study's metric. first_commit: the mean over transactions of the time from their block's proposal to its
-first commit anywhere. pair_mean: the mean time from submission to commit over all pairs of transaction and replica.
+Statistic = Literal["first_commit", "pair_mean", "pair_bucket_median"]
+"""first_commit: the mean over transactions of the time from their block's proposal to its first commit anywhere.
+pair_mean: the mean time from submission to commit over all pairs of transaction and replica.
 pair_bucket_median: the median of those pairs as Prometheus interpolates it from `BUCKETS_MS`."""
 BUCKETS_MS: Final = (0, 100, 250, 500, 750, 1000, 1250, 1500, 1750, 2000, 2500, 3000, 4000, 5000, 10_000)
 """The lower buckets of github.com/asonnino/mysticeti, crates/dag/src/metrics/coarse.rs at 96dee8d."""
@@ -55,34 +56,37 @@ def bucket_median(values_ms: FloatArray) -> float:
     return float(np.interp(0.5, shares, BUCKETS_MS))
 
 
-def measure(scenario: Scenario, statistic: Statistic, metric: str, window_s: tuple[float, float]) -> float:
-    """Run a scenario and return a statistic in ms, over the blocks proposed within the window.
+class Probe(msgspec.Struct, frozen=True):
+    """A statistic over the blocks that are proposed within a window of time."""
 
-    Returns NaN if a check fails or a block of the window is not committed, because leaving slow blocks out would bias
-    the statistic. Statistics of pairs need every replica's commit, and a scenario without clients and batches.
-    """
-    world = build_world(scenario)
-    setup = Setup(world, load_protocol(scenario.consensus.protocol))
-    commits = _Commits(isinstance(setup.facts.shape, Dag))
-    result = simulate(scenario, sky=world, observers=[commits])
-    if not result.ok:
-        return math.nan
-    if statistic == "metric":
-        value: object = reduce(lambda part, name: getattr(part, name, None), metric.split("."), result)
-        return float(value) if isinstance(value, int | float) else math.nan
-    blocks = [
-        (block, at_ns, commits.committed_ns[commits.key(block)])
-        for block, at_ns in commits.proposed_ns.items()
-        if block.payload.count and window_s[0] <= at_ns / 1e9 < window_s[1]
-    ]
-    needed = 1 if statistic == "first_commit" else setup.committee.n
-    if not blocks or any(len(commits_ns) < needed for _, _, commits_ns in blocks):
-        return math.nan
-    if statistic == "first_commit":
-        times_ns = [min(commits_ns) - at_ns for _, at_ns, commits_ns in blocks]
-        return float(np.average(times_ns, weights=[block.payload.count for block, _, _ in blocks])) / 1e6
-    pool = setup.config.mempool(setup.facts)
-    pool.arrived(setup.config.duration_ns)
-    pairs_ns = [np.subtract.outer(each, pool.arrivals_ns(block.payload)).ravel() for block, _, each in blocks]
-    pairs_ms = np.concatenate(pairs_ns) / 1e6
-    return float(pairs_ms.mean()) if statistic == "pair_mean" else bucket_median(pairs_ms)
+    statistic: Statistic
+    window_s: tuple[float, float]
+
+    def run(self, scenario: Scenario, world: World) -> tuple[Result, float]:
+        """Run a scenario, and return its result and the statistic in ms.
+
+        The statistic is NaN if a block of the window is not committed, because leaving slow blocks out would bias it.
+        Statistics of pairs need every replica's commit, and a scenario without clients and batches.
+        """
+        setup = Setup(world, load_protocol(scenario.consensus.protocol))
+        commits = _Commits(isinstance(setup.facts.shape, Dag))
+        result = simulate(scenario, sky=world, observers=[commits])
+        return result, self._compute(commits, setup)
+
+    def _compute(self, commits: _Commits, setup: Setup) -> float:
+        blocks = [
+            (block, at_ns, commits.committed_ns[commits.key(block)])
+            for block, at_ns in commits.proposed_ns.items()
+            if block.payload.count and self.window_s[0] <= at_ns / 1e9 < self.window_s[1]
+        ]
+        needed = 1 if self.statistic == "first_commit" else setup.committee.n
+        if not blocks or any(len(commits_ns) < needed for _, _, commits_ns in blocks):
+            return math.nan
+        if self.statistic == "first_commit":
+            times_ns = [min(commits_ns) - at_ns for _, at_ns, commits_ns in blocks]
+            return float(np.average(times_ns, weights=[block.payload.count for block, _, _ in blocks])) / 1e6
+        pool = setup.config.mempool(setup.facts)
+        pool.arrived(setup.config.duration_ns)
+        pairs_ns = [np.subtract.outer(each, pool.arrivals_ns(block.payload)).ravel() for block, _, each in blocks]
+        pairs_ms = np.concatenate(pairs_ns) / 1e6
+        return float(pairs_ms.mean()) if self.statistic == "pair_mean" else bucket_median(pairs_ms)

@@ -17,6 +17,7 @@ from quorbit.node.contract import ProtocolError
 from quorbit.result.model import Result
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.stored_format import StoredFormat
+from quorbit.study.published_statistics import Probe
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import World, build_world, world_for
 from quorbit.world.resource_estimate import NoMemoryError
@@ -77,6 +78,8 @@ class Job(msgspec.Struct, frozen=True):
     variant: str
     repetition: int
     scenario: Scenario
+    probe: Probe | None = None
+    """A statistic to add to the numbers of the row, under its name. The key must depend on it."""
 
 
 def append_rows(file: Path, rows: Sequence[Row]) -> None:
@@ -150,7 +153,11 @@ def _world(scenario: Scenario, before: World | None) -> World:
 
 
 def _run(job: Job, world: World) -> Row:
-    return row_of(simulate(job.scenario, sky=world), job.key, job.variant, job.repetition)
+    if job.probe is None:
+        return row_of(simulate(job.scenario, sky=world), job.key, job.variant, job.repetition)
+    result, value = job.probe.run(job.scenario, world)
+    row = row_of(result, job.key, job.variant, job.repetition)
+    return msgspec.structs.replace(row, numbers={**row.numbers, **dict(_numbers({job.probe.statistic: value}))})
 
 
 def row_of(result: Result, key: str, variant: str, repetition: int) -> Row:

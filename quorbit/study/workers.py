@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import multiprocessing
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import Future, ProcessPoolExecutor, wait
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import contextmanager
@@ -11,7 +11,6 @@ from multiprocessing.context import BaseContext
 from pathlib import Path
 
 from quorbit.launch.worker_process import begin_worker, can_block_signals, pool_size, shield_children_from_ctrl_c
-from quorbit.scenario import Scenario
 from quorbit.study.row import GONE, Job, Row, append_rows, failed, rows_of
 
 
@@ -39,16 +38,6 @@ def on_all_cores(groups: Sequence[Sequence[Job]], file: Path, workers: int | Non
             if _has_ended(alone):
                 append_rows(file, [failed(job, GONE, outside=True)])
         yield
-
-
-def map_on_all_cores(
-    function: Callable[[Scenario], float], scenarios: Sequence[Scenario], workers: int | None = None
-) -> list[float]:
-    """Apply a function to each scenario in worker processes, and return its values in order."""
-    with _pool(min(pool_size(workers), len(scenarios))) as pool:
-        with shield_children_from_ctrl_c():
-            futures = [pool.submit(function, scenario) for scenario in scenarios]
-        return [future.result() for future in futures]
 
 
 def _start_context() -> BaseContext:

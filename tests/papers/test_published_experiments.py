@@ -11,7 +11,9 @@ from quorbit import example_menu
 from quorbit.cli import main
 from quorbit.scenario import load_scenario
 from quorbit.study.published import Experiment
-from quorbit.study.published_statistics import bucket_median, measure
+from quorbit.study.published_statistics import Probe, bucket_median
+from quorbit.study.row import GONE, append_rows, failed
+from quorbit.world.build import build_world
 from tests.papers import test_jolteon_aws as jolteon
 from tests.papers import test_orbitbft as orbitbft
 from tests.study.in_process import in_this_process
@@ -44,6 +46,7 @@ def test_their_numbers_are_those_of_the_tests_and_their_scenarios_load() -> None
     found = {name: Experiment.named(name) for name in example_menu.published_names()}
     assert {name: each.published.value for name, each in found.items()} == {
         "cardano_cold": pytest.approx(np.mean([case.value for case in found["cardano_cold"].published.cases])),
+        "cometbft_idle": 60_000 / 32,  # ms between about 32 blocks a minute
         "jolteon_10": jolteon.MEASURED_MS[10],
         "jolteon_20": jolteon.MEASURED_MS[20],
         "jolteon_50": jolteon.MEASURED_MS[50],
@@ -124,6 +127,28 @@ def test_a_median_from_buckets_is_interpolated():
 
 def test_published_statistics_on_constant_delays(papers):
     scenario = load_scenario(papers / "delta.toml", ["workload.transactions_per_s=1000"])
-    assert measure(scenario, "first_commit", "", (1, 4)) == 300
-    assert measure(scenario, "pair_mean", "", (1, 4)) == pytest.approx(300 + 150, rel=0.02)
-    assert np.isnan(measure(scenario, "first_commit", "", (1, 5))), "the last block is not committed"
+    world = build_world(scenario)
+    assert Probe("first_commit", (1, 4)).run(scenario, world)[1] == 300
+    assert Probe("pair_mean", (1, 4)).run(scenario, world)[1] == pytest.approx(300 + 150, rel=0.02)
+    assert np.isnan(Probe("first_commit", (1, 5)).run(scenario, world)[1]), "the last block is not committed"
+
+
+def test_a_statistic_is_cached_by_its_window_and_a_dead_worker_is_a_warning(papers, capsys, monkeypatch):
+    def dying(groups, file, workers=None):
+        append_rows(file, [failed(job, GONE, outside=True) for group in groups for job in group])
+        yield
+
+    def reproduce(execute, end_s):
+        monkeypatch.setattr("quorbit.study.workers.on_all_cores", execute)
+        study = STUDY.replace("repeat = 2", 'repeat = 1\nset = ["workload.transactions_per_s=100"]')
+        (papers / "first.toml").write_text(f'{study}value = 300\nstatistic = "first_commit"\nwindow_s = [1, {end_s}]')
+        return main(["reproduce"]), capsys.readouterr().err
+
+    code, err = reproduce(dying, 4)
+    assert code == 1
+    assert f"warning: first: run 1 has no value: {GONE}" in err
+    assert reproduce(in_this_process, 4)[0] == 0, "the lost run is repeated"
+    assert reproduce(dying, 4)[0] == 0, "the run is cached"
+    code, err = reproduce(in_this_process, 5)
+    assert code == 1
+    assert "too few blocks were committed" in err
