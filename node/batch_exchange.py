@@ -60,6 +60,12 @@ class SealedBatch(NamedTuple):
     number: int
 
 
+class FetchedBatch(SealedBatch):
+    """A copy of a batch that answers a `BatchRequest`."""
+
+    __slots__ = ()
+
+
 class Acknowledgement(NamedTuple):
     """Tells an author that `sender` has stored its first `batches`."""
 
@@ -346,7 +352,7 @@ class BatchExchange(Intake):
     def _on_request(self, me: int, request: BatchRequest, now_ns: int) -> None:
         for number in request.numbers:
             if me == request.lane or number < self._batches.stored[me][request.lane]:
-                self._send_batch(me, request.sender, SealedBatch(request.lane, number), now_ns)
+                self._send_batch(me, request.sender, FetchedBatch(request.lane, number), now_ns)
 
     def _send_batch(self, me: int, target: int | None, batch: SealedBatch, now_ns: int) -> None:
         self._transmit(me, target, BATCH, BATCH_BYTES + self._batches.batch_bytes(*batch), batch, now_ns)

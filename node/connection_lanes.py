@@ -4,18 +4,22 @@ from __future__ import annotations
 
 from typing import Final
 
+from quorbit.node.batch_exchange import Acknowledgement, BatchRequest, FetchedBatch
 from quorbit.node.wire import Envelope
 
 VOTES: Final = 0
 BLOCKS: Final = 1
 TRANSACTIONS: Final = 2
+_BATCH_LANES: Final[dict[type, int]] = {Acknowledgement: 3, BatchRequest: 4, FetchedBatch: 5}
+"""The lanes of `[workload.batches]` beside that of new batches. In github.com/asonnino/hotstuff, requests and fetched
+copies each have their own sender, and an acknowledgement returns on the connection that its batch came on."""
 
 
 def lane_of(parcel: object) -> int:
     """Return the lane of a parcel. Gossip, shreds and compact blocks use the lane of the message that they spread."""
     envelope = _envelope_in(parcel)
     if envelope is None:
-        return TRANSACTIONS
+        return _BATCH_LANES.get(type(parcel), TRANSACTIONS)
     return BLOCKS if envelope.message.payload_bytes or envelope.message.proposes() is not None else VOTES
 
 
