@@ -108,9 +108,12 @@ class Experiment:
         return row.numbers.get(self.published.statistic or self.study.metric, math.nan) if row.ok else math.nan
 
     def summarise(self, rows: Sequence[Row]) -> tuple[Estimate, list[float | None]]:
-        """Return the mean over the rows of `list_jobs` and, for a published table, each cell's error in percent."""
+        """Return the mean over the rows of `list_jobs` and, for a published table, each cell's error in percent.
+
+        Repetitions of a metric have a geometric mean, as in every study. All other means are arithmetic.
+        """
         values = np.array([self.read_value(row) for row in rows])
         if not self.published.cases:
-            return estimate(values), []
+            return estimate(values, geometric=self.published.statistic is None and not (values <= 0).any()), []
         errors = 100 * (values / [case.value for case in self.published.cases] - 1)
         return estimate(values.mean(keepdims=True)), [None if math.isnan(each) else each for each in errors.tolist()]

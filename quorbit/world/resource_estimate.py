@@ -264,7 +264,7 @@ def _batch_needs(scenario: Scenario, replicas: int) -> Iterator[Need]:
     workload, batches = scenario.workload, scenario.workload.batches
     if batches is None:
         return
-    rate = sum(each.transactions_per_s or 0.0 for each in (workload, *scenario.client))
+    rate = (workload.transactions_per_s or 0.0) + sum(each.transactions_per_s or 0.0 for each in scenario.client)
     per_s = {
         "max_delay_ms": replicas * 1e3 / batches.max_delay_ms,
         "max_bytes": rate * workload.transaction_bytes / batches.max_bytes,
