@@ -18,11 +18,11 @@ import numpy as np
 from quorbit.example_menu import shipped_study
 from quorbit.scenario import load_scenario
 from quorbit.study.published_statistics import Probe, Statistic
+from quorbit.study.ranking import Estimate, estimate
 from quorbit.study.row import Job, Row
 from quorbit.study.run_key import run_key
 from quorbit.study.study_file import Study, read_study
 from quorbit.study.sweep import Sweep
-from quorbit.study.ranking import Estimate, estimate
 
 Positive = Annotated[float, msgspec.Meta(gt=0)]
 
