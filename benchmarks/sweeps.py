@@ -6,7 +6,7 @@ import time
 from typing import Final
 
 from quorbit import load_scenario
-from quorbit.study.row import rows_of
+from quorbit.study.row import run_jobs
 from quorbit.study.sweep import Sweep
 
 REPETITIONS: Final = 100
@@ -17,6 +17,6 @@ def measure() -> dict[str, float]:
     """Measure a study's CPU overhead per run in ms, and return it by its key in `limits.LIMITS`."""
     sweep = Sweep.of({protocol: load_scenario("smoke", (f"consensus.protocol={protocol}",)) for protocol in PROTOCOLS})
     began_s = time.process_time()
-    rows = [row for number in range(1, REPETITIONS + 1) for row in rows_of(sweep.jobs(number))]
+    rows = [row for number in range(1, REPETITIONS + 1) for row in run_jobs(sweep.jobs(number))]
     beyond_s = time.process_time() - began_s - sum(row.cpu_s for row in rows)
     return {"study-run": beyond_s / len(rows) * 1e3}

@@ -15,7 +15,7 @@ from quorbit.report.number_format import number
 from quorbit.scenario.models import label_of
 from quorbit.study.comparison import Comparison
 from quorbit.study.network_variants import worlds_of
-from quorbit.study.row import rows_of
+from quorbit.study.row import run_jobs
 from quorbit.study.study_file import read_study
 from quorbit.study.sweep import Sweep
 from quorbit.study.variants import variants_of
@@ -68,7 +68,7 @@ def test_a_cell_is_what_its_runs_give() -> None:
     (variant,) = [one for one in variants_of(study.vary) if one.name == "pbft"]
     scenario = load_scenario(study.scenario, (*study.settings, *variant.settings))
     sweep = Sweep.of({"pbft": scenario}, study.over, {"pbft": worlds_of(scenario)[world]})
-    rows = [row for each in range(1, study.repeat + 1) for row in rows_of(sweep.jobs(each))]
+    rows = [row for each in range(1, study.repeat + 1) for row in run_jobs(sweep.jobs(each))]
     for (header, _, *found), metric in zip(tables("protocols"), study.columns.values(), strict=True):
         (measured,) = Comparison.of(rows, metric, sweep.over).estimates.values()
         printed = next(row for row in found if row[0] == "PBFT")[header.index("Over fibre")]

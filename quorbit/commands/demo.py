@@ -1,9 +1,9 @@
 """`quorbit demo`: a first study, with a table and a report."""
 
-from quorbit.commands.carrying_out import STUDIES, Carrying, make_study
 from quorbit.commands.options import Show
 from quorbit.commands.report import report
 from quorbit.commands.study import StudyFolder
+from quorbit.commands.study_runner import STUDIES, StudyRunOptions, run_planned_study
 from quorbit.commands.terminal import DONE, report_user_errors
 
 
@@ -18,5 +18,5 @@ def demo(out: StudyFolder = None, show: Show = False) -> int:
 
     plan = plan_demo()
     folder = out or STUDIES / plan.name
-    code = make_study(plan, Carrying(workers=1, scheduler=None, out=folder, form="table"))
+    code = run_planned_study(plan, StudyRunOptions(workers=1, scheduler=None, out=folder, form="table"))
     return report(folder, show=show) if code == DONE else code

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorbit.atomic_files import write_atomically
-from quorbit.commands.carrying_out import check_form, print_comparison
 from quorbit.commands.options import RunFolder, Show, StudyMetrics
 from quorbit.commands.progress import ProgressLine
 from quorbit.commands.run_folder import (
@@ -20,6 +19,7 @@ from quorbit.commands.run_folder import (
     resolve_run_folder,
     select_in_study,
 )
+from quorbit.commands.study_runner import check_form, print_comparison
 from quorbit.commands.terminal import DONE, print_page, report_user_errors, report_write_errors, warn
 
 if TYPE_CHECKING:

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from quorbit.commands.carrying_out import collect_rows
 from quorbit.commands.options import AsJson
 from quorbit.commands.study import Workers
+from quorbit.commands.study_runner import collect_rows
 from quorbit.commands.terminal import DONE, FAILED, WIDE, print_json, print_line, report_user_errors, warn
 from quorbit.example_menu import published_names
 

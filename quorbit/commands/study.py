@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from quorbit.commands.carrying_out import Carrying, check_form, make_study, print_comparison
 from quorbit.commands.options import ScenarioFile, Seed, Sets, settings_of, tell_hidden_example
 from quorbit.commands.run_folder import read_run, resolve_run_folder
+from quorbit.commands.study_runner import StudyRunOptions, check_form, print_comparison, run_planned_study
 from quorbit.commands.terminal import DONE, print_table, report_user_errors, warn
 
 if TYPE_CHECKING:
@@ -78,7 +78,7 @@ def sweep(
     """Vary a scenario's keys and compare the results."""
     given = _given_keys(vary, settings_of(seed, sets), repeat, until, metric, over)
     given |= {"saturate": True} if saturate else {}
-    return _sweep(scenario, given, Carrying(workers, scheduler, out, form))
+    return _sweep(scenario, given, StudyRunOptions(workers, scheduler, out, form))
 
 
 @report_user_errors
@@ -106,13 +106,13 @@ def compare(
     for path in what:
         tell_hidden_example(path)
     given = _given_keys(None, settings_of(seed, sets), repeat, until, metric, over)
-    carrying = Carrying(workers, scheduler, out, form)
+    options = StudyRunOptions(workers, scheduler, out, form)
     check_form(form)
     stored = [(resolve_run_folder(path) / "result.json").is_file() for path in what]
     if worlds:
         if len(what) > 1 or any(stored):
             raise typer.BadParameter("takes one scenario", param_hint="--worlds")
-        return _sweep(what[0], {**given, "worlds": True}, carrying)
+        return _sweep(what[0], {**given, "worlds": True}, options)
     if len(what) < 2:
         raise typer.BadParameter("name two scenarios or runs, or one scenario with --worlds", param_hint="WHAT")
     if all(stored):
@@ -120,10 +120,10 @@ def compare(
         for_studies |= {"workers": workers, "scheduler": scheduler, "out": out}
         unused = [f"--{option}" for option, value in for_studies.items() if value not in (None, [])]
         warn(f"{option} has no effect on stored runs: compare their scenario.toml files instead" for option in unused)
-        return _compare_runs({str(resolve_run_folder(path)): read_run(path) for path in what}, given, carrying)
+        return _compare_runs({str(resolve_run_folder(path)): read_run(path) for path in what}, given, options)
     if any(stored):
         raise typer.BadParameter("scenarios and runs cannot be compared with each other", param_hint="WHAT")
-    return _compare_scenarios(what, given, carrying)
+    return _compare_scenarios(what, given, options)
 
 
 def _given_keys(
@@ -161,12 +161,12 @@ def _given_keys(
     return {key: value for key, value in keys.items() if value not in (None, ())}
 
 
-def _sweep(path: Path, given: Mapping[str, Any], carrying: Carrying) -> int:
+def _sweep(path: Path, given: Mapping[str, Any], options: StudyRunOptions) -> int:
     """Run and compare all variants of a scenario or study file. The options in `given` are merged with the file's."""
     from quorbit.scenario import ScenarioError
     from quorbit.study.plan import plan_study
 
-    check_form(carrying.form)
+    check_form(options.form)
     try:
         plan = plan_study(path, given)
     except ScenarioError:
@@ -174,10 +174,10 @@ def _sweep(path: Path, given: Mapping[str, Any], carrying: Carrying) -> int:
     except ValueError as error:
         raise typer.BadParameter(str(error)) from None
     warn(plan.warnings)
-    return make_study(plan, carrying)
+    return run_planned_study(plan, options)
 
 
-def _compare_scenarios(paths: Sequence[Path], given: Mapping[str, Any], carrying: Carrying) -> int:
+def _compare_scenarios(paths: Sequence[Path], given: Mapping[str, Any], options: StudyRunOptions) -> int:
     from quorbit.scenario import load_scenario
     from quorbit.study.design import Design
     from quorbit.study.plan import Plan, refuse_programs
@@ -196,12 +196,12 @@ def _compare_scenarios(paths: Sequence[Path], given: Mapping[str, Any], carrying
     refuse_programs(scenarios.values())
     sweep = Sweep.of(scenarios, study.over)
     warn(merged.unused(given, sweep.over))
-    code = make_study(Plan("-".join(stems), study, sweep, Design.of_names(scenarios, "Scenario")), carrying)
-    _print_differences(differences(scenarios), carrying.form)
+    code = run_planned_study(Plan("-".join(stems), study, sweep, Design.of_names(scenarios, "Scenario")), options)
+    _print_differences(differences(scenarios), options.form)
     return code
 
 
-def _compare_runs(runs: "Mapping[str, Result]", given: Mapping[str, Any], carrying: Carrying) -> int:
+def _compare_runs(runs: "Mapping[str, Result]", given: Mapping[str, Any], options: StudyRunOptions) -> int:
     """Compare stored runs side by side. With one run each, no difference is tested for significance."""
     from quorbit.report.figures.block_times import is_mined
     from quorbit.report.summary import status_marks
@@ -216,8 +216,8 @@ def _compare_runs(runs: "Mapping[str, Result]", given: Mapping[str, Any], carryi
     rows = [row_of(result, key=result.digest, variant=name, repetition=1) for name, result in runs.items()]
     metric = given.get("metric") or default_metric(mined=all(map(is_mined, runs.values())))
     columns, notes = name_columns(given.get("metrics", ())), note_programs(scenarios.values())
-    print_comparison(analyse(rows, metric, (), columns=columns, notes=notes), carrying.form)
-    _print_differences(differences(scenarios), carrying.form)
+    print_comparison(analyse(rows, metric, (), columns=columns, notes=notes), options.form)
+    _print_differences(differences(scenarios), options.form)
     return DONE
 
 

@@ -16,7 +16,7 @@ from distributed import Client, Future, KilledWorker, as_completed
 from quorbit.atomic_files import scratch_folder
 from quorbit.scenario import Scenario, load_scenario
 from quorbit.scenario.bundle import Portable
-from quorbit.study.row import GONE, Job, Row, append_rows, failed, rows_of
+from quorbit.study.row import PROCESS_DIED, Job, Row, append_rows, error_row, run_jobs
 
 CONNECT_TIMEOUT_S: Final = 10
 """Timeout in seconds for connecting to the scheduler."""
@@ -63,7 +63,7 @@ def on_cluster(groups: Sequence[Sequence[Job]], file: Path, address: str) -> Ite
             elif len(group) > 1:
                 waiting.update(begin([[job] for job in group]))
             else:
-                append_rows(file, [failed(group[0], GONE, outside=True)])
+                append_rows(file, [error_row(group[0], PROCESS_DIED, outside=True)])
             yield
 
 
@@ -77,7 +77,7 @@ def run_portable_jobs(parcels: Sequence[PortableJob]) -> list[Row]:
     with scratch_folder() as folder:
         try:
             jobs = [Job(one.key, one.variant, one.repetition, _unpack(one, folder)) for one in parcels]
-            return rows_of(jobs)
+            return run_jobs(jobs)
         finally:
             # Unload the protocol's modules: the worker is reused, and the next protocol may have the same name.
             for module, loaded in list(sys.modules.items()):

@@ -22,7 +22,7 @@ from quorbit.virtual.simulation import simulate
 from quorbit.world.build import World, build_world, world_for
 from quorbit.world.resource_estimate import NoMemoryError
 
-GONE: Final = "the process that ran it has ended, or was out of memory"
+PROCESS_DIED: Final = "the process that ran it has ended, or was out of memory"
 """Error text of a run whose process was killed. Old rows are recognised by it, so it must not change."""
 
 
@@ -58,7 +58,7 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
 def _with_cause(found: dict[str, Any]) -> dict[str, Any]:
     """Migrate a row of release 0.1.0 by deriving the field `outside` from its error text."""
     error = found.get("error", "")
-    causes = (GONE, "MemoryError", "Unable to allocate ", " of memory, and ")
+    causes = (PROCESS_DIED, "MemoryError", "Unable to allocate ", " of memory, and ")
     return {**found, "outside": not found["ok"] and any(cause in error for cause in causes)}
 
 
@@ -110,7 +110,7 @@ def read_row(line: bytes, file: Path) -> Row | None:
         raise ValueError(f"{file}: contains lines that are not runs of a study") from None
 
 
-def rows_of(jobs: Sequence[Job], file: Path | None = None) -> list[Row]:
+def run_jobs(jobs: Sequence[Job], file: Path | None = None) -> list[Row]:
     """Run jobs in order and return their rows. Consecutive jobs with the same network reuse its `World`.
 
     If `file` is given, each row is appended to it as soon as its run ends.
@@ -123,14 +123,14 @@ def rows_of(jobs: Sequence[Job], file: Path | None = None) -> list[Row]:
             row = _run(job, world)
         except (ScenarioError, ProtocolError, TimeStandsStillError, MemoryError, OSError) as error:
             why = " ".join(str(error).split()) or type(error).__name__
-            row = failed(job, why, outside=_is_outside(error))
+            row = error_row(job, why, outside=_is_outside(error))
         rows.append(row)
         if file is not None:
             append_rows(file, [row])
     return rows
 
 
-def failed(job: Job, why: str, *, outside: bool) -> Row:
+def error_row(job: Job, why: str, *, outside: bool) -> Row:
     """Return the row of a job that produced no result."""
     return Row(key=job.key, variant=job.variant, repetition=job.repetition, ok=False, error=why, outside=outside)
 

@@ -17,7 +17,7 @@ from quorbit.study.analysis import reanalyse
 from quorbit.study.findings import AxisScale, Findings
 from quorbit.study.metric import Metric
 from quorbit.study.plan import plan_study
-from quorbit.study.row import Job, Row, rows_of
+from quorbit.study.row import Job, Row, run_jobs
 from quorbit.study.run_table import rows_in_table, tabulate_factors, tabulate_runs
 from quorbit.study.stored_study import (
     TABLE_FILE,
@@ -26,7 +26,7 @@ from quorbit.study.stored_study import (
     read_stored_study,
     write_study,
 )
-from quorbit.study.sweep import Rows, carry_out
+from quorbit.study.sweep import Rows, run_missing_jobs
 from quorbit.study.tables import as_latex, as_markdown
 from quorbit.study.workers import on_all_cores
 
@@ -153,12 +153,12 @@ def run_study(
     execute = _in_this_process if workers == 1 else partial(on_all_cores, workers=workers)
 
     def run(jobs: Sequence[Job]) -> list[Row]:
-        list(carry_out([[job] for job in jobs], rows, execute))
+        list(run_missing_jobs([[job] for job in jobs], rows, execute))
         return rows.of(jobs)
 
     plan = plan.with_loads(run)
     groups = [plan.sweep.jobs(number) for number in range(1, plan.study.repeat + 1)]
-    for _ in carry_out(groups, rows, execute):
+    for _ in run_missing_jobs(groups, rows, execute):
         pass
     jobs = [job for group in groups for job in group]
     write_study(folder, plan.analyse(rows.of(jobs)), tabulate_runs(rows.of(jobs), jobs, plan.design), {})
@@ -167,7 +167,7 @@ def run_study(
 
 def _in_this_process(groups: Sequence[Sequence[Job]], file: Path) -> Iterator[None]:
     for group in groups:
-        rows_of(group, file)
+        run_jobs(group, file)
         yield
 
 

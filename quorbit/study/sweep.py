@@ -48,7 +48,7 @@ class Sweep:
         finish: Mapping[str, Callable[[Scenario], Scenario]] | None = None,
     ) -> Sweep:
         """Create a sweep that varies the inputs in `over`, or the default ones, where they apply to any scenario."""
-        varied = [what for what in over or OVER if any(_open(what, one) for one in variants.values())]
+        varied = [what for what in over or OVER if any(_is_variable(what, one) for one in variants.values())]
         if "start" in varied or "season" in varied:
             variants = {name: with_epochs(one, start_of(one)) for name, one in variants.items()}
         return cls(variants, tuple(varied), finish)
@@ -65,7 +65,7 @@ class Sweep:
         return found
 
 
-def _open(what: str, scenario: Scenario) -> bool:
+def _is_variable(what: str, scenario: Scenario) -> bool:
     """Return True if the random input `what`, such as "leader", can affect this scenario."""
     if what == "leader":
         return not isinstance(load_protocol(scenario.consensus.protocol).facts.shape, Lottery)
@@ -85,10 +85,10 @@ class Rows:
         self.file = file
         self._rows: dict[str, Row] = {}
         self._read_bytes = 0
-        self.read_on()
+        self.read_new_rows()
         self._rows = {key: row for key, row in self._rows.items() if not row.outside}
 
-    def read_on(self) -> None:
+    def read_new_rows(self) -> None:
         """Read the complete lines that were appended since the last call."""
         if not self.file.exists():
             return
@@ -116,7 +116,7 @@ class Rows:
         ]
 
 
-def carry_out(groups: Sequence[Sequence[Job]], rows: Rows, execute: Execute) -> Iterator[int]:
+def run_missing_jobs(groups: Sequence[Sequence[Job]], rows: Rows, execute: Execute) -> Iterator[int]:
     """Run all jobs that have no row yet, periodically yielding the number of jobs that are done."""
 
     def missing() -> list[list[Job]]:
@@ -125,5 +125,5 @@ def carry_out(groups: Sequence[Sequence[Job]], rows: Rows, execute: Execute) -> 
     total = sum(map(len, groups))
     yield total - sum(map(len, missing()))
     for _ in execute([group for group in missing() if group], rows.file):
-        rows.read_on()
+        rows.read_new_rows()
         yield total - sum(map(len, missing()))

@@ -11,7 +11,7 @@ from multiprocessing.context import BaseContext
 from pathlib import Path
 
 from quorbit.launch.worker_process import begin_worker, can_block_signals, pool_size, shield_children_from_ctrl_c
-from quorbit.study.row import GONE, Job, Row, append_rows, failed, rows_of
+from quorbit.study.row import PROCESS_DIED, Job, Row, append_rows, error_row, run_jobs
 
 
 def on_all_cores(groups: Sequence[Sequence[Job]], file: Path, workers: int | None = None) -> Iterator[None]:
@@ -25,18 +25,18 @@ def on_all_cores(groups: Sequence[Sequence[Job]], file: Path, workers: int | Non
     count = min(pool_size(workers), len(groups) or 1)
     with _pool(count) as pool:
         with shield_children_from_ctrl_c():
-            groups_of = {pool.submit(rows_of, group, file): group for group in groups}
+            groups_of = {pool.submit(run_jobs, group, file): group for group in groups}
         waiting = set(groups_of)
         while waiting:
             done, waiting = wait(waiting, timeout=1)
-            suspects += [groups_of[future] for future in done if _has_ended(future)]
+            suspects += [groups_of[future] for future in done if _worker_died(future)]
             yield
     for job in (job for group in suspects for job in group):  # retry alone to find the job that broke the pool
         with _pool(1) as pool:
             with shield_children_from_ctrl_c():
-                alone = pool.submit(rows_of, [job], file)
-            if _has_ended(alone):
-                append_rows(file, [failed(job, GONE, outside=True)])
+                alone = pool.submit(run_jobs, [job], file)
+            if _worker_died(alone):
+                append_rows(file, [error_row(job, PROCESS_DIED, outside=True)])
         yield
 
 
@@ -68,7 +68,7 @@ def _pool(workers: int) -> Iterator[ProcessPoolExecutor]:
             raise
 
 
-def _has_ended(made: Future[list[Row]]) -> bool:
+def _worker_died(made: Future[list[Row]]) -> bool:
     """Wait for a future, and return True if its worker process died before finishing."""
     try:
         made.result()

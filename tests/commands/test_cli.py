@@ -198,7 +198,7 @@ def test_each_parameter_of_ours_is_explained_and_fits_a_terminal(capsys):
         assert all(describe_parameters(load_protocol(name).Parameters).values())
     assert main(["protocols", "mysticeti"]) == 0
     text = capsys.readouterr().out
-    assert '  family = "mysticeti"\n      The protocol whose numbers' in text
+    assert '  family = "mysticeti"\n      The variant whose commit rule' in text
     assert f"One of {', '.join(map(json.dumps, FAMILIES))}." in " ".join(text.split())
 
 

@@ -123,15 +123,15 @@ def test_again_while_a_study_is_written(tmp_path):
     """The first Ctrl-C ends the study, the second must not lose it."""
     program = """
 import os, signal
-from quorbit.commands import carrying_out
+from quorbit.commands import study_runner
 from quorbit.study import stored_study
 
-make, write = carrying_out._make, stored_study.write_study
+make, write = study_runner._run_missing_jobs, stored_study.write_study
 
 def press(*_):
     os.kill(os.getpid(), signal.SIGINT)
 
-carrying_out._make = lambda *given: (make(*given), press())
+study_runner._run_missing_jobs = lambda *given: (make(*given), press())
 stored_study.write_study = lambda *given: (press(), write(*given))[1]
 """
     found = ended(program, ["sweep", "smoke", "--set", "duration_s=0.5", "--repeat", "1"], tmp_path)

@@ -12,7 +12,7 @@ from quorbit.cli import main
 from quorbit.scenario import load_scenario
 from quorbit.study.published import Experiment
 from quorbit.study.published_statistics import Probe, bucket_median
-from quorbit.study.row import GONE, append_rows, failed
+from quorbit.study.row import PROCESS_DIED, append_rows, error_row
 from quorbit.world.build import build_world
 from tests.papers import test_jolteon_aws as jolteon
 from tests.papers import test_orbitbft as orbitbft
@@ -134,7 +134,7 @@ def test_published_statistics_on_constant_delays(papers):
 
 def test_a_statistic_is_cached_by_its_window_and_a_dead_worker_is_a_warning(papers, capsys, monkeypatch):
     def dying(groups, file, workers=None):
-        append_rows(file, [failed(job, GONE, outside=True) for group in groups for job in group])
+        append_rows(file, [error_row(job, PROCESS_DIED, outside=True) for group in groups for job in group])
         yield
 
     def reproduce(execute, end_s):
@@ -145,7 +145,7 @@ def test_a_statistic_is_cached_by_its_window_and_a_dead_worker_is_a_warning(pape
 
     code, err = reproduce(dying, 4)
     assert code == 1
-    assert f"warning: first: run 1 has no value: {GONE}" in err
+    assert f"warning: first: run 1 has no value: {PROCESS_DIED}" in err
     assert reproduce(in_this_process, 4)[0] == 0, "the lost run is repeated"
     assert reproduce(dying, 4)[0] == 0, "the run is cached"
     code, err = reproduce(in_this_process, 5)

@@ -1,9 +1,9 @@
 """A stand-in for worker processes, for tests of commands that are not about workers."""
 
-from quorbit.study.row import rows_of
+from quorbit.study.row import run_jobs
 
 
 def in_this_process(groups, file, workers=None):
     for group in groups:
-        rows_of(group, file)
+        run_jobs(group, file)
         yield

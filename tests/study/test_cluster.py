@@ -14,8 +14,8 @@ from distributed import Client, LocalCluster
 
 from quorbit import load_scenario
 from quorbit.study.cluster import on_cluster, pack, run_portable_jobs
-from quorbit.study.row import GONE, rows_of
-from quorbit.study.sweep import Rows, Sweep, carry_out
+from quorbit.study.row import PROCESS_DIED, run_jobs
+from quorbit.study.sweep import Rows, Sweep, run_missing_jobs
 
 MINE = """
 from mine_beside import NAME
@@ -39,7 +39,7 @@ def test_a_parcel_has_the_protocol_and_the_files_and_gives_the_same_run(
         '[consensus]\nprotocol = "mine_alone:Mine"\n[network]\nmodel = "matrix"\nfile = "delays.csv"\n'
     )
     jobs = Sweep.of({"one": load_scenario(file), "two": load_scenario(file, ["consensus.delta_ms=70"])}).jobs(1)
-    here = rows_of(jobs)
+    here = run_jobs(jobs)
     parcels = [pack(job) for job in jobs]
     for name in ("mine_alone.py", "mine_beside.py", "delays.csv", "mine.toml"):
         (tmp_path / name).unlink()
@@ -59,7 +59,7 @@ def test_a_worker_and_the_client_may_die(cluster: LocalCluster, tmp_path: Path) 
     variants = {name: load_scenario("smoke", [f"consensus.protocol={name}"]) for name in ("pbft", "hotstuff")}
     groups = [Sweep.of(variants).jobs(number) for number in range(6)]
     address, file = cluster.scheduler_address, tmp_path / "runs.jsonl"
-    for number, _ in enumerate(carry_out(groups, Rows(file), partial(on_cluster, address=address))):
+    for number, _ in enumerate(run_missing_jobs(groups, Rows(file), partial(on_cluster, address=address))):
         if number == 1:
             with Client(address) as client:
                 victim = next(iter(client.run(os.getpid).values()))
@@ -69,8 +69,8 @@ def test_a_worker_and_the_client_may_die(cluster: LocalCluster, tmp_path: Path) 
     rows = Rows(file)
     done = sum(len(rows.of(group)) for group in groups)
     assert 0 < done < 12
-    assert list(carry_out(groups, rows, partial(on_cluster, address=address)))[-1] == 12
-    serial = {row.key: row.digest for group in groups for row in rows_of(group)}
+    assert list(run_missing_jobs(groups, rows, partial(on_cluster, address=address)))[-1] == 12
+    serial = {row.key: row.digest for group in groups for row in run_jobs(group)}
     assert {row.key: row.digest for group in groups for row in rows.of(group)} == serial
 
 
@@ -92,8 +92,8 @@ def test_a_run_that_ends_its_workers_is_a_row_with_an_error(cluster: LocalCluste
     (tmp_path / "fatal.toml").write_text(good.toml().replace('"pbft"', '"fatal_there:Fatal"'))
     groups = [Sweep.of({"good": good, "fatal": load_scenario(tmp_path / "fatal.toml")}).jobs(1)]
     rows = Rows(tmp_path / "runs.jsonl")
-    assert list(carry_out(groups, rows, partial(on_cluster, address=cluster.scheduler_address)))[-1] == 2
+    assert list(run_missing_jobs(groups, rows, partial(on_cluster, address=cluster.scheduler_address)))[-1] == 2
     assert {row.variant: (row.ok, row.error) for row in rows.of(groups[0])} == {
         "good": (True, ""),
-        "fatal": (False, GONE),
+        "fatal": (False, PROCESS_DIED),
     }

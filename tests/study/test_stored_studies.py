@@ -12,7 +12,7 @@ import pytest
 from quorbit import load_scenario, load_study
 from quorbit.cli import main
 from quorbit.stored_format import NewerFormatError
-from quorbit.study.row import GONE, append_rows, failed, read_row, rows_of
+from quorbit.study.row import PROCESS_DIED, append_rows, error_row, read_row, run_jobs
 from quorbit.study.stored_study import read_stored_study, write_study
 from quorbit.study.sweep import Rows, Sweep
 
@@ -75,7 +75,7 @@ def test_rows_of_earlier_releases_open():
     assert december.ok
     assert december.numbers["consensus.committed_blocks"] == 10
     assert (good.ok, good.outside) == (True, False)
-    assert (killed.ok, killed.outside, killed.error) == (False, True, GONE)
+    assert (killed.ok, killed.outside, killed.error) == (False, True, PROCESS_DIED)
 
 
 def test_what_a_later_release_wrote_stays_and_says_what_to_do(folder, capsys):
@@ -171,12 +171,12 @@ def test_only_runs_that_ended_for_a_reason_outside_their_scenario_are_made_again
 def test_of_two_studies_that_make_a_run_at_once_one_may_be_luckier(tmp_path):
     (job,) = Sweep.of({"smoke": load_scenario("smoke", ["duration_s=0.2"])}).jobs(1)
     file = tmp_path / "runs.jsonl"
-    append_rows(file, [failed(job, GONE, outside=True)])
+    append_rows(file, [error_row(job, PROCESS_DIED, outside=True)])
     rows = Rows(file)
     assert job.key not in rows
-    rows_of([job], file)
-    append_rows(file, [failed(job, GONE, outside=True)])
-    rows.read_on()
+    run_jobs([job], file)
+    append_rows(file, [error_row(job, PROCESS_DIED, outside=True)])
+    rows.read_new_rows()
     assert rows.of([job])[0].ok
     assert job.key in Rows(file)
 
@@ -188,6 +188,6 @@ def test_a_row_that_does_not_fit_on_the_disk_is_an_error(tmp_path):
     try:
         resource.setrlimit(resource.RLIMIT_FSIZE, (100, most))
         with pytest.raises(OSError, match="No space left"):
-            append_rows(tmp_path / "runs.jsonl", [failed(job, GONE, outside=True)])
+            append_rows(tmp_path / "runs.jsonl", [error_row(job, PROCESS_DIED, outside=True)])
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, (most, most))

@@ -37,7 +37,7 @@ def variants(monkeypatch):
 
     def of(command):
         sweeps = []
-        monkeypatch.setattr("quorbit.commands.study.make_study", lambda plan, _: sweeps.append(plan.sweep))
+        monkeypatch.setattr("quorbit.commands.study.run_planned_study", lambda plan, _: sweeps.append(plan.sweep))
         assert main(command.split()) == 0
         return sweeps[0].variants
 

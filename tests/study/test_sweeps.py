@@ -22,10 +22,10 @@ from quorbit.cli import main
 from quorbit.study.analysis import analyse
 from quorbit.study.chart import chart
 from quorbit.study.findings import Findings
-from quorbit.study.row import Job, Row, rows_of
+from quorbit.study.row import Job, Row, run_jobs
 from quorbit.study.scenario_diff import differences
 from quorbit.study.study_file import read_study
-from quorbit.study.sweep import Rows, Sweep, carry_out
+from quorbit.study.sweep import Rows, Sweep, run_missing_jobs
 from quorbit.study.tables import as_csv, as_latex, as_markdown, make_tables
 from quorbit.study.variants import design_of, variants_of
 from quorbit.study.workers import on_all_cores
@@ -53,7 +53,7 @@ class Fatal(Pbft):
 
 def test_a_row_is_the_run_that_its_scenario_gives() -> None:
     (job, *_) = Sweep.of(VARIANTS).jobs(1)
-    (row,) = rows_of([job])
+    (row,) = run_jobs([job])
     result = simulate(job.scenario)
     assert row.digest == result.digest
     assert result.consensus.finality_ms is not None
@@ -70,7 +70,7 @@ def test_a_study_is_read_whatever_its_file_was_saved_as(tmp_path: Path) -> None:
 def on_workers(groups: Sequence[Sequence[Job]], file: Path, workers: int) -> list[Row]:
     """The rows that worker processes leave in a file."""
     rows = Rows(file)
-    *_, done = carry_out(groups, rows, partial(on_all_cores, workers=workers))
+    *_, done = run_missing_jobs(groups, rows, partial(on_all_cores, workers=workers))
     assert done == sum(map(len, groups))
     return [row for group in groups for row in rows.of(group)]
 
@@ -78,7 +78,7 @@ def on_workers(groups: Sequence[Sequence[Job]], file: Path, workers: int) -> lis
 @pytest.mark.validate
 def test_workers_give_what_one_process_gives(tmp_path: Path) -> None:
     groups = [Sweep.of(VARIANTS).jobs(number) for number in (1, 2)]
-    alone = [row.digest for group in groups for row in rows_of(group)]
+    alone = [row.digest for group in groups for row in run_jobs(group)]
     assert [row.digest for row in on_workers(groups, tmp_path / "runs.jsonl", 2)] == alone
 
 
@@ -89,13 +89,13 @@ def test_a_study_that_was_killed_goes_on_where_it_was(tmp_path: Path) -> None:
 
     def counting(some: Sequence[Sequence[Job]], file: Path) -> Iterator[None]:
         for group in some:
-            made.extend(row.key for row in rows_of(group, file))
+            made.extend(row.key for row in run_jobs(group, file))
             yield
 
-    assert list(carry_out(groups[:2], Rows(file), counting)) == [0, 2, 4]
+    assert list(run_missing_jobs(groups[:2], Rows(file), counting)) == [0, 2, 4]
     file.write_bytes(file.read_bytes()[:-100])  # the end came while a row was written
     rows = Rows(file)
-    assert list(carry_out(groups, rows, counting)) == [3, 4, 6]
+    assert list(run_missing_jobs(groups, rows, counting)) == [3, 4, 6]
     assert len(made) == 7
     assert [row.variant for row in rows.of(groups[0])] == ["pbft", "hotstuff"]
 
@@ -105,7 +105,7 @@ def test_a_row_is_kept_as_soon_as_its_run_is_over(tmp_path: Path, monkeypatch: p
     simulated = iter([simulate(jobs[0].scenario)])
     monkeypatch.setattr("quorbit.study.row.simulate", lambda *_, **__: next(simulated))
     with pytest.raises(StopIteration):  # the end comes in the middle of the second run
-        rows_of(jobs, tmp_path / "runs.jsonl")
+        run_jobs(jobs, tmp_path / "runs.jsonl")
     assert [row.variant for row in Rows(tmp_path / "runs.jsonl").of(jobs)] == ["pbft"]
 
 
@@ -123,7 +123,7 @@ def test_a_run_that_ends_its_process_is_a_row_and_the_others_go_on(
 
 def test_a_scenario_that_cannot_run_is_a_row_with_its_sentence() -> None:
     broken = load_scenario("smoke", ["fault.0.kind=crash", "fault.0.target=all", "fault.0.count=40"])
-    (row,) = rows_of(Sweep.of({"broken": broken}).jobs(1))
+    (row,) = run_jobs(Sweep.of({"broken": broken}).jobs(1))
     assert not row.ok
     assert "must be at most" in row.error
 
@@ -321,12 +321,12 @@ def test_ctrl_c_before_there_is_anything_to_compare(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def interrupted(groups: Sequence[Sequence[Job]], rows: Rows, *_: object) -> None:
-        rows_of(groups[0][:1], rows.file)
-        rows.read_on()
+        run_jobs(groups[0][:1], rows.file)
+        rows.read_new_rows()
         raise KeyboardInterrupt
 
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("quorbit.commands.carrying_out._make", interrupted)
+    monkeypatch.setattr("quorbit.commands.study_runner._run_missing_jobs", interrupted)
     assert main(["sweep", "smoke", "--vary", "consensus.protocol=pbft,hotstuff", "--set", "duration_s=0.5"]) == 130
     assert "1 of 2 runs of the first repetition are done; the same command resumes" in capsys.readouterr().err
 
@@ -340,7 +340,7 @@ def test_a_closed_pipe_costs_what_is_printed_and_not_the_study(
         raise BrokenPipeError
 
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(f"quorbit.commands.carrying_out.{printing}", closed)
+    monkeypatch.setattr(f"quorbit.commands.study_runner.{printing}", closed)
     main(["sweep", "smoke", "--set", "duration_s=0.5", "--repeat", "1", "--workers", "1"])
     assert Path("studies/smoke/study.json").exists()
 

@@ -47,7 +47,7 @@ _MORE: Final = 10
 
 
 @dataclass(frozen=True)
-class Carrying:
+class StudyRunOptions:
     """The command-line options for running a study: workers or cluster, output folder and output format."""
 
     workers: int | None
@@ -56,7 +56,7 @@ class Carrying:
     form: str
 
 
-def make_study(plan: "Plan", carrying: Carrying) -> int:
+def run_planned_study(plan: "Plan", options: StudyRunOptions) -> int:
     """Run a study, print and store its findings, and return the exit code. After Ctrl-C, complete repetitions
     are used."""
     from quorbit.study.comparison import Comparison
@@ -65,8 +65,8 @@ def make_study(plan: "Plan", carrying: Carrying) -> int:
     if (runs := study.repeat * len(sweep.variants)) > MOST_RUNS:
         text = f"{study.repeat}: makes {runs:,} runs, and a study may have {MOST_RUNS:,}"
         raise typer.BadParameter(text, param_hint="--repeat, or study.repeat")
-    folder = carrying.out or STUDIES / plan.name
-    execute = _execute(carrying)
+    folder = options.out or STUDIES / plan.name
+    execute = _choose_executor(options)
     check_writable(folder, "--out")
     rows = _rows_in(folder)
     folder.mkdir(parents=True, exist_ok=True)
@@ -85,10 +85,10 @@ def make_study(plan: "Plan", carrying: Carrying) -> int:
     stopped = False
     try:
         with ProgressLine("drawing repetitions") as line:
-            forecast = Forecast(line, _at_once(carrying, study))
-            for count in _counts(study):
+            forecast = Forecast(line, _parallel_runs(options, study))
+            for count in _repetition_counts(study):
                 groups += [sweep.jobs(number) for number in range(len(groups) + 1, count + 1)]
-                _make(groups, rows, execute, line, forecast)
+                _run_missing_jobs(groups, rows, execute, line, forecast)
                 if study.until is not None and is_precise(study.until / 100):
                     break
     except KeyboardInterrupt:
@@ -101,9 +101,9 @@ def make_study(plan: "Plan", carrying: Carrying) -> int:
     with uninterrupted():  # a second Ctrl-C must not lose the results
         findings = plan.analyse(whole(), command_line("quorbit", *sys.argv[1:]))
         try:
-            print_comparison(findings, carrying.form)
+            print_comparison(findings, options.form)
         finally:  # store the results even if stdout is a closed pipe
-            _keep(folder, findings, jobs, rows)
+            _store_study(folder, findings, jobs, rows)
     if stopped:
         return INTERRUPTED
     return DONE if findings.has_values else FAILED
@@ -117,17 +117,17 @@ def collect_rows(name: str, groups: "Sequence[Sequence[Job]]", workers: int | No
     folder.mkdir(parents=True, exist_ok=True)
     with ProgressLine(f"{name}: starting the runs") as line:
         forecast = Forecast(line, min(workers or os.cpu_count() or 1, len(groups)))
-        _make(groups, rows, _execute(Carrying(workers, None, None, "table")), line, forecast)
+        _run_missing_jobs(groups, rows, _choose_executor(StudyRunOptions(workers, None, None, "table")), line, forecast)
     return rows.of([job for group in groups for job in group])
 
 
 def _search_loads(plan: "Plan", rows: "Rows", execute: "Execute") -> "Plan":
     """Run the search for the knees of a saturation study, and return the plan with its loads. Other plans are
     unchanged."""
-    from quorbit.study.sweep import carry_out
+    from quorbit.study.sweep import run_missing_jobs
 
     def run(jobs: "Sequence[Job]") -> "list[Row]":
-        for done in carry_out([[job] for job in jobs], rows, execute):
+        for done in run_missing_jobs([[job] for job in jobs], rows, execute):
             line.say(f"searching for the knee: {done} / {len(jobs)} runs of this step")
         return rows.of(jobs)
 
@@ -147,7 +147,7 @@ def _rows_in(folder: Path) -> "Rows":
         raise typer.BadParameter(f"{error}, or choose another folder", param_hint="--out") from None
 
 
-def _keep(folder: Path, study: "Findings", jobs: "Sequence[Job]", rows: "Rows") -> None:
+def _store_study(folder: Path, study: "Findings", jobs: "Sequence[Job]", rows: "Rows") -> None:
     """Write a study's folder, including the scenario of each variant's first failed run, and print follow-up
     commands."""
     from quorbit.study.run_table import tabulate_runs
@@ -171,49 +171,49 @@ def _keep(folder: Path, study: "Findings", jobs: "Sequence[Job]", rows: "Rows") 
     print(f"runs in {folder}; as a page: {command_line('quorbit', 'report', folder)}", file=sys.stderr)
 
 
-def _counts(study: "Study") -> Iterator[int]:
+def _repetition_counts(study: "Study") -> Iterator[int]:
     """Yield the repetition counts at which to check whether `--until` is satisfied."""
     yield study.repeat
     if study.until is not None:
         yield from range(study.repeat + _MORE, MOST_REPETITIONS + 1, _MORE)
 
 
-def _execute(carrying: Carrying) -> "Execute":
+def _choose_executor(options: StudyRunOptions) -> "Execute":
     """Return the function that runs jobs: on local processes, or on a Dask cluster if `--scheduler` is given.
 
     Raises BadParameter if Dask is not installed or the scheduler does not answer.
     """
-    if carrying.scheduler is None:
+    if options.scheduler is None:
         from quorbit.study.workers import on_all_cores
 
-        return partial(on_all_cores, workers=carrying.workers)
+        return partial(on_all_cores, workers=options.workers)
     try:
         from quorbit.study.cluster import check_scheduler, on_cluster
     except ModuleNotFoundError:
         why = 'needs Dask: pip install "quorbit[cluster]"'
         raise typer.BadParameter(why, param_hint="--scheduler") from None
     try:
-        check_scheduler(carrying.scheduler)
+        check_scheduler(options.scheduler)
     except ValueError as error:
         raise typer.BadParameter(str(error), param_hint="--scheduler") from None
-    return partial(on_cluster, address=carrying.scheduler)
+    return partial(on_cluster, address=options.scheduler)
 
 
-def _at_once(carrying: Carrying, study: "Study") -> int:
+def _parallel_runs(options: StudyRunOptions, study: "Study") -> int:
     """Estimate the number of parallel runs. A repetition uses one worker, and a cluster is assumed to have enough."""
-    workers = study.repeat if carrying.scheduler is not None else carrying.workers or os.cpu_count() or 1
+    workers = study.repeat if options.scheduler is not None else options.workers or os.cpu_count() or 1
     return min(workers, study.repeat)
 
 
-def _make(
+def _run_missing_jobs(
     groups: "Sequence[Sequence[Job]]", rows: "Rows", execute: "Execute", line: ProgressLine, forecast: Forecast
 ) -> None:
     """Run the jobs that have no row yet, updating the status line and the time forecast."""
-    from quorbit.study.sweep import carry_out
+    from quorbit.study.sweep import run_missing_jobs
 
     total, began_s = sum(map(len, groups)), time.monotonic()
     first: int | None = None
-    for done in carry_out(groups, rows, execute):
+    for done in run_missing_jobs(groups, rows, execute):
         first = done if first is None else first
         passed_s, made = time.monotonic() - began_s, done - first
         left = eta_text(passed_s, made / (total - first)) if made else ""
