@@ -48,6 +48,7 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
     },
     "Published experiments": {
         "papers/block_size_ring": 5,
+        "papers/cometbft_idle": 60,
         **dict.fromkeys(("papers/jolteon_aws", "papers/mysticeti_aws", "papers/orbitbft_planes"), 10),
         **dict.fromkeys(("papers/jolteon_10", "papers/jolteon_one_dead", "papers/jolteon_three_dead"), 10),
         **dict.fromkeys(("papers/jolteon_20", "papers/solana_live"), 30),

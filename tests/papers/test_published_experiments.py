@@ -46,6 +46,7 @@ def test_their_numbers_are_those_of_the_tests_and_their_scenarios_load() -> None
     found = {name: Experiment.named(name) for name in example_menu.published_names()}
     assert {name: each.published.value for name, each in found.items()} == {
         "cardano_cold": pytest.approx(np.mean([case.value for case in found["cardano_cold"].published.cases])),
+        "cometbft_idle": 60_000 / 32,  # ms between about 32 blocks a minute
         "jolteon_10": jolteon.MEASURED_MS[10],
         "jolteon_20": jolteon.MEASURED_MS[20],
         "jolteon_50": jolteon.MEASURED_MS[50],
