@@ -387,6 +387,8 @@ class Connection:
             path = self.path = self.path.at(min(at_ns, give_up_ns))
             if path.loss < 1 and not (random_loss and self._random() < path.loss):
                 return at_ns
+            if path.loss < 1 and at_ns >= give_up_ns == path.end_ns:
+                return at_ns  # only the run is over: the connection lives, and QUIC's other streams go on
             if at_ns >= give_up_ns:
                 self._close(math.inf if give_up_ns == path.end_ns else give_up_ns)
                 return at_ns

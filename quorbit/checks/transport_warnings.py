@@ -62,8 +62,13 @@ def slow_transport(setup: Setup, ledger: Ledger, round_trip_ns: int) -> Iterator
     takes_ms = float(f"{min(takes_ns, path.end_ns) / MS:.2g}")
     if takes_ms > delta_ms:
         timeout = "" if setup.scenario.consensus.timeout_ms is None else " and leave out timeout_ms"
+        takes, remedy = f"about {takes_ms:,.0f} ms", f"set it to {ceil(1.5 * takes_ms)} or more{timeout}"
+        if takes_ns >= path.end_ns:  # the transfer was not simulated to its end
+            takes, remedy = (
+                "far longer than the run",
+                "lower network.loss" if network.loss else "raise it and duration_s",
+            )
         yield (
-            f"the transport is too slow for the timeouts: a block of {size_bytes:,} bytes takes about"
-            f" {takes_ms:,.0f} ms over a cold connection, and consensus.delta_ms is {delta_ms:g}; set it to"
-            f" {ceil(1.5 * takes_ms)} or more{timeout}, or use smaller blocks"
+            f"the transport is too slow for the timeouts: a block of {size_bytes:,} bytes takes {takes}"
+            f" over a cold connection, and consensus.delta_ms is {delta_ms:g}; {remedy}, or use smaller blocks"
         )

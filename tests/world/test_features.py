@@ -103,3 +103,10 @@ def test_emulate_reports_keys_that_programs_do_not_use():
     gossip = laboratory(PROGRAM | {"network.dissemination": "gossip"})
     check_for_emulation(gossip)
     assert [warning.split(":")[0] for warning in unused_keys(gossip)] == ["network.dissemination is not used"]
+
+
+def test_emulate_leaves_the_transport_to_the_kernel():
+    scenario = laboratory(PROGRAM | {"network.transport.kind": "tcp"})
+    check_for_emulation(scenario)
+    (warning,) = unused_keys(scenario)
+    assert warning.startswith("network.transport.kind is not used: the programs use this machine's own TCP or QUIC")

@@ -1,0 +1,87 @@
+"""Transports at their extremes, and together with clients, Internet regions and queued links."""
+
+import numpy as np
+import pytest
+
+from quorbit import make_scenario, simulate
+from quorbit.network.delay_map import MatrixDelays
+from quorbit.network.delivery.channel import Drop
+from tests.laboratory import MS
+from tests.simulation.test_transport_runs import FREE, S, in_orbit, run, stack
+
+
+@pytest.mark.parametrize("kind", ["tcp", "quic"])
+def test_random_loss_drops_no_message_at_the_end_of_a_run(kind):
+    channel = stack(loss=0.4, kind=kind).channel
+    due_ns = np.array([channel.carry_one(0, 1, 100, 99 * S + step * 30 * MS) for step in range(30)])
+    assert due_ns.min() > 99 * S
+    assert due_ns.max() > 100 * S, "a retransmission falls after the end"
+
+
+@pytest.mark.parametrize("handshake_trips", [0, 1])
+@pytest.mark.parametrize("size_bytes", [100, 50_000])
+def test_total_loss_delivers_nothing(size_bytes, handshake_trips):
+    channel = stack(20, loss=1.0, handshake_trips=handshake_trips).channel
+    for now_ns in (0, S):
+        assert set(channel.carry(0, np.arange(1, 20), size_bytes, now_ns)) == {Drop.LOSS}
+
+
+def test_a_network_without_delay_or_rate_limit_takes_microseconds():
+    plan = MatrixDelays(["lab/0", "lab/1"], np.zeros((2, 2), np.int64))
+    assert 0 < stack(plan=plan, buffer_bytes=float("inf")).channel.carry_one(0, 1, 10**6, 0) < 10_000
+
+
+def test_a_transfer_that_outlasts_the_run_names_no_delta():
+    result = run(block_bytes=50_000, delta_ms=200, duration_s=3, network={"loss": 0.9}, kind="tcp")
+    (warning,) = (each for each in result.warnings if each.startswith("the transport is too slow"))
+    assert "far longer than the run" in warning
+    assert "lower network.loss" in warning
+
+
+def test_links_deliver_everything_under_random_loss():
+    result = in_orbit("links", "network.transport.kind=quic", "network.loss=0.02", "duration_s=2")
+    assert result.ok
+    assert result.network.transport.retransmitted_bytes > 0
+    assert not result.network.drops
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("fault", ['kind="partition",window_s=[0.5]', 'kind="crash",window_s=[0.5,0.9]'])
+def test_links_agree_with_computed_arrivals_under_faults(fault):
+    settings = "network.transport.kind=tcp", f'fault=[{{{fault},target="replica/1"}}]'
+    computed, linked = (in_orbit(model, *settings) for model in ("latency", "links"))
+    assert linked.consensus.committed_blocks == computed.consensus.committed_blocks > 0
+    assert linked.consensus.finality_ms.mean == pytest.approx(computed.consensus.finality_ms.mean, rel=0.005)
+    assert sum(linked.network.drops.values()) == sum(computed.network.drops.values()) > 0
+
+
+def test_internet_regions_limit_the_rate_of_a_connection(tmp_path):
+    (tmp_path / "regions.csv").write_text("region,up_mbps,down_mbps,A\nA,8,80,50\n")
+    transport = {"kind": "tcp", "handshake_trips": 0, "initial_window": 1000}
+    tables = {
+        "duration_s": 5,
+        "consensus": {"protocol": "simplex", "delta_ms": 3000},
+        "committee": [{"on": "laboratory", "count": 4, "region": "A"}],
+        "network": {"model": "internet", "regions_file": str(tmp_path / "regions.csv"), "transport": transport},
+        "workload": {"transactions_per_s": 1e5, "block_max_bytes": 100_000},
+        "compute": FREE,
+    }
+    result = simulate(make_scenario(tables))
+    assert result.ok
+    # Three copies of 100 kB share 8 Mbit/s, so each takes 300 ms instead of 100.
+    assert result.network.transport.large_added_ms == pytest.approx(200, rel=0.1)
+
+
+def test_the_transactions_of_a_client_survive_random_loss():
+    tables = {
+        "duration_s": 3,
+        "consensus": {"protocol": "simplex", "delta_ms": 2000},
+        "committee": [{"on": "laboratory", "count": 4}],
+        "client": [{"at": "lab/0", "to": "replica/1", "transactions_per_s": 20}],
+        "network": {"model": "fixed", "delay_ms": 80, "loss": 0.1, "transport": {"kind": "tcp"}},
+        "compute": FREE,
+    }
+    result = simulate(make_scenario(tables))
+    assert result.ok
+    assert not result.network.drops
+    assert result.consensus.committed_transactions > 10
