@@ -19,7 +19,7 @@ from typing import Final
 
 import msgspec
 
-from quorbit.consensus.replica import ProtocolFacts
+from quorbit.consensus.replica import AllToAll, Lockstep, ProtocolFacts, TwoPaths
 from quorbit.network.delivery.delay_models import MODELS
 from quorbit.network.delivery.faults import NETWORK_FAULTS
 from quorbit.network.space.constants import DAY_S
@@ -50,6 +50,8 @@ _CLIENT_BYTES, _CLIENT_PAIR_BYTES, _CLIENT_PAIR_IN_ORBIT_BYTES = 2_500, 10, 50
 """Memory per client, and for the delay and route of one pair of client and replica."""
 _FAULT_BYTES = 2
 """Memory per network fault for each replica or client."""
+_CONNECTION_BYTES, _SPARSE_CONNECTION_BYTES, _CONNECTION_OVER_LINKS_BYTES = 570, 32, 1_500
+"""Memory for one connection of a transport: in general, if it carries only broadcast votes, and under "links"."""
 _NODE_BYTES = 40_000_000
 """Private memory of one node process."""
 _FIBRE_BYTES = 100
@@ -168,6 +170,7 @@ def needs_of(scenario: Scenario, on_nodes: bool = False) -> Iterator[Need]:
     protocol = load_scenario_protocol(scenario)
     parameters = msgspec.convert(scenario.consensus.parameters, protocol.Parameters)
     yield from _message_needs(scenario, parameters, places.replicas)
+    yield from _connection_needs(scenario, protocol.facts, places.replicas)
     if scenario.consensus.protocol in PROTOCOLS:  # the costs of other protocols are unknown
         yield from _timer_needs(scenario, protocol.facts, parameters, places.replicas)
         yield from _window_needs(scenario, parameters)
@@ -294,6 +297,24 @@ def _message_needs(scenario: Scenario, parameters: object, replicas: int) -> Ite
         count = shreds.data + shreds.parity
         what, memory_bytes = f"{count:,} shreds of a message", count * replicas * _SHRED_BYTES
         yield Need(("network", "shreds", key), getattr(shreds, key), what, memory_bytes, delivery_s * count)
+
+
+def _connection_needs(scenario: Scenario, facts: ProtocolFacts, replicas: int) -> Iterator[Need]:
+    """Estimate the memory of the connections that a transport opens for the first block."""
+    network = scenario.network
+    if network.transport.kind == "none":
+        return
+    count, each_bytes = replicas, _CONNECTION_BYTES
+    if network.dissemination == Gossip.name:
+        gossip = network.rules(GossipRules)
+        if gossip.peers_file is None:
+            count *= min(gossip.peers, gossip.push + gossip.lazy, replicas - 1)
+    elif isinstance(facts.shape, AllToAll | TwoPaths | Lockstep):
+        count, each_bytes = replicas * (replicas - 1), _SPARSE_CONNECTION_BYTES
+    if network.model == "links":
+        each_bytes = _CONNECTION_OVER_LINKS_BYTES
+    what = f"{count:,} connections between {replicas:,} replicas"
+    yield Need(("network", "transport", "kind"), network.transport.kind, what, float(count * each_bytes))
 
 
 def _timer_needs(scenario: Scenario, facts: ProtocolFacts, parameters: object, replicas: int) -> Iterator[Need]:

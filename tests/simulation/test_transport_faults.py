@@ -84,4 +84,4 @@ def test_the_transactions_of_a_client_survive_random_loss():
     result = simulate(make_scenario(tables))
     assert result.ok
     assert not result.network.drops
-    assert result.consensus.committed_transactions > 10
+    assert result.blocks["transactions"].sum() > 10
