@@ -45,7 +45,7 @@ _DEALT_AT_ONCE: Final = 4096
 
 @dataclass(frozen=True)
 class BatchRules:
-    """When a batch is sealed, and when its author stores it."""
+    """The size and time limits at which a batch is sealed, and the condition for its author to store it."""
 
     max_bytes: int
     max_delay_ns: int
@@ -54,7 +54,7 @@ class BatchRules:
 
 
 class SealedBatch(NamedTuple):
-    """One batch on its way to a replica."""
+    """A message that carries one batch, identified by its lane and number."""
 
     lane: int
     number: int
@@ -67,21 +67,21 @@ class FetchedBatch(SealedBatch):
 
 
 class Acknowledgement(NamedTuple):
-    """Tells an author that `sender` has stored its first `batches`."""
+    """A message telling an author that `sender` has stored the first `batches` batches of the author's lane."""
 
     sender: int
     batches: int
 
 
 class Reminder(NamedTuple):
-    """Tells a peer that it should have the first `batches` of a lane by now."""
+    """A message telling a peer that its acknowledgement of the first `batches` batches of a lane is overdue."""
 
     lane: int
     batches: int
 
 
 class BatchRequest(NamedTuple):
-    """Asks a peer for some batches of a lane."""
+    """A message asking a peer for the batches of a lane with the given numbers."""
 
     sender: int
     lane: int
@@ -109,7 +109,8 @@ class _Author:
 
 @dataclass(slots=True)
 class _Blocked:
-    """A consensus message that waits for batches of so many `lanes`. It is lost if the replica crashes again."""
+    """A consensus message that waits for missing batches. `lanes` counts the lanes that are still incomplete. `crashes`
+    is the replica's crash count on arrival; the message is lost if the replica crashes again."""
 
     envelope: Envelope
     lanes: int
@@ -118,13 +119,13 @@ class _Blocked:
 
 @dataclass(slots=True)
 class _Fetch:
-    """The batches of one lane that a replica is fetching."""
+    """The state of a replica's requests for the missing batches of one lane."""
 
     holders: list[int]
-    """The peers that should have them. The first is asked."""
+    """The peers that should have the missing batches. Requests go to the first peer."""
     wanted: int = 0
     requested: int = 0
-    """The batches below these numbers are needed, and have been requested."""
+    """Batches numbered below `wanted` are needed; those below `requested` have been requested."""
     backoff: int = 1
     early: set[int] = field(default_factory=set)
     """Batches that arrived after a gap."""
@@ -133,7 +134,7 @@ class _Fetch:
 
 
 class BatchExchange(Intake):
-    """An `Intake` that passes transactions on in acknowledged batches, and holds blocks back until these are there."""
+    """An `Intake` that broadcasts transactions in batches, and delays each block until the receiver has its batches."""
 
     def __init__(
         self,
@@ -159,7 +160,8 @@ class BatchExchange(Intake):
         self._needs_of = lru_cache(maxsize=64)(self._find_needs)  # all receivers share one envelope
 
     def add_transactions(self, arrivals_ns: list[int], size_bytes: int, replicas: Sequence[int]) -> None:
-        """Give transactions that arrive now or later to `replicas` in turn."""
+        """Assign transactions that arrive now or later to `replicas` in round-robin order, and schedule their
+        sealing."""
         self._batches.deal(arrivals_ns, size_bytes, replicas)
         for replica in replicas:
             self._schedule_seal(replica)
@@ -190,7 +192,8 @@ class BatchExchange(Intake):
         self._schedule_seal(replica)
 
     def _schedule_seal(self, me: int) -> None:
-        """Set the alarm for the next batch, unless it is set early enough or no transaction waits."""
+        """Schedule the sealing of a replica's next batch, unless it is already scheduled in time or no transaction
+        waits."""
         author, lane, first = self._authors[me], self._batches.lanes[me], self._batches.bounds[me][-1]
         if first == len(lane):
             return
@@ -236,7 +239,8 @@ class BatchExchange(Intake):
             self._store_next(me, me, now_ns)
 
     def _remind(self, me: int, now_ns: int) -> None:
-        """Remind the peers whose acknowledgements are overdue, and again later until all have acknowledged."""
+        """Send reminders to peers whose acknowledgements are overdue. Repeat after each timeout until all have
+        acknowledged."""
         author, sealed_ns = self._authors[me], self._batches.sealed_ns[me]
         overdue = bisect_right(sealed_ns, now_ns - self._timeout_ns)
         for peer, batches in enumerate(author.acknowledged):
@@ -288,7 +292,8 @@ class BatchExchange(Intake):
                 host.deliver(message.envelope, self._clock.now_ns)
 
     def _block(self, me: int, envelope: Envelope, now_ns: int) -> bool:
-        """Hold a message back if the replica lacks batches of its blocks, and request these. Returns True if so."""
+        """Delay a message and request the missing batches if the replica lacks any for its blocks. Return True if it is
+        delayed."""
         host, stored = self._hosts[me], self._batches.stored[me]
         missing = [(lane, first, end) for lane, first, end in self._needs_of(envelope) if stored[lane] < end]
         if not missing or not host.up:
@@ -301,7 +306,8 @@ class BatchExchange(Intake):
         return True
 
     def _find_needs(self, envelope: Envelope) -> list[tuple[int, int, int]]:
-        """List (lane, first, end) for the blocks of a message: they name the batches from `first` to `end - 1`."""
+        """Return (lane, first, end) for each range of batches, `first` to `end - 1`, that the blocks in a message refer
+        to."""
         before = self._batches.batches_before
         return [
             (lane, before(lane, first), before(lane, first + count))
@@ -312,7 +318,7 @@ class BatchExchange(Intake):
     # Fetching
 
     def _want(self, me: int, lane: int, batches: int, holder: int, now_ns: int, *, author_first: bool = False) -> None:
-        """Fetch those of the first `batches` of a lane that are missing; `holder` has them."""
+        """Request any missing batches among the first `batches` of a lane. `holder` is a peer that has them."""
         stored = self._batches.stored[me][lane]
         if batches <= stored:
             return
@@ -336,7 +342,8 @@ class BatchExchange(Intake):
             self._transmit(me, fetch.holders[0], REQUEST, size_bytes, BatchRequest(me, lane, numbers), now_ns)
 
     def _retry(self, alarm: tuple[int, int, _Fetch, int], now_ns: int) -> None:
-        """Ask the next holder if no batch was stored since the alarm was set, and double the timeout."""
+        """Repeat a request to the next peer, with a doubled timeout, if no batch of the lane was stored during the
+        timeout."""
         me, lane, fetch, stored_before = alarm
         if self._fetches.get((me, lane)) is not fetch:
             return
@@ -369,7 +376,7 @@ def _blocks_in(value: object) -> Iterator[Block]:
 
 @dataclass(frozen=True)
 class Dealer:
-    """Gives the transactions of `workload.transactions_per_s` in turn to the replicas that are up when they arrive."""
+    """Assigns the transactions of `workload.transactions_per_s` in round-robin order to the replicas that are up."""
 
     exchange: BatchExchange
     clock: Clock
@@ -380,7 +387,8 @@ class Dealer:
     end_ns: int
 
     def deal(self, dealt: int, now_ns: int) -> None:
-        """Deal the transactions after the first `dealt`, some thousand or until the next crash or restart."""
+        """Assign the next few thousand transactions, stopping at the next crash or restart, and schedule the next call.
+        `dealt` is the number already assigned."""
         until_ns = now_ns + 1 + int(min(_DEALT_AT_ONCE * 1e9 / self.rate_per_s, self.end_ns - now_ns))
         up = []
         for replica, windows in enumerate(self.windows_down):

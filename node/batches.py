@@ -1,8 +1,8 @@
-"""The mempools of a run with `[workload.batches]`: blocks name batches of transactions instead of carrying them.
+"""The mempools of a run with `[workload.batches]`, in which blocks contain hashes of batches instead of transactions.
 
-Each replica cuts its own lane (see `node.lanes`) into batches, numbered from 0. A chain takes each lane in order and in
-complete batches, so no transaction is committed twice, and the batches of a stale block are proposed again.
-`node.batch_exchange` brings batches to the other replicas.
+Each replica splits its lane (its own sequence of transactions; see `node.lanes`) into batches, numbered from 0. A chain
+includes the batches of each lane in order. Therefore no transaction is committed twice, and the batches of a stale
+block are proposed again. `node.batch_exchange` sends batches to the other replicas.
 """
 
 from __future__ import annotations
@@ -36,7 +36,8 @@ class BatchedLanes(Lanes):
         """By replica and lane: the number of batches that the replica has stored, from the first and without a gap."""
 
     def deal(self, arrivals_ns: list[int], size_bytes: int, replicas: Sequence[int]) -> None:
-        """Add transactions that need no client, giving them to `replicas` in turn. They may arrive in the future."""
+        """Assign transactions without a client to `replicas` in round-robin order. Arrival times may be in
+        the future."""
         dealt = len(self._submitted_ns)
         self._submitted_ns.extend(arrivals_ns)
         for turn, replica in enumerate(replicas):
@@ -62,7 +63,7 @@ class BatchedLanes(Lanes):
         return super()._size(payload.lanes)
 
     def batches_before(self, lane: int, transaction: int) -> int:
-        """Return the number of sealed batches that hold the transactions of a lane before this one."""
+        """Return the number of a lane's sealed batches that begin before the given transaction number."""
         return min(bisect_left(self.bounds[lane], transaction), len(self.sealed_ns[lane]))
 
     def payloads(self, me: ReplicaId) -> Payloads:
@@ -70,7 +71,8 @@ class BatchedLanes(Lanes):
         return partial(self._oldest_batches, me)
 
     def _oldest_batches(self, me: ReplicaId, now_ns: int, max_bytes: int, parent: Block) -> LanePayload:
-        """Make a payload of the oldest stored batches that the parent's chain lacks; their digests fit `max_bytes`."""
+        """Build a payload from the oldest stored batches that the parent's chain lacks, with at most `max_bytes` of
+        hashes."""
         begins = {lane: first + count for lane, first, count in parent.payload.lanes}
         waiting = (self._stored_from(me, lane, begins.get(lane, 0)) for lane in self.lanes)
         ends = begins | {lane: end for _, lane, end in islice(merge(*waiting), max_bytes // DIGEST_BYTES)}
@@ -84,7 +86,7 @@ class BatchedLanes(Lanes):
             yield self.sealed_ns[lane][number], lane, self.bounds[lane][number + 1]
 
     def valid(self, payload: AnyPayload, parent: Block, now_ns: int) -> bool:
-        """See `Lanes.valid`; each span must also end with a batch that was sealed by `now_ns`."""
+        """Return whether a payload passes `Lanes.valid` and each of its spans ends with a batch sealed by `now_ns`."""
         if not super().valid(payload, parent, now_ns):
             return False
         return all(self._ends_batch(lane, first + count, now_ns) for lane, first, count in payload.lanes if count)

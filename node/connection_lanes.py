@@ -1,4 +1,4 @@
-"""The connection that each message takes under `lanes = "by_type"`."""
+"""Chooses the connection (lane) for each message when `network.transport.lanes` is "by_type"."""
 
 from __future__ import annotations
 
