@@ -46,6 +46,8 @@ class _Message:
     """Earliest time of delivery, as far as it is known."""
     missing: int = 1
     """Bursts that have not arrived, and one more until the last has been planned."""
+    at_sender: int = 1
+    """Bursts that the sender has yet to send or to send again, and one more until the last has been planned."""
 
 
 @dataclass(eq=False, slots=True)
@@ -167,6 +169,7 @@ class LinkTransport(Forwarding):
             self._connections.account.take_retransmissions(connection)
             if not connection.unsent_bytes and not connection.broken(message.handed_ns):
                 stream.unsent.popleft()
+                message.at_sender -= 1
                 self._note_arrival(stream, message)
 
     def _begin(self, stream: _Stream, message: _Message) -> None:
@@ -198,6 +201,7 @@ class LinkTransport(Forwarding):
 
     def _plan(self, burst: _Burst, enter_ns: float) -> None:
         burst.message.missing += 1
+        burst.message.at_sender += 1
         self._clock.at(max(_whole_ns(enter_ns), self._clock.now_ns), self._enter, burst)
 
     # The links
@@ -210,6 +214,7 @@ class LinkTransport(Forwarding):
             route_ns = max(0, self._paths.plan.at(now_ns).delay_ns.item(stream.source, stream.target))
             burst.expected_ns = now_ns + burst.size_bytes * burst.message.path.ns_per_byte + route_ns
         burst.entered_ns = now_ns
+        burst.message.at_sender -= 1
         if self._meter is not None:
             self._meter.send(stream.source, burst.size_bytes, now_ns)
         self.fabric.send(stream.source, stream.target, burst.size_bytes, burst, self._on_arrival, now_ns)
@@ -218,6 +223,7 @@ class LinkTransport(Forwarding):
         assert isinstance(burst, _Burst), "the fabric carries nothing else"
         connection, round_trip_ns = burst.stream.connection, burst.message.path.round_trip_ns
         burst.drops += 1
+        burst.message.at_sender += 1
         pause_ns = round_trip_ns
         if burst.drops > FAST_RETRANSMISSIONS or burst.flight is None:
             doublings = min(max(0, burst.drops - FAST_RETRANSMISSIONS - 1), 30)
@@ -276,12 +282,15 @@ class LinkTransport(Forwarding):
     # Messages that are given up
 
     def _is_reset(self, stream: _Stream, now_ns: int) -> bool:
-        """Return whether either end has crashed. Then the messages that are not complete are dropped."""
+        """Return whether either end has crashed. If so, drop the messages that have not fully left the sender, and
+        under TCP all later ones."""
         if now_ns < stream.reset_ns:
             return False
-        for message in stream.undelivered:
-            self._count_drop(message, Drop.RESET)
-        stream.undelivered.clear()
+        behind_gap = False
+        for message in list(stream.undelivered):
+            if message.at_sender or behind_gap:
+                self._drop(stream, message, Drop.RESET)
+                behind_gap = not stream.connection.rules.quic
         stream.unsent.clear()
         return True
 

@@ -1,11 +1,15 @@
 """Transports at their extremes, and together with clients, Internet regions and queued links."""
 
+from types import SimpleNamespace
+
 import numpy as np
 import pytest
 
 from quorbit import make_scenario, simulate
+from quorbit.network.clock import VirtualClock
 from quorbit.network.delay_map import MatrixDelays
 from quorbit.network.delivery.channel import Drop
+from quorbit.network.transport.over_links import LinkTransport
 from tests.laboratory import MS
 from tests.simulation.test_transport_runs import FREE, S, in_orbit, run, stack
 
@@ -84,4 +88,25 @@ def test_the_transactions_of_a_client_survive_random_loss():
     result = simulate(make_scenario(tables))
     assert result.ok
     assert not result.network.drops
-    assert result.blocks["transactions"].sum() > 10
+    assert sum(result.blocks["transactions"].to_pylist()) > 10
+
+
+@pytest.mark.parametrize("kind", ["tcp", "quic"])
+def test_links_deliver_what_left_before_the_sender_crashed(kind):
+    channel = stack(down=(((10 * MS, None),), ()), kind=kind).channel
+    assert [channel.carry_one(0, 1, size_bytes, 0) for size_bytes in (100, 10**6)] == [50 * MS, Drop.RESET]
+
+    clock, delivered, lost = VirtualClock(), [], []
+    connections = stack(down=(((10 * MS, None),), ()), kind=kind).connections
+
+    def send(source, target, size_bytes, burst, actions, now_ns):
+        clock.at(now_ns + 50 * MS, actions[target], burst)
+
+    fabric, actions = SimpleNamespace(send=send), [lambda *delivery: delivered.append(delivery)] * 2
+    links = LinkTransport(clock, lambda _: fabric, connections, 1e6, None, lambda *drop: lost.append(drop[:2]))
+    links.carry(0, np.array([1]), 100, "vote", actions, 0)
+    links.carry(0, np.array([1]), 100, "second vote", actions, 0)
+    links.carry(0, np.array([1]), 10**6, "block", actions, 0)
+    clock.run(S, 1000)
+    assert delivered == [("vote", 50 * MS), ("second vote", 50 * MS)]
+    assert lost == [("block", "reset")]
