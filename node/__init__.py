@@ -1,6 +1,7 @@
-"""The runtime around a replica, in virtual time or as a process: its host, keys, storage, encoding and modelled CPU.
+"""The runtime around a replica: its host, keys, storage, message encoding and modelled CPU.
 
-This package knows which replica is at which endpoint. It must not know protocol rules or geometry.
+The same runtime serves simulated replicas and replicas that run as real processes. This package knows which replica is
+at which network endpoint. It must not know protocol rules or geometry.
 """
 
 if __name__ == "node":

@@ -73,8 +73,10 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _assignment(given: argparse.Namespace) -> NodeAssignment:
-    """Build the node's assignment from the arguments and the files that they name. Raises `ValueError` for
-    bad input."""
+    """Build the node's settings (broker, run, replica, key, store) from the parsed command-line arguments.
+
+    Reads the key and password files. Raises `ValueError` for bad input.
+    """
     if given.replica < 0:
         raise ValueError(f"--replica {given.replica}: must be 0 or more")
     try:

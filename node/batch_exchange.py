@@ -1,14 +1,16 @@
-"""The exchange of transaction batches between replicas, beside consensus: `[workload.batches]`.
+"""Exchanges transaction batches between replicas, separately from consensus (scenario table `[workload.batches]`).
 
-It follows the mempool of github.com/asonnino/hotstuff (`mempool/src` and `consensus/src/mempool.rs` at 2c7a402).
+The design follows the mempool of github.com/asonnino/hotstuff (`mempool/src` and `consensus/src/mempool.rs` at
+2c7a402). Each replica is the *author* of one *lane*: the sequence of the transactions that it takes in.
 
 Rules of this file:
 
-- A replica seals a batch when it is full or when the batch timer fires, and broadcasts it. The timer runs periodically
-  from a random phase, and starts anew with each batch.
-- A receiver stores the batch and acknowledges it. The author stores its own batch once enough have acknowledged it.
-- A leader proposes all batches that it has stored. A message with a block reaches the replica only when it has stored
-  all batches of that block and its ancestors, so no protocol votes for a block without having its transactions.
+- An author seals (closes) and broadcasts a batch when the batch is full or the batch timer fires. The timer runs
+  periodically from a random phase, and restarts with each batch.
+- A receiver stores the batch and acknowledges it. The author stores its own batch once enough replicas have
+  acknowledged it.
+- A leader proposes all batches that it has stored. A message with a block is held back until the receiver has stored
+  all batches of that block and its ancestors. Thus no protocol votes for a block without having its transactions.
 - A missing batch is requested at once, and again from another peer if no batch comes within the timeout.
 - An author reminds peers that have not acknowledged a batch within the timeout, so the last batch is not lost either.
 - A crash loses the messages that wait for batches. Transactions and stored batches are durable.
@@ -45,7 +47,8 @@ _DEALT_AT_ONCE: Final = 4096
 
 @dataclass(frozen=True)
 class BatchRules:
-    """The size and time limits at which a batch is sealed, and the condition for its author to store it."""
+    """Batch settings: the size and delay at which a batch is closed, and whether its creator waits for a quorum of
+    acknowledgements before storing it."""
 
     max_bytes: int
     max_delay_ns: int
@@ -54,7 +57,8 @@ class BatchRules:
 
 
 class SealedBatch(NamedTuple):
-    """A message that carries one batch, identified by its lane and number."""
+    """A message that carries one transaction batch. `lane` is the replica that created it, and `number` counts that
+    replica's batches from 0."""
 
     lane: int
     number: int
@@ -67,21 +71,21 @@ class FetchedBatch(SealedBatch):
 
 
 class Acknowledgement(NamedTuple):
-    """A message telling an author that `sender` has stored the first `batches` batches of the author's lane."""
+    """A message that confirms to a replica that `sender` has stored the first `batches` batches which it created."""
 
     sender: int
     batches: int
 
 
 class Reminder(NamedTuple):
-    """A message telling a peer that its acknowledgement of the first `batches` batches of a lane is overdue."""
+    """A message by which replica `lane` asks a peer for the overdue acknowledgement of its first `batches` batches."""
 
     lane: int
     batches: int
 
 
 class BatchRequest(NamedTuple):
-    """A message asking a peer for the batches of a lane with the given numbers."""
+    """A message that asks a peer for missing batches: those that replica `lane` created, with the given `numbers`."""
 
     sender: int
     lane: int
@@ -93,7 +97,7 @@ BatchMessage = SealedBatch | Acknowledgement | Reminder | BatchRequest
 
 @dataclass(slots=True)
 class _Author:
-    """The state of a replica as the author of its lane."""
+    """The state that a replica keeps about the batches it creates: its timers and the acknowledgements received."""
 
     timer_ns: int
     """A time from which the batch timer counts its periods."""
@@ -109,8 +113,11 @@ class _Author:
 
 @dataclass(slots=True)
 class _Blocked:
-    """A consensus message that waits for missing batches. `lanes` counts the lanes that are still incomplete. `crashes`
-    is the replica's crash count on arrival; the message is lost if the replica crashes again."""
+    """A consensus message that is held back until the receiver has the transaction batches that it refers to.
+
+    `lanes` is the number of batch creators whose batches are still missing. `crashes` is the receiver's crash count
+    when the message arrived; a further crash loses the message.
+    """
 
     envelope: Envelope
     lanes: int
@@ -119,7 +126,7 @@ class _Blocked:
 
 @dataclass(slots=True)
 class _Fetch:
-    """The state of a replica's requests for the missing batches of one lane."""
+    """The state of a replica's requests for the batches that it lacks from one creator of batches."""
 
     holders: list[int]
     """The peers that should have the missing batches. Requests go to the first peer."""
@@ -134,7 +141,7 @@ class _Fetch:
 
 
 class BatchExchange(Intake):
-    """An `Intake` that broadcasts transactions in batches, and delays each block until the receiver has its batches."""
+    """Broadcasts transactions in batches, and holds back each block until the receiver has the block's batches."""
 
     def __init__(
         self,
@@ -160,8 +167,10 @@ class BatchExchange(Intake):
         self._needs_of = lru_cache(maxsize=64)(self._find_needs)  # all receivers share one envelope
 
     def add_transactions(self, arrivals_ns: list[int], size_bytes: int, replicas: Sequence[int]) -> None:
-        """Assign transactions that arrive now or later to `replicas` in round-robin order, and schedule their
-        sealing."""
+        """Assign transactions to `replicas` in round-robin order, and schedule each replica's next batch.
+
+        The arrival times must be now or later.
+        """
         self._batches.deal(arrivals_ns, size_bytes, replicas)
         for replica in replicas:
             self._schedule_seal(replica)
@@ -192,8 +201,10 @@ class BatchExchange(Intake):
         self._schedule_seal(replica)
 
     def _schedule_seal(self, me: int) -> None:
-        """Schedule the sealing of a replica's next batch, unless it is already scheduled in time or no transaction
-        waits."""
+        """Set the alarm at which replica `me` closes and broadcasts its next batch.
+
+        Does nothing if no transaction waits, or if an alarm is already set early enough.
+        """
         author, lane, first = self._authors[me], self._batches.lanes[me], self._batches.bounds[me][-1]
         if first == len(lane):
             return
@@ -270,7 +281,10 @@ class BatchExchange(Intake):
         self._transmit(me, lane, ACKNOWLEDGEMENT, BATCH_BYTES, acknowledgement, now_ns)
 
     def _store_next(self, me: int, lane: int, now_ns: int) -> None:
-        """Store the next batch of a lane and those that arrived early, and deliver the messages that waited."""
+        """Store at replica `me` the next batch created by replica `lane`, plus any that follow it and arrived early.
+
+        Then deliver the consensus messages that were waiting only for these batches.
+        """
         stored = self._batches.stored[me]
         stored[lane] += 1
         fetch = self._fetches.get((me, lane))
@@ -292,8 +306,10 @@ class BatchExchange(Intake):
                 host.deliver(message.envelope, self._clock.now_ns)
 
     def _block(self, me: int, envelope: Envelope, now_ns: int) -> bool:
-        """Delay a message and request the missing batches if the replica lacks any for its blocks. Return True if it is
-        delayed."""
+        """Hold back a message if replica `me` lacks batches that the message's blocks refer to, and request them.
+
+        Returns True if the message is held back.
+        """
         host, stored = self._hosts[me], self._batches.stored[me]
         missing = [(lane, first, end) for lane, first, end in self._needs_of(envelope) if stored[lane] < end]
         if not missing or not host.up:
@@ -306,8 +322,10 @@ class BatchExchange(Intake):
         return True
 
     def _find_needs(self, envelope: Envelope) -> list[tuple[int, int, int]]:
-        """Return (lane, first, end) for each range of batches, `first` to `end - 1`, that the blocks in a message refer
-        to."""
+        """List the transaction batches that the blocks in a message refer to.
+
+        Each item is (lane, first, end): batches `first` to `end - 1` of those that replica `lane` created.
+        """
         before = self._batches.batches_before
         return [
             (lane, before(lane, first), before(lane, first + count))
@@ -318,7 +336,10 @@ class BatchExchange(Intake):
     # Fetching
 
     def _want(self, me: int, lane: int, batches: int, holder: int, now_ns: int, *, author_first: bool = False) -> None:
-        """Request any missing batches among the first `batches` of a lane. `holder` is a peer that has them."""
+        """Make replica `me` request what it lacks of the first `batches` batches created by replica `lane`.
+
+        `holder` is a peer that has them. With `author_first`, a new fetch asks their creator before `holder`.
+        """
         stored = self._batches.stored[me][lane]
         if batches <= stored:
             return
@@ -333,7 +354,10 @@ class BatchExchange(Intake):
         self._request(me, lane, fetch, now_ns)
 
     def _request(self, me: int, lane: int, fetch: _Fetch, now_ns: int) -> None:
-        """Request the wanted batches within the window that have not been requested yet."""
+        """Send a request for the batches that `fetch` still needs and has not yet requested.
+
+        The request reaches at most `FETCH_WINDOW` batches beyond those already stored.
+        """
         stored = self._batches.stored[me][lane]
         first, end = max(stored, fetch.requested), min(fetch.wanted, stored + FETCH_WINDOW)
         fetch.requested = max(first, end)
@@ -342,8 +366,10 @@ class BatchExchange(Intake):
             self._transmit(me, fetch.holders[0], REQUEST, size_bytes, BatchRequest(me, lane, numbers), now_ns)
 
     def _retry(self, alarm: tuple[int, int, _Fetch, int], now_ns: int) -> None:
-        """Repeat a request to the next peer, with a doubled timeout, if no batch of the lane was stored during the
-        timeout."""
+        """Handle the timeout of a request for batches, and set the next timeout.
+
+        If none of the batches was stored in the meantime, ask the next peer and double the timeout.
+        """
         me, lane, fetch, stored_before = alarm
         if self._fetches.get((me, lane)) is not fetch:
             return
@@ -387,8 +413,11 @@ class Dealer:
     end_ns: int
 
     def deal(self, dealt: int, now_ns: int) -> None:
-        """Assign the next few thousand transactions, stopping at the next crash or restart, and schedule the next call.
-        `dealt` is the number already assigned."""
+        """Distribute the next few thousand transactions among the running replicas, and schedule the next call.
+
+        One call covers no time beyond the next crash or restart. `dealt` is the number of transactions distributed so
+        far.
+        """
         until_ns = now_ns + 1 + int(min(_DEALT_AT_ONCE * 1e9 / self.rate_per_s, self.end_ns - now_ns))
         up = []
         for replica, windows in enumerate(self.windows_down):

@@ -24,7 +24,10 @@ DIGEST_BYTES: Final = 32
 
 
 class BatchedLanes(Lanes):
-    """A `Pool` from which a replica proposes the batches that it has stored. Stored batches survive a crash."""
+    """The mempools of all replicas when blocks refer to transaction batches by hash.
+
+    A replica proposes only batches that it has stored. Stored batches survive a crash.
+    """
 
     def __init__(self, n: int, max_bytes: int | None) -> None:
         super().__init__(n, max_bytes)
@@ -36,17 +39,20 @@ class BatchedLanes(Lanes):
         """By replica and lane: the number of batches that the replica has stored, from the first and without a gap."""
 
     def deal(self, arrivals_ns: list[int], size_bytes: int, replicas: Sequence[int]) -> None:
-        """Assign transactions without a client to `replicas` in round-robin order. Arrival times may be in
-        the future."""
+        """Add generated transactions, which no client sent, to the mempools of `replicas` in round-robin order.
+
+        Arrival times may be in the future.
+        """
         dealt = len(self._submitted_ns)
         self._submitted_ns.extend(arrivals_ns)
         for turn, replica in enumerate(replicas):
             self.lanes[replica].extend(arrivals_ns[(turn - dealt) % len(replicas) :: len(replicas)], size_bytes)
 
     def seal(self, lane: int, now_ns: int, max_bytes: int) -> int:
-        """Seal the next batch of a lane and return its number. At least one transaction must be waiting.
+        """Form the next batch from the waiting transactions of replica `lane`, and return the batch's number.
 
-        The batch takes the oldest transactions that fit into `max_bytes`, and a single one that is larger.
+        At least one transaction must be waiting. The batch takes the oldest transactions that fit into `max_bytes`. An
+        oversized transaction forms a batch of its own.
         """
         transactions, first = self.lanes[lane], self.bounds[lane][-1]
         end = min(transactions.entered_by(now_ns), transactions.end_within(first, max_bytes))
@@ -59,20 +65,25 @@ class BatchedLanes(Lanes):
         return self.lanes[lane].bytes_of(*self.bounds[lane][number : number + 2])
 
     def transaction_bytes(self, payload: AnyPayload) -> int:
-        """Return the size of the transactions that a payload names. Its own `size_bytes` is that of the digests."""
+        """Return the total size of the transactions in the batches that `payload` refers to.
+
+        In contrast, `payload.size_bytes` counts only the hashes of the batches.
+        """
         return super()._size(payload.lanes)
 
     def batches_before(self, lane: int, transaction: int) -> int:
-        """Return the number of a lane's sealed batches that begin before the given transaction number."""
+        """Count the batches of replica `lane` that begin before its transaction number `transaction`."""
         return min(bisect_left(self.bounds[lane], transaction), len(self.sealed_ns[lane]))
 
     def payloads(self, me: ReplicaId) -> Payloads:
-        """See `Pool.payloads`."""
         return partial(self._oldest_batches, me)
 
     def _oldest_batches(self, me: ReplicaId, now_ns: int, max_bytes: int, parent: Block) -> LanePayload:
-        """Build a payload from the oldest stored batches that the parent's chain lacks, with at most `max_bytes` of
-        hashes."""
+        """Build the payload that replica `me` proposes on top of `parent`.
+
+        The payload lists the hashes of the oldest stored batches that are not yet in the chain, up to `max_bytes` of
+        hashes.
+        """
         begins = {lane: first + count for lane, first, count in parent.payload.lanes}
         waiting = (self._stored_from(me, lane, begins.get(lane, 0)) for lane in self.lanes)
         ends = begins | {lane: end for _, lane, end in islice(merge(*waiting), max_bytes // DIGEST_BYTES)}
@@ -81,12 +92,16 @@ class BatchedLanes(Lanes):
         return LanePayload(parent.payload.end, count, self._size(spans), spans)
 
     def _stored_from(self, me: int, lane: int, first: int) -> Iterator[tuple[int, int, int]]:
-        """Yield (time of sealing, lane, end) of each batch that a replica has stored from transaction `first` on."""
+        """Yield the batches created by replica `lane` that replica `me` has stored, from transaction number `first` on.
+
+        Each item is (creation time, lane, number of the first transaction after the batch).
+        """
         for number in range(self.batches_before(lane, first), self.stored[me][lane]):
             yield self.sealed_ns[lane][number], lane, self.bounds[lane][number + 1]
 
     def valid(self, payload: AnyPayload, parent: Block, now_ns: int) -> bool:
-        """Return whether a payload passes `Lanes.valid` and each of its spans ends with a batch sealed by `now_ns`."""
+        """Return True if `payload` validly continues the chain of `parent` and consists of whole batches created by
+        `now_ns`."""
         if not super().valid(payload, parent, now_ns):
             return False
         return all(self._ends_batch(lane, first + count, now_ns) for lane, first, count in payload.lanes if count)

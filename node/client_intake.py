@@ -47,7 +47,10 @@ class Transaction(NamedTuple):
 
 
 class Batch(NamedTuple):
-    """Transactions `first` to `end - 1` of a lane, in transit from the replica that owns the lane to its peers."""
+    """A message with transactions `first` to `end - 1` of a lane (a sequence of transactions that one replica took in).
+
+    That replica sends the message to its peers.
+    """
 
     lane: int
     first: int
@@ -81,10 +84,11 @@ class Intake:
         retry_timeout_ns: int,
         singled_out: Collection[int] = (),
     ) -> None:
-        """Prepare the intake. Replicas share new transactions after `share_interval_ns`, or never if it is None.
+        """Set up the delivery of transactions to the mempools in `lanes`.
 
-        A lost batch is requested again after `retry_timeout_ns`. The clients in `singled_out` get lanes of their own,
-        so that a censor can omit them.
+        Replicas share new transactions after `share_interval_ns`, or never if it is None. A lost batch is requested
+        again after `retry_timeout_ns`. The transactions of each client in `singled_out` are queued separately, so that
+        a censor can omit them.
         """
         self.receivers: list[Receiver] = [partial(self._deliver, replica) for replica in range(len(hosts))]
         self._lanes = lanes
@@ -126,7 +130,7 @@ class Intake:
     # Replicas
 
     def lost(self, parcel: object, reason: str, now_ns: int) -> None:
-        """Record the loss of `parcel` if it is a transaction; ignore any other kind of message."""
+        """Record that the message `parcel` was lost, if it is a transaction. Other kinds of message are ignored."""
         if isinstance(parcel, Transaction):
             self._lanes.lose(reason, now_ns)
             self._lanes.clients[parcel.client].lost[reason] += 1

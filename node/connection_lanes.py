@@ -16,7 +16,10 @@ copies each have their own sender, and an acknowledgement returns on the connect
 
 
 def lane_of(parcel: object) -> int:
-    """Return the lane of a parcel. Gossip, shreds and compact blocks use the lane of the message that they spread."""
+    """Return the number of the connection that carries the message `parcel`: one for votes, one for blocks, and so on.
+
+    A gossip, erasure-coded or compact-block wrapper uses the connection of the message inside it.
+    """
     envelope = _envelope_in(parcel)
     if envelope is None:
         return _BATCH_LANES.get(type(parcel), TRANSACTIONS)

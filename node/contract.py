@@ -66,13 +66,18 @@ def format_protocol_error(error: ProtocolError, environment: Mapping[str, str]) 
 
 
 class BreachError(Exception):
-    """A replica emitted an invalid effect. The message is a phrase that follows the replica's name in a
-    `ProtocolError`."""
+    """A replica emitted an invalid effect (an action for its host to carry out).
+
+    The error text is a phrase such as "emitted X, which …", for use in a `ProtocolError`.
+    """
 
 
 class Contract:
-    """Validates the effects of one protocol's `n` replicas and builds their errors. All hosts of a process
-    share one."""
+    """Validates the effects (requested actions) that a protocol's replicas return, and builds the errors for
+    violations.
+
+    All hosts in a process share one instance.
+    """
 
     def __init__(self, name: str, protocol: type[Replica], n: int) -> None:
         """Create the contract for `protocol`. `name` is the protocol's name in the scenario, used in error messages."""
@@ -100,10 +105,11 @@ class Contract:
         return ProtocolError(f"protocol {self._name}, replica {me}, {handler} at {time} s: {fault}")
 
     def place(self, called: Sequence[FrameSummary], verb: str) -> str:
-        """Format the innermost frame of the protocol's own file in the stack `called`, as " (file:line, in function)".
+        """Format the place in the protocol's source file where a failure occurred, as " (file:line, in function)".
 
-        If that frame called into another file, the innermost line is added after `verb`, such as "raised at". Returns
-        "" if no frame is in the protocol's file.
+        `called` is the call stack; its innermost frame in the protocol's file is used. If the stack goes on into
+        another file, `verb` (such as "raised at") and the stack's last location are appended. Returns "" if no frame is
+        in the protocol's file.
         """
         own = next((frame for frame in reversed(called) if frame.filename == self._file), None)
         if own is None:

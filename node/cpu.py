@@ -7,14 +7,14 @@ shows in finality.
 
 Three rules are our own and from no paper:
 
-- A block is executed after everything else that the committing event caused: its commit and the messages sent with it
-  carry the time at which the protocol decided. Implementations do the same, and send their votes before they execute;
-  otherwise a result would depend on where in its list of effects a protocol puts the commit. Execution comes before the
-  next event, also before messages to oneself, because there is one CPU.
+- A block is executed after all other effects of the event that committed it. The commit and the messages sent with it
+  therefore carry the time of the decision. Real implementations also vote before they execute. Otherwise a result would
+  depend on where in its list of effects a protocol puts the commit. Execution comes before the next event, also before
+  messages to oneself, because there is one CPU.
 - A signature that was seen recently, alone or in a certificate, is not verified again.
-- An aggregate cannot be verified in part: it is free if every signature in it was seen, because the receiver could
-  build the same aggregate itself, and otherwise costs for all its signers. Building one is free; so is the difference
-  between a certificate on one statement and one on several.
+- An aggregate signature cannot be verified in part. It is free if all its signatures were seen, because the receiver
+  could build it itself. Otherwise the CPU is charged for all its signers. Building an aggregate is free. A certificate
+  on several statements costs the same as a certificate on one.
 """
 
 from __future__ import annotations
@@ -96,7 +96,7 @@ class Cpu(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Work(msgspec.Struct, kw_only=True):
-    """The work given to a modelled CPU, in ns by kind, and the time that messages queued for it."""
+    """Totals for a modelled CPU, in ns: the time spent on each kind of work, and the time that messages waited."""
 
     sign_ns: int = 0
     verify_ns: int = 0
@@ -117,7 +117,7 @@ class Work(msgspec.Struct, kw_only=True):
         return self.sign_ns + self.verify_ns + self.hash_ns + self.execute_ns - self.undone_ns
 
     def __add__(self, other: Work) -> Work:
-        """Sum the work of two CPUs or incarnations; `queued_max_ns` is the larger of the two."""
+        """Add two sets of CPU totals field by field; for `queued_max_ns`, take the maximum."""
         most_ns = max(self.queued_max_ns, other.queued_max_ns)
         sums = {field: getattr(self, field) + getattr(other, field) for field in self.__struct_fields__}
         return Work(**(sums | {"queued_max_ns": most_ns}))
@@ -186,10 +186,11 @@ class Processor:
         return self._hash(envelope.size_bytes, now_ns) if self.hashes else now_ns
 
     def check_many(self, due_ns: IntArray, verify_ns: IntArray, hash_ns: IntArray) -> IntArray:
-        """Charge for many messages at once, as `check` does for one. Returns the finishing time of each.
+        """Charge the CPU for verifying and hashing many messages, and return the time at which each is finished.
 
-        The arguments are int64[messages], in order of arrival. Each message starts when it has arrived and the previous
-        one is done. That recurrence is solved with a running maximum of (arrival time - cost of all earlier messages).
+        Each argument has one entry per message, in order of arrival. A message starts when it has arrived and the
+        previous one is done. That recurrence is solved with a running maximum of (arrival time - cost of all earlier
+        messages).
         """
         cost_ns = verify_ns + hash_ns
         done_ns = cost_ns.cumsum()
@@ -211,7 +212,7 @@ class Processor:
 
     @property
     def room(self) -> int:
-        """The number of further verified signatures at which the cache evicts its older half."""
+        """How many more signatures must be verified before the signature cache evicts its older half."""
         return SIGNATURE_CACHE_SIZE + 1 - self._new
 
     def _remember(self, verified: int) -> None:
@@ -265,7 +266,7 @@ class Processor:
         self._seen, self._seen_before, self._new = set(), set(), 0
 
     def work(self, by_ns: int) -> Work:
-        """Return the totals of all work so far. Work that is unfinished at `by_ns` counts as undone."""
+        """Return the totals of all CPU work so far. Work that is unfinished at `by_ns` is reported in `undone_ns`."""
         return Work(
             sign_ns=self._sign_ns,
             verify_ns=self._verify_ns,

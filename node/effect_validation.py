@@ -1,6 +1,6 @@
-"""Validation of a replica's effects: the rules that decide whether a host can carry one out.
+"""Checks that the effects (actions such as sending or setting a timer) that a replica returns are well-formed.
 
-An effect is validated after a failure, and once for each new type of message or persisted value.
+An effect is checked if carrying it out fails, and once for each new type of message or persisted value.
 """
 
 from __future__ import annotations
@@ -98,8 +98,10 @@ def short_repr(value: object) -> str:
 
 
 def _fault_in_answers(message: Message) -> str | None:
-    """Call each `Message` method that hosts rely on. Returns a clause on the first that fails or has a wrong type, or
-    None."""
+    """Check that the methods of `message` that hosts rely on work and return the right types.
+
+    Returns a phrase for an error message about the first faulty method, or None if all work.
+    """
     wanted: dict[str, tuple[Callable[[], object], type | UnionType]] = {
         "kind": (lambda: message.kind, str),
         "payload_bytes": (lambda: message.payload_bytes, int),

@@ -77,8 +77,11 @@ Event: TypeAlias = Envelope | Message | Timer | str
 
 
 class Host:
-    """Runs one replica: signs and sends its messages, verifies and delivers incoming ones, persists its state, keeps
-    its timers, and records its facts in the trace."""
+    """Runs one replica, and does all input and output for it.
+
+    The host signs and sends the replica's messages, and verifies and delivers incoming ones. It also persists state,
+    keeps timers, and records commits and other reported events in the trace.
+    """
 
     def __init__(
         self,
@@ -155,7 +158,10 @@ class Host:
                 self._clock.at(end_ns, self._boot)
 
     def power_on(self, at_ns: int = 0) -> None:
-        """Schedule the start. A replica that is down at 0 starts when its window ends, and counts as restarted."""
+        """Schedule the replica's first start at `at_ns`.
+
+        If `at_ns` is 0 and the replica is down then, it starts when that downtime ends, which counts as a restart.
+        """
         if at_ns or not any(begin_ns == 0 for begin_ns, _ in self._windows_down):
             self._clock.at(at_ns, self._boot)
 
@@ -167,8 +173,8 @@ class Host:
     def blame(self, event: Event, fault: str, frames: Sequence[FrameSummary] = (), verb: str = "") -> ProtocolError:
         """Build the `ProtocolError` that reports the replica's `fault` in handling `event`, with the source line.
 
-        `frames` is a traceback, innermost last; the host's frames and their callers are omitted. For `verb` see
-        `Contract.place`.
+        `frames` is a traceback, innermost last; the host's frames and their callers are omitted. If the traceback ends
+        outside the protocol's file, `verb` (such as "raised at") introduces that last location.
         """
         ours = max((number for number, frame in enumerate(frames, 1) if frame.filename == __file__), default=0)
         where = self.contract.place(frames[ours:], verb)
@@ -316,7 +322,8 @@ class Host:
         self._trace.stopped(due_ns, self.me)
 
     def _crashes_first(self) -> bool:
-        """Return True if the next crash is due before the busy CPU reaches the host's current time, `_now_ns`."""
+        """Return True if the replica's next crash comes no later than `_now_ns`, the time up to which its CPU
+        is busy."""
         windows = self._windows_down
         upcoming = bisect_right(windows, self._clock.now_ns, key=itemgetter(0))
         return upcoming < len(windows) and windows[upcoming][0] <= self._now_ns
@@ -374,7 +381,8 @@ class Host:
     def _validate_new_type(self, kind: type, effect: Persist | Send | Broadcast) -> None:
         """Validate `effect`, the first to carry a value of type `kind`. Validating every value would be too slow.
 
-        Validation calls methods of the protocol, which may hang, so the watchdog must see it as a running handler.
+        Validation calls protocol code, which may hang. The host is therefore marked as busy meanwhile, so that the
+        watchdog can interrupt it.
         """
         self.handling = self._event
         self.contract.check(effect)

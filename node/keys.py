@@ -1,4 +1,7 @@
-"""Signatures of replicas: two schemes, and a notary that verifies each distinct signature once per process."""
+"""Signing and verifying of replicas' messages, with real Ed25519 or a cheap substitute.
+
+`Notary` caches results, so that a signature is verified once per process and not once per receiver.
+"""
 
 from __future__ import annotations
 
@@ -50,9 +53,9 @@ class Ed25519:
 
 
 class Modelled:
-    """Keyed hashes of the same size as Ed25519 signatures, which cost next to nothing, for large sweeps.
+    """A cheap substitute for Ed25519 in large experiments: each signature is a keyed hash of the same size.
 
-    The modelled CPU is charged the same for either scheme.
+    The simulated CPU time is the same as with Ed25519.
     """
 
     def __init__(self, n: int, seed: bytes) -> None:
@@ -76,7 +79,7 @@ class Notary:
         """Number of distinct signatures verified."""
 
     def sign(self, replica: ReplicaId, message: Message) -> bytes:
-        """Return the signature of `replica` on the statement of `message`."""
+        """Return the signature of `replica` for `message`. It covers `message.statement()`, the part that is signed."""
         return self._scheme.sign(replica, signed_bytes(message.statement(), self._domain))
 
     def check(self, envelope: Envelope) -> bool:

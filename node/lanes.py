@@ -1,10 +1,11 @@
-"""Mempools of runs with clients: each replica has a lane, which holds the transactions that entered at it, in order.
+"""The mempools of runs with clients. A *lane* is the ordered sequence of the transactions that one replica took in.
 
-Clients that a censor targets have separate lanes at each replica, because a chain takes each lane in order (`Span`).
+A chain includes each lane's transactions in order (`Span`). A censor could not skip a client within a shared lane, so
+each censored client has a separate lane at each replica.
 
-A payload says how far along each lane its chain has come (`Payload.lanes`), so a child continues where its parent
-ended, and transactions in stale blocks become pending again automatically. A replica proposes from its own lane and
-from what others have shared with it, oldest first. A mempool is durable: a replica that restarts still has it.
+A block's payload records the chain's position in each lane (`Payload.lanes`). A child block continues from there, so
+transactions in abandoned blocks become pending again automatically. A replica proposes from its own lane and from what
+others have shared with it, oldest first. A mempool survives a restart.
 """
 
 from __future__ import annotations
@@ -26,7 +27,10 @@ Ready = Mapping[int, tuple[int, int]]
 
 
 class Lane:
-    """The transactions that entered at one replica, in order, with their times of submission and entry and sizes."""
+    """The ordered sequence of the transactions that one replica took into its mempool.
+
+    It stores each transaction's size, submission time, and time of entry into the mempool.
+    """
 
     __slots__ = ("_end_bytes", "entered_ns", "submitted_ns")
 
@@ -45,19 +49,22 @@ class Lane:
         self._end_bytes.append(self._end_bytes[-1] + size_bytes)
 
     def extend(self, arrivals_ns: list[int], size_bytes: int) -> None:
-        """Add transactions of one size that enter as soon as they are submitted."""
+        """Append transactions of `size_bytes` each. `arrivals_ns` gives both their submission and mempool
+        entry times."""
         self.submitted_ns.extend(arrivals_ns)
         self.entered_ns.extend(arrivals_ns)
         first_bytes = self._end_bytes[-1] + size_bytes
         self._end_bytes.extend(range(first_bytes, first_bytes + len(arrivals_ns) * size_bytes, size_bytes))
 
     def end_within(self, first: int, max_bytes: int) -> int:
-        """Return the end of the longest run of transactions from `first` on that fits into `max_bytes`."""
+        """Return the largest index `end` for which transactions `first` to `end - 1` fit into `max_bytes`."""
         return bisect_right(self._end_bytes, self._end_bytes[first] + max_bytes) - 1
 
     def entered_by(self, now_ns: int) -> int:
-        """Return the number of transactions that entered by `now_ns`. Later ones may exist, because a host's clock runs
-        ahead."""
+        """Return the number of transactions that entered the mempool by `now_ns`.
+
+        Some may be recorded with later times, because a busy host's clock runs ahead of the network's.
+        """
         return bisect_right(self.entered_ns, now_ns)
 
     def bytes_of(self, first: int, end: int) -> int:
@@ -66,8 +73,10 @@ class Lane:
 
 
 class KnownRanges:
-    """The transactions of a peer's lane that a replica has received, as ranges. There are several only after a lost
-    batch."""
+    """The index ranges of the transactions that a replica has received from one peer's sequence of transactions.
+
+    There is a single range unless a batch was lost.
+    """
 
     __slots__ = ("_ranges", "requested_ns")
 
@@ -88,8 +97,7 @@ class KnownRanges:
         self._ranges = sorted([*apart, [min([first, *starts]), max([end, *ends])]])
 
     def end_from(self, first: int) -> int:
-        """Return the end of the contiguous known range that contains transaction `first`; `first` itself if it is not
-        known."""
+        """Return the index of the first transaction from `first` on that has not been received."""
         return max((end for start, end in self._ranges if start <= first <= end), default=first)
 
     def gap(self) -> tuple[int, int] | None:
@@ -109,14 +117,17 @@ class ClientRecord:
 
 
 class Lanes(Observer):
-    """The `Pool` of a run with clients: every replica's mempool, and the parts of its peers' lanes that each has
-    received."""
+    """The mempools of all replicas in a run with clients.
+
+    Holds the transactions that each replica took in (its lane), and tracks which of them each peer has received.
+    """
 
     def __init__(self, n: int, max_bytes: int | None, *, side_by_side: bool = False) -> None:
-        """Create the mempools of `n` replicas. `max_bytes` limits each one's own uncommitted transactions; None is no
-        limit.
+        """Create the mempools of `n` replicas.
 
-        Set `side_by_side` if all replicas propose in parallel, each extending its own chain from its own lane only.
+        `max_bytes` limits the uncommitted transactions that a replica holds from its own clients; None means no limit.
+        Set `side_by_side` if all replicas propose in parallel, each on its own chain and with only its own
+        transactions.
         """
         self._side_by_side = side_by_side
         self.lanes = {replica: Lane() for replica in range(n)}
@@ -145,7 +156,8 @@ class Lanes(Observer):
     def enter(self, replica: int, submitted_ns: int, now_ns: int, size_bytes: int, singled_out: int = 0) -> bool:
         """Add a transaction to the mempool of `replica`. Returns False, and counts a drop, if the mempool is full.
 
-        `singled_out` is the number of a censored client, which has its own lane, or 0 for the replica's common lane.
+        `singled_out` is the sending client's number if a censor targets that client, and otherwise 0. The transactions
+        of such a client are queued separately.
         """
         if self._max_bytes is not None:
             waiting = sum(self._waiting_bytes(replica, each) for each in self._lanes_at[replica])
@@ -160,14 +172,15 @@ class Lanes(Observer):
         return True
 
     def _waiting_bytes(self, replica: int, number: int) -> int:
-        """Return the size of the transactions in lane `number` that `replica` has not committed yet."""
+        """Return the bytes that `replica` has not yet committed from the transaction queue (lane) `number`."""
         lane = self.lanes[number]
         return lane.bytes_of(min(end_of(self._final[replica], number), len(lane)), len(lane))
 
     def unshared(self, replica: int, shared: Counter[int], now_ns: int) -> Iterator[tuple[int, int, int]]:
-        """Yield (lane, first, end) for the transactions that entered at `replica` by `now_ns` and are not shared yet.
+        """Yield the transactions that `replica` took in by `now_ns` and has not yet sent to its peers.
 
-        `shared` gives the number of transactions already shared from each lane.
+        Each item is (lane, first, end): indices `first` to `end - 1` of one transaction queue (lane). `shared` gives
+        the number of transactions already sent from each lane.
         """
         for number in self._lanes_at[replica]:
             end = self.lanes[number].entered_by(now_ns)
@@ -185,8 +198,10 @@ class Lanes(Observer):
             self._final[replica] = block.payload
 
     def known(self, replica: int, lane: int) -> KnownRanges:
-        """Return the ranges of a peer's `lane` that `replica` has, from shared batches and from its committed
-        blocks."""
+        """Return the index ranges of the transactions that `replica` has from `lane`, a peer's transaction queue.
+
+        They include transactions from shared batches and from blocks that `replica` has committed.
+        """
         known = self._known[replica].get(lane)
         if known is None:
             known = self._known[replica][lane] = KnownRanges()
@@ -200,8 +215,10 @@ class Lanes(Observer):
         return partial(self._payload, me)
 
     def _payload(self, me: ReplicaId, now_ns: int, max_bytes: int, parent: Block) -> LanePayload:
-        """Build the payload of `me` for a child of `parent`: the oldest transactions that fit, by entry time, then by
-        lane."""
+        """Build the payload that replica `me` proposes on top of `parent`: the oldest pending transactions that fit.
+
+        Age is the time of entry into a mempool. Ties go to the queue (lane) with the lower number.
+        """
         begins = {lane: first + count for lane, first, count in parent.payload.lanes}
         ready = {lane: (begins.get(lane, 0), len(self.lanes[lane])) for lane in self._lanes_at[me]}
         for lane, known in self._known[me].items():
@@ -217,8 +234,11 @@ class Lanes(Observer):
         return LanePayload(parent.payload.end, count, self._size(spans), tuple(spans))
 
     def _oldest(self, ready: Ready, max_bytes: int) -> dict[int, int]:
-        """Select the oldest `ready` transactions that fit into `max_bytes`. Returns the end of the selection in each
-        lane."""
+        """Select the oldest transactions that fit into `max_bytes`.
+
+        `ready` maps each transaction queue (lane) to the index range that may be proposed. The result maps each lane to
+        the index after its last selected transaction.
+        """
         ends = {lane: end for lane, (_, end) in ready.items()}
         if self._bytes(ready, ends) <= max_bytes:
             return ends
@@ -260,8 +280,10 @@ class Lanes(Observer):
     # For checks and metrics
 
     def valid(self, payload: AnyPayload, parent: Block, now_ns: int) -> bool:
-        """Return True if each lane of `payload` continues the parent's, with transactions that had entered by
-        `now_ns`."""
+        """Return True if `payload` continues each transaction queue (lane) exactly where `parent` stopped.
+
+        Its transactions must have entered a mempool by `now_ns`, and its stated count and size must be right.
+        """
         before = {lane: first + count for lane, first, count in parent.payload.lanes}
         named = [lane for lane, _, _ in payload.lanes]
         if named != sorted(set(named)) or not before.keys() <= set(named) <= self.lanes.keys():
@@ -286,7 +308,7 @@ class Lanes(Observer):
         return bisect_right(self._lost_ns, now_ns)
 
     def taken_in(self, client: int) -> int:
-        """Return the number of transactions that entered mempools from `client`, who must be the target of a censor."""
+        """Return how many transactions of `client` entered a mempool. Works only for a client that a censor targets."""
         return sum(len(lane) for number, lane in self.lanes.items() if number // len(self._lanes_at) == client)
 
     def arrivals_ns(self, payload: AnyPayload) -> array[int]:
@@ -308,7 +330,7 @@ class Lanes(Observer):
 
 
 def end_of(payload: AnyPayload, lane: int) -> int:
-    """Return the number of transactions of `lane` in the chain that ends with `payload`."""
+    """Count the transactions from the queue `lane` that a chain contains, given the `payload` of its last block."""
     place = bisect_left(payload.lanes, (lane,))
     if place == len(payload.lanes) or payload.lanes[place][0] != lane:
         return 0

@@ -1,8 +1,8 @@
 """The mempool: transactions that wait to be proposed.
 
-Without clients, every replica knows a transaction as soon as it arrives. A chain takes transactions in order, so a
-child's payload begins where its parent's ended: transactions cause no events, and forks need no bookkeeping. With
-clients, `node.lanes` keeps one such sequence for each replica at which transactions enter.
+In a run without clients, every replica knows a transaction as soon as it arrives. A chain takes transactions in arrival
+order: each block continues where its parent ended. Arrivals therefore need no simulation events, and forks need no
+bookkeeping. For runs with clients, `node.lanes` keeps a separate sequence of transactions for each replica.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class Pool(Protocol):
         not count."""
 
     def taken_in(self, client: int) -> int:
-        """Return the number of transactions that entered mempools from `client`, who must be the target of a censor."""
+        """Return how many transactions of `client` entered a mempool. Works only for a client that a censor targets."""
 
     def arrivals_ns(self, payload: AnyPayload) -> Sequence[int]:
         """Return the submission time of each transaction in `payload`."""
@@ -128,7 +128,7 @@ class Mempool:
 class PartitionedMempool(Mempool):
     """A `Mempool` that assigns transactions round robin to `n` replicas, for protocols in which all propose at once.
 
-    Each replica proposes only its own share, so a payload has exactly one span: a range within that share.
+    Each replica proposes only the transactions assigned to it, so a payload is one contiguous range of those.
     """
 
     def __init__(self, gaps: Gaps | None, transaction_bytes: int, n: int) -> None:
@@ -136,7 +136,7 @@ class PartitionedMempool(Mempool):
         self._n = n
 
     def payloads(self, me: ReplicaId) -> Payloads:
-        """Return the function that builds payloads from the share of replica `me`."""
+        """Return the function that builds block payloads from the transactions assigned to replica `me`."""
         return partial(self._build_own_payload, me)
 
     def arrivals_ns(self, payload: AnyPayload) -> list[int]:
@@ -147,7 +147,10 @@ class PartitionedMempool(Mempool):
     entries_ns = arrivals_ns
 
     def valid(self, payload: AnyPayload, parent: Block, now_ns: int) -> bool:
-        """Return True if the payload is one span of already submitted transactions that directly follows `parent`'s."""
+        """Return True if `payload` is one range of a single replica's transactions that starts where `parent` ended.
+
+        All of its transactions must have been submitted by `now_ns`.
+        """
         (lane, first, count), *more = payload.lanes or ((0, 0, -1),)
         return (
             not more

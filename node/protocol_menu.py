@@ -49,8 +49,10 @@ _KEPT_PATHS: dict[str, str] = {}
 
 
 def protocol_names(folder: Path | None = None) -> list[str]:
-    """List every protocol name that a scenario may use, built-in ones first. `folder` may hold one stored
-    with a run."""
+    """List every protocol name that a scenario may use, built-in ones first.
+
+    If `folder` holds the copy of a protocol that was saved with a run, that protocol's name is included.
+    """
     return [*PROTOCOLS, *sorted({entry.name for entry in (*_entries(), *_kept_entries(folder))} - PROTOCOLS.keys())]
 
 
@@ -64,9 +66,10 @@ def hidden_entries() -> list[str]:
 
 
 def protocol_of(name: str, folder: Path | None) -> type[Replica]:
-    """Load the protocol of a scenario, whose module may be in `folder`.
+    """Load and return the protocol class `name`, searching `folder` as well as the import path.
 
-    Raises `LookupError` as `load_protocol` does, and if this process has loaded other code under the module's name.
+    Raises `LookupError` if the name is unknown or the class is not a complete protocol. Also raises it if this process
+    has already loaded different code under the same module name.
     """
     path = _path(name, folder)
     protocol = _load(name, path, folder)
@@ -84,15 +87,16 @@ def protocol_of(name: str, folder: Path | None) -> type[Replica]:
 
 
 def load_protocol(name: str) -> type[Replica]:
-    """Load the protocol class of that name or of that `"package.module:Class"`.
+    """Load and return a protocol class. `name` is a registered protocol name or `"package.module:Class"`.
 
-    Raises `LookupError` with one sentence if the name is unknown, or the class is not a complete protocol.
+    Raises `LookupError`, with a one-sentence message, if the name is unknown or the class is not a complete protocol.
     """
     return _load(name, _path(name), None)
 
 
 def needs_import(name: str, folder: Path | None) -> bool:
-    """Return True if `protocol_of` could execute foreign code: the protocol is neither built in nor already loaded."""
+    """Return True if loading the protocol `name` could run third-party code: it is neither built in nor
+    imported yet."""
     try:
         path = _path(name, folder)
     except LookupError:
@@ -109,7 +113,7 @@ def is_kept_in(name: str, folder: Path) -> bool:
 
 
 def file_to_import(name: str, folder: Path | None) -> Path | None:
-    """Find the file that `protocol_of` would import, without executing anything."""
+    """Return the file that loading the protocol `name` would import, or None if none is found. No code is executed."""
     try:
         module, colon, _ = _path(name, folder).partition(":")
     except LookupError:
@@ -174,8 +178,10 @@ def source_of(name: str, folder: Path | None) -> Source | None:
 
 
 def entry_point_of(name: str) -> str | None:
-    """Return the `"package.module:Class"` of the entry point `name`; None if `name` is built in or is already such a
-    path."""
+    """Return the `"package.module:Class"` to which the entry point `name` refers.
+
+    Returns None if `name` is a built-in protocol or already has that form.
+    """
     return None if ":" in name or name in PROTOCOLS else _path(name)
 
 

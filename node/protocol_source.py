@@ -28,7 +28,10 @@ _IMPORT_SYSTEM: Final = ("importlib", "_frozen_importlib")
 
 @dataclass
 class Source:
-    """A protocol's module and the modules of the same folder that it imports, as they were when it was loaded."""
+    """A copy of a protocol's source files, taken when it was loaded.
+
+    It covers the protocol's module and the modules that this imports from the same folder.
+    """
 
     root: Path
     """The folder in which Python finds the module."""
@@ -38,8 +41,11 @@ class Source:
     """The `__spec__` of the modules that are loaded. Reloading a module replaces it."""
 
     def add(self, names: Iterable[str], belongs: Callable[[str], bool]) -> None:
-        """Record the modules `names` and their transitive imports, if they are in `root` and `belongs` accepts their
-        package."""
+        """Record the source files of the modules `names` and of everything that they import, recursively.
+
+        A module is recorded only if it is in the folder `self.root` and `belongs` returns True for its top-level
+        package.
+        """
         waiting = list(names)
         while waiting:
             name = waiting.pop()
@@ -54,7 +60,7 @@ class Source:
                 waiting += _imports(name, *self.files[name])
 
     def is_current(self) -> bool:
-        """Return True if none of the recorded modules has been reloaded or unloaded since."""
+        """Return True if no module has been reloaded or unloaded since its source was recorded."""
         return all(getattr(sys.modules.get(name), "__spec__", None) is spec for name, spec in self.specs.items())
 
 
@@ -93,8 +99,10 @@ def locate(module: str, folder: Path | None) -> Path | None:
 
 
 def import_protocol(module: str, folder: Path | None) -> ModuleType:
-    """Import the module of a protocol, and record its source files. The search order is: `folder` if it is a copy
-    stored with a run, `sys.path`, any other `folder`, and the working directory. Raises whatever the module raises.
+    """Import a protocol's module, and record its source files. Exceptions from the module propagate.
+
+    The search order is `sys.path`, `folder`, the working directory. But `folder` comes first if it holds the copy of a
+    protocol that was saved with a run.
     """
     if is_ours(module):
         return import_module(module)
@@ -118,10 +126,10 @@ def loaded_source(module: str) -> Source | None:
 
 
 def find_other_version(module: str, folder: Path) -> tuple[Path, Path] | None:
-    """Detect that this process has already loaded different code under the name of a protocol module in `folder`.
+    """Check whether this process has already loaded a different version of the `module` that is in `folder`.
 
-    Returns (file in `folder`, loaded file), or None if there is no conflict. A copy stored with a run does not conflict
-    if its content is equal.
+    Returns (file in `folder`, loaded file) on a conflict, otherwise None. Normally the paths are compared. If either
+    version is a copy saved with a run, the contents are compared instead.
     """
     wanted, loaded = module_file(folder, module), _SOURCES.get(module)
     if wanted is None or loaded is None or module not in loaded.files:
@@ -219,13 +227,17 @@ def _imports(module: str, file: Path, content: bytes) -> Iterator[str]:
 
 
 class _LaterImports:
-    """An import finder for a protocol's delayed imports, as in a handler, when its folder is no longer on
-    `sys.path`."""
+    """An import finder for imports that a protocol makes after it was loaded, for example inside a handler.
+
+    It is needed because the protocol's folder is no longer on `sys.path` by then.
+    """
 
     @staticmethod
     def find_spec(name: str, path: Sequence[str] | None = None, target: object = None) -> ModuleSpec | None:
-        """Search a protocol's folder for `name` if one of its modules is the importer; see
-        `importlib.abc.MetaPathFinder`."""
+        """Search a protocol's folder for the module `name`, if the import comes from that protocol's code.
+
+        Implements `importlib.abc.MetaPathFinder.find_spec`.
+        """
         frame = sys._getframe(1)
         while frame.f_back is not None and str(frame.f_globals.get("__name__")).startswith(_IMPORT_SYSTEM):
             frame = frame.f_back

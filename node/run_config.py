@@ -70,16 +70,19 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def faulty(self) -> frozenset[int]:
-        """The replicas that are Byzantine at some time. Metrics and checks ignore the facts that they report."""
+        """The replicas that are Byzantine at some time. Metrics and checks ignore their commits and other reports."""
         return frozenset(replica for adversary in self.adversaries for replica in adversary.replicas)
 
     @property
     def scheduled(self) -> Adversary | None:
-        """The adversary whose schedule sets the leader and the partitions of each round, if there is one."""
+        """The adversary that dictates the leader and the network partitions of each round; None if there is none."""
         return next((adversary for adversary in self.adversaries if adversary.schedule is not None), None)
 
     def rounds(self, protocol: type[Replica]) -> Rounds | None:
-        """Return the scheduled adversary's rounds, mapped to the views of `protocol`; None if there is no schedule."""
+        """Return an adversary's schedule of leaders and partitions, mapped to the views of `protocol`.
+
+        Returns None if no adversary has such a schedule.
+        """
         adversary = self.scheduled
         if adversary is None or adversary.schedule is None:
             return None
@@ -134,10 +137,10 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         tally: MakeTally = Tally,
         ballots: MakeBallots = brought_one_by_one,
     ) -> Callable[[], StateMachine]:
-        """Return a factory that creates replica `me`, wrapped in its adversaries, each time its node starts.
+        """Return a factory that creates replica `me`, with any Byzantine behaviours, each time its node starts.
 
-        The adversaries count their deviations in `misbehaviours`, keyed by the fault's number. `tally` and `ballots`
-        are passed to the `Seat`.
+        The behaviours count their deviations from the protocol in `misbehaviours`, keyed by the fault's number. `tally`
+        and `ballots` are the factories with which the replica creates its objects for collecting votes.
         """
         parameters = msgspec.convert(self.parameters, protocol.Parameters)
         mine = [each for each in self.adversaries if me in each.replicas]

@@ -1,7 +1,8 @@
 """The trace: the stream of all events of a run, passed in order to each observer.
 
-An observer implements only the methods that it needs. Every metric, every check and the digest are computed from this
-stream. No event is stored here, so memory grows only with what the observers keep.
+An observer implements only the methods that it needs. Every metric, every check and the run's digest (a hash that
+identifies its outcome) are computed from this stream. No event is stored here, so memory grows only with what the
+observers keep.
 """
 
 from __future__ import annotations
@@ -80,7 +81,7 @@ class Observer:
 
 
 class Trace(Observer):
-    """Passes each event on to the observers that override its method, in the order in which they were given."""
+    """Forwards each event of a run to the observers that handle that kind of event, in the order of the observers."""
 
     def __init__(self, observers: Sequence[Observer]) -> None:
         self._sent = _overriding(Observer.sent, observers)

@@ -31,7 +31,10 @@ _GRACE_TICKS = 3
 
 
 def give_up(sentence: str) -> None:
-    """Print `sentence` and end the process at once with exit code 2, from any thread. This is the usual last resort."""
+    """Print `sentence` and end the process at once with exit code 2. Any thread may call this.
+
+    It is the usual last resort when a protocol's handler hangs and cannot be interrupted.
+    """
     print(sentence, file=sys.stderr, flush=True)
     contract.end_process(2)
 
@@ -77,7 +80,8 @@ def watched(
 
 
 class _Watchdog(threading.Thread):
-    """A thread that polls which events the hosts are handling, and interrupts the creating thread if one is overdue."""
+    """A thread that detects a protocol handler that runs too long, and then interrupts the thread that runs
+    the hosts."""
 
     def __init__(self, hosts: Sequence[Host], patience_s: float, last_resort: Callable[[str], None] | None) -> None:
         super().__init__(name="quorbit-watchdog", daemon=True)
@@ -98,8 +102,10 @@ class _Watchdog(threading.Thread):
             self.join()
 
     def run(self) -> None:
-        """Poll the hosts. Interrupt a handler that has run for `_TICKS` polls, and call the last resort if it still
-        runs."""
+        """Poll the hosts until stopped, and interrupt any handler that has been running for `_TICKS` polls.
+
+        If the handler still runs `_GRACE_TICKS` polls later, call the `last_resort` callback.
+        """
         tick_s = max(self._patience_s / _TICKS, _SHORTEST_TICK_S)
         seen: tuple[Host, Event] | None = None
         ticks = 0

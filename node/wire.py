@@ -40,7 +40,10 @@ def signed_bytes(statement: Message, domain: bytes) -> bytes:
 
 
 def aggregates_in(value: object) -> Iterator[Aggregate]:
-    """Yield the signatures of each struct with `signers` and `signatures` in a message, however deeply it is nested."""
+    """Yield (signers, signatures) for each certificate in a message, however deeply it is nested.
+
+    Any struct with the fields `signers` and `signatures` counts as a certificate.
+    """
     if isinstance(value, msgspec.Struct) and _AGGREGATE_FIELDS.issubset(value.__struct_fields__):
         named = msgspec.structs.asdict(value)
         if named["signers"]:
@@ -77,12 +80,14 @@ def can_aggregate(messages: Sequence[type[Message]]) -> bool:
 
 
 class Envelope:
-    """A signed message in transit, shared by all its receivers. `to` is None for a broadcast.
+    """A signed message in transit. All its receivers in one process share the same object.
 
-    `size_bytes` is the length of the encoding and of the transactions beside it. If `aggregated` is the committee's
-    size instead of 0, each certificate counts as one aggregate signature and a bitmap. `signatures` are the sender's
-    own and all that the message carries. `second_copy` is that of `Send`. `valid` is the result of verifying them, None
-    before that: all receivers in one process share it.
+    - `to` is the receiver, or None for a broadcast.
+    - `size_bytes` is the size of the encoded message plus its transactions.
+    - `signatures` holds the sender's signature and all signatures inside the message.
+    - `valid` is the result of verifying those signatures, or None until then.
+    - `second_copy` is copied from the `Send` effect.
+    - `aggregated` is 0, or the committee's size to count each certificate as one aggregate signature and a bitmap.
     """
 
     __slots__ = ("_aggregates", "message", "second_copy", "sender", "signatures", "size_bytes", "to", "valid")
@@ -123,9 +128,10 @@ class Envelope:
 
 
 def _longer_if_aggregated(aggregates: Sequence[Aggregate], signatures: Set[bytes], n: int) -> int:
-    """Return the change in a message's size, usually negative, if each certificate is one BLS signature and `n` bits.
+    """Return the bytes by which BLS aggregation changes a message's size; usually negative.
 
-    Signatures outside certificates grow, because they must be BLS signatures too.
+    Each certificate becomes one BLS signature and a bitmap of `n` bits. Signatures outside certificates grow, because
+    they must be BLS signatures too.
     """
     more_bytes, alone = 0, set(signatures)
     for signers, combined in aggregates:
