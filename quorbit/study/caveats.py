@@ -242,13 +242,18 @@ def _mean_block_bytes(numbers: Numbers) -> float | None:
 
 
 def _find_idle_keys(runs: Runs, design: Design) -> Iterator[Caveat]:
-    """Yield a caveat for levels of a factor that have no effect, meaning that their runs have identical digests."""
+    """Yield a caveat for levels of a factor that have no effect: their runs have identical digests and latencies.
+
+    Two loads that fill every block give the same digest, but transactions wait longer under the higher one.
+    """
+    latency = "consensus.transaction_latency_ms.p50"
     for index, factor in enumerate(design.factors):
         found: dict[tuple[int, ...], list[str]] = {}
         for group in design.groups(index):
-            alike: dict[tuple[tuple[int, str], ...], list[str]] = {}
+            alike: dict[tuple[tuple[int, str, float | None], ...], list[str]] = {}
             for name in group:
-                if digests := tuple((row.repetition, row.digest) for row in runs[name] if row.digest):
+                made = (row for row in runs[name] if row.digest)
+                if digests := tuple((row.repetition, row.digest, row.numbers.get(latency)) for row in made):
                     alike.setdefault(digests, []).append(name)
             for names in (names for names in alike.values() if len(names) > 1):
                 found.setdefault(tuple(design.variants[name][index] for name in names), []).extend(names)

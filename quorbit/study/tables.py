@@ -72,7 +72,9 @@ def _tabulate_knees(findings: Findings) -> Table:
         gain = Cell(f"{100 * (each.gain - 1):.0f}" if each.gain > 1 else "–")
         rows.append([Cell(each.label or "–"), limit, throughput, gain, values[curves[each.label][0]]])
     low_load = f"{heading} at {design.axis.levels[0].text} load"
-    return Table(["Variant", "Bottleneck", "Knee (tx/s)", "Gain if doubled (%)", low_load], rows, names=2)
+    header = ["Variant", "Bottleneck", "Knee (tx/s)", "Gain if doubled (%)", low_load]
+    first = 0 if design.others else 1  # a single curve has no name
+    return Table(header[first:], [row[first:] for row in rows], names=2 - first)
 
 
 def _tabulate_variants(findings: Findings) -> list[Table]:
@@ -184,7 +186,9 @@ def as_latex(findings: Findings) -> str:
 
 def _join_tables(findings: Findings, write: Callable[..., str]) -> str:
     tables = make_tables(findings)
-    notes: Sequence[str] = findings.footnotes()
+    used = {mark for each in tables for row in each.rows for cell in row for mark in cell.marks.split()}
+    unused = set(findings.marks.values()) - used  # a table of knees leaves out the points that only the figure has
+    notes: Sequence[str] = [note for note in findings.footnotes() if note.split()[0] not in unused]
     return "\n".join(
         write(each.header, each.texts, names=each.names, title=each.title, notes=notes if each is tables[-1] else ())
         for each in tables

@@ -10,6 +10,7 @@ from quorbit.cli import main
 from quorbit.study.knee import LATENCY, THROUGHPUT
 from quorbit.study.plan import plan_study
 from quorbit.study.row import Row
+from quorbit.study.tables import as_markdown
 
 LABORATORY = """
 duration_s = 2
@@ -103,8 +104,9 @@ def _late_starter(job, lost_s):
         "workload.submitted_per_s": rate,
         THROUGHPUT: (committed(duration_s) - committed(duration_s / 3)) / (duration_s * 2 / 3),
         LATENCY: 100.0,
+        "consensus.transaction_latency_ms.p50": rate,
     }
-    return Row(key=job.key, variant=job.variant, repetition=job.repetition, ok=True, numbers=numbers)
+    return Row(key=job.key, variant=job.variant, repetition=job.repetition, ok=True, digest="0", numbers=numbers)
 
 
 @pytest.mark.parametrize(("lost_s", "marked"), [(0, []), (5, ["as written load 0.9"])])
@@ -114,5 +116,7 @@ def test_a_slow_start_lengthens_the_runs_and_marks_points_that_still_drain(lost_
 
     plan = plan_study(Path("lab.toml"), {"saturate": True, "settings": ["duration_s=20"]}).with_loads(run)
     assert {each.duration_s for each in plan.sweep.variants.values()} == {60 if lost_s else 20}
-    caveats = plan.analyse(run(plan.sweep.jobs(1))).caveats
-    assert [name for each in caveats if each.kind == "draining" for name in each.variants] == marked
+    findings = plan.analyse(run(plan.sweep.jobs(1)))
+    assert [name for each in findings.caveats if each.kind == "draining" for name in each.variants] == marked
+    assert not findings.describe_warnings()  # loads with one digest but different latencies do have an effect
+    assert "†" not in as_markdown(findings)  # the table of knees has no marked point, so it needs no footnote
