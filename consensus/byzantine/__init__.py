@@ -100,9 +100,11 @@ def wrap_in_adversaries(
     misbehaviours: Counter[int],
     within_group: bool = False,
 ) -> Callable[[Seat], StateMachine]:
-    """Wrap the replica factory `make` in all `adversaries`. Each adversary edits the effects of those before it.
+    """Return a factory that builds a replica with `make` and wraps it in all `adversaries`, the first one innermost.
 
-    The outermost wrapper drops the replica's facts, unless `within_group` is set: the outer replica needs its group's.
+    The outermost wrapper drops the replica's facts, the effects that only report events such as commits. With
+    `within_group` the facts are kept: the replica then runs a subgroup's protocol, and the enclosing replica needs
+    them.
     """
     for adversary in adversaries:
         outermost = adversary is adversaries[-1] and not within_group
@@ -111,9 +113,10 @@ def wrap_in_adversaries(
 
 
 def byzantine_member_factory(adversaries: Sequence[Adversary], misbehaviours: Counter[int]) -> MakeMember:
-    """Build the `Seat.member` factory of a Byzantine replica, which applies its `adversaries` inside groups too.
+    """Return a factory (`Seat.member`) that makes a Byzantine replica misbehave in subgroups of the committee too.
 
-    The adversaries' replicas and victims are renumbered for each group.
+    The factory creates the replica's instance of a subgroup's protocol and wraps it in `adversaries`. The replica
+    numbers in `adversaries` are translated to those of the subgroup.
     """
 
     def member(protocol: type[Replica], seat: Seat, members: Sequence[ReplicaId]) -> StateMachine:
@@ -149,9 +152,9 @@ def _wrap(
 def wrap_in_partitions(
     make: Callable[[Seat], StateMachine], rounds: Rounds, twin: ReplicaId
 ) -> Callable[[Seat], StateMachine]:
-    """Wrap the factory `make` so that its honest replicas drop messages that the Twins schedule `rounds` partitions
-    off.
+    """Return a factory of honest replicas that obey the network partitions of the Twins schedule `rounds`.
 
-    Messages from the replica `twin` always pass, because its copies filter what they send.
+    Each replica is built with `make`, and drops messages from the other side of the partition. Messages from the
+    duplicated replica `twin` always pass, because its two copies filter what they send.
     """
     return lambda seat: PartitionedReplica(make(seat), RoundTracker(rounds, seat.me), twin)

@@ -116,10 +116,10 @@ class OutOfTurn(Byzantine):
 def with_certificates(
     message: Message, change: Callable[[Certificate], Certificate], keep_lists: bool = True
 ) -> Message:
-    """Return an unsigned copy of `message` with `change` applied to each certificate; `message` itself if none changes.
+    """Return an unsigned copy of `message` with `change` applied to each certificate in it.
 
-    Nested messages are left alone, because others have signed them. If `keep_lists` is False, tuples of structs are
-    emptied.
+    If nothing changes, `message` itself is returned. Nested messages are left alone, because others have signed them.
+    If `keep_lists` is False, fields that are tuples of structs are emptied.
     """
     changes = _changes(message, change, keep_lists)
     return rewritten(message, **changes) if changes else message

@@ -127,7 +127,8 @@ class Fork(Byzantine):
         )
 
     def _proofs(self, message: Message, below: Block) -> dict[str, object]:
-        """Return the replacement fields of `message` that justify proposing on the block `below`."""
+        """Return new values for the certificate fields of the proposal `message`, to justify a fork from
+        block `below`."""
         changes: dict[str, object] = {}
         if "justify" in message.__struct_fields__:
             changes["justify"] = self._proof(below, getattr(message, "justify", None))
@@ -140,19 +141,24 @@ class Fork(Byzantine):
         return changes
 
     def _proof(self, below: Block, newest: QuorumCertificate | None) -> QuorumCertificate | None:
-        """Return the certificate to attach to a child of `below`; the honest one, `newest`, if none is known for
-        `below`."""
+        """Return the certificate of the block `below`, from which this adversary forks.
+
+        If none is known, return `newest`, the certificate that the honest proposal carries.
+        """
         return self._certificates.get(below.id, newest)
 
     def _shortened(self, chain: Chain, below: Block) -> Chain:
-        """Return a chain that ends at `below`, padded to the length of `chain` by repeating one nullification."""
+        """Forge a notarized chain that covers as many views as `chain`, but whose newest block is the older `below`.
+
+        The views after `below` are filled with copies of one nullification, a certificate that a view was skipped.
+        """
         proof = self._proof(below, chain.notarization)
         if proof is None or self._dummy is None:
             return chain
         return Chain(proof, (self._dummy,) * (chain.length - proof.view))
 
     def _below(self, block: Block) -> Block | None:
-        """Return the block to fork from in place of the parent of `block`, or None if no such block is known."""
+        """Return the block to fork from: the grandparent of the honest proposal `block`, or None if it is unknown."""
         parent = self._blocks.get(block.parent)
         return None if parent is None else self._blocks.get(parent.parent)
 
@@ -202,8 +208,10 @@ class ForkBelowLocks(Fork):
 
 
 class BorrowedCertificate(ForkBelowLocks):
-    """An adversary that forks from its last final block, but gives the fork the honest block's height and
-    certificate."""
+    """An adversary that proposes a fork from its last final block, disguised as an honest proposal.
+
+    The forked block claims the height and carries the certificate that the honest proposal would have had.
+    """
 
     name = "borrowed_certificate"
     does = "proposes on its last final block, with the height and the certificate of a newer one"

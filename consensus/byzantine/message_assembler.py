@@ -26,7 +26,8 @@ MAX_COPIES = 1024
 
 
 class Habit(Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """One attack that an assembler repeats: which type of message it builds, for whom, and when."""
+    """One attack that the `assembler` adversary repeats: the type of message to build, its recipients and its
+    timing."""
 
     says: str
     """The name of the message type, such as `Timeout`."""
@@ -63,7 +64,7 @@ class Habit(Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
 
     @classmethod
     def drawn(cls, rng: Random, messages: Sequence[type[Message]]) -> Habit:
-        """Draw a random habit for a protocol with these `messages`, favouring types that carry certificates
+        """Draw a random attack that sends one of the types in `messages`, favouring those with certificates
         or blocks."""
         said = [kind for kind in messages if kind not in (Fetch, Ancestors)]
         proving = [kind for kind in said if structs_within(*fields(kind).values())]
@@ -136,8 +137,10 @@ class Assembler(Byzantine):
         return self._recipients_by_kind[kind]
 
     def _sign_too(self, message: Message) -> Iterator[Effect]:
-        """Sign a copy of a peer's `message` and send it only to this replica, which gains one more signature for a
-        certificate."""
+        """Obtain this replica's own signature on a peer's `message`, for use in later certificates.
+
+        The method yields a `Send` of a copy to this replica itself, because the host signs every outgoing message.
+        """
         if message.proposes() is None and self._heard.helps(message.statement()):
             own = rewritten(
                 message, **{name: self.me for name, hint in fields(type(message)).items() if hint is ReplicaId}
@@ -149,15 +152,18 @@ class Assembler(Byzantine):
     # Carrying out habits
 
     def _may_run(self, habit: Habit) -> bool:
-        """Return True if `habit` may run now. A habit that sends many copies runs at most once per quarter of a view
-        timeout."""
+        """Return True if the attack `habit` may run now.
+
+        An attack that sends several copies of its message runs at most once per quarter of a view timeout.
+        """
         if self._rests_until_ns.get(habit, 0) > self.now_ns:
             return False
         self._rests_until_ns[habit] = self.now_ns + (self.view_timeout_ns // 4 if habit.copies > 1 else 0)
         return True
 
     def _run_habit(self, habit: Habit) -> Iterator[Effect]:
-        """Build and send the message of `habit`. Nothing is sent if the collected material does not suffice yet."""
+        """Build and send the message of the attack `habit`, if enough signatures and blocks were received to
+        build it."""
         self._choice_rng.seed(habit.coins)
         view = self._choose_view()
         try:
@@ -193,10 +199,10 @@ class Assembler(Byzantine):
     # Building values from their type annotations
 
     def _build_value(self, hint: Any, name: str, view: View, beside: dict[str, Any]) -> Any:
-        """Build a value of type `hint` for the field `name` of a message in `view`, given the sibling fields in
-        `beside`.
+        """Build a value of type `hint` from received data, for the field `name` of a forged message about `view`.
 
-        Raises `LookupError` if nothing suitable has been received.
+        `beside` holds the fields of that message that are already built. Raises `LookupError` if nothing suitable has
+        been received.
         """
         choices = get_args(hint)
         if type(None) in choices:
@@ -222,8 +228,11 @@ class Assembler(Byzantine):
         return hint(**values)
 
     def _build_block(self, view: View, beside: dict[str, Any]) -> Block:
-        """Build a block on the one certified in the sibling fields `beside`, or else on one of the four
-        latest blocks."""
+        """Build a new block of `view` for a forged message, whose other fields are in `beside`.
+
+        If those fields hold a block's certificate, that block is the parent. Otherwise the parent is one of the four
+        latest blocks.
+        """
         seat, blocks = self._part.seat, self._heard.blocks
         named = [each.block for each in _certificates(beside) if hasattr(each, "block")]
         parent = blocks[named[0]] if named else self._choice_rng.choice([*blocks.values()][-4:])
@@ -231,9 +240,10 @@ class Assembler(Byzantine):
         return Block(parent.id, Height(parent.height + 1), view, self.me, payload)
 
     def _build_certificate(self, kind: type[Certificate], name: str, views: range) -> Certificate:
-        """Build a certificate of type `kind` for one of `views`, usually one of the two newest.
+        """Build a certificate of type `kind` for one of `views`, to fill the message field `name`.
 
-        Phases that peers have sent in a field called `name` are preferred.
+        It is usually one of the two newest that can be built. Voting phases that peers have used in that field are
+        preferred.
         """
         known = sorted((each for each in self._heard.proofs(kind) if each[0] in views), key=lambda each: each[0])
         phases = self._heard.phases.get(name, ())
@@ -242,8 +252,12 @@ class Assembler(Byzantine):
         return make(self._choice_rng)
 
     def _build_tuple(self, item: Any, name: str, view: View, beside: dict[str, Any]) -> tuple[Any, ...]:
-        """Build a tuple of `item`: certificates of consecutive views, a quorum's messages, or the value last seen in
-        `name`."""
+        """Build a tuple with elements of type `item`, for the field `name` of a forged message about `view`.
+
+        For a certificate type, it holds certificates of consecutive views before `view`. For a message type, it holds a
+        quorum's messages. For other types, it is the value last received in such a field. `beside` holds the fields
+        that are already built.
+        """
         if isinstance(item, type) and issubclass(item, Certificate):
             first = 1 + max(
                 (each.view for each in _certificates(beside)), default=view - self._choice_rng.choice([2, 3])

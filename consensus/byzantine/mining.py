@@ -70,14 +70,17 @@ class SecretMiner(Byzantine, ABC):
 
     @abstractmethod
     def should_give_up(self) -> bool:
-        """Return True if the attack should abandon its branch now and pass the public blocks to the wrapped miner."""
+        """Return True if the attacker should abandon its secret branch now and mine on the public chain."""
 
     @abstractmethod
     def on_public_block(self, lead: int) -> Iterable[Effect]:
-        """Return the effects in response to a new public block. `lead` is the attacker's lead before that block."""
+        """Return the attacker's reaction to a new block of the public chain, as effects.
+
+        `lead` is the number of blocks by which the attacker was ahead before that block.
+        """
 
     def on_own_block(self) -> Iterable[Effect]:
-        """Return the effects in response to a block that the wrapped miner may just have found."""
+        """Return the attacker's reaction, as effects, after an event in which its own chain may have grown."""
         return ()
 
     def _reveal_public_blocks(self) -> Iterable[Effect]:
@@ -134,8 +137,11 @@ class PrivateAttack(SecretMiner):
         """The height at which the secret branch forks from the public chain."""
 
     def should_give_up(self) -> bool:
-        """Abandon the secret branch and return True if it lags by more than `confirmations` blocks, or the attack is
-        inactive."""
+        """Decide whether to abandon the secret branch; if so, discard the branch and return True.
+
+        The attacker gives up when it is more than `confirmations` blocks behind the public chain, or when the fault is
+        not active.
+        """
         if self.active and -self.lead <= self._confirmations:
             return False
         self.secret.clear()

@@ -15,7 +15,10 @@ from quorbit.consensus.types import View
 
 
 class OldCertificate(ForkBelowLocks):
-    """An adversary that forks from an old certificate, but attaches the genuine proofs that its view may begin."""
+    """An adversary that proposes a fork from its last final block, justified by that block's outdated certificate.
+
+    The proposal's other proofs, such as the timeout certificate that opens the view, are genuine.
+    """
 
     name = "old_certificate"
     does = "proposes on its last final block, with that block's certificate and the view's other proofs"
@@ -31,8 +34,10 @@ class OldCertificate(ForkBelowLocks):
 
 
 class OldTimeout(Fork):
-    """An adversary that reuses an old timeout certificate, and proposes what the leader after that timeout
-    could have."""
+    """An adversary that justifies its proposal with a timeout certificate from an old view.
+
+    It proposes a block that would have been valid directly after that old timeout.
+    """
 
     name = "old_timeout"
     does = (
@@ -62,7 +67,7 @@ class OldTimeout(Fork):
         return self.send_instead(outgoing, rewritten(message, **changes))
 
     def _before(self, view: View) -> TimeoutCertificate | None:
-        """Return the newest known timeout certificate that is too old to start `view`, or None."""
+        """Return the newest known timeout certificate of a view before `view` - 1, or None if there is none."""
         old = [each for each in self._timeouts if each < view - 1]
         return self._timeouts[max(old)] if old else None
 

@@ -1,4 +1,4 @@
-"""The assembler's collection of received messages and signatures, indexed by the certificates that they can form.
+"""The store of received messages and signatures from which the `assembler` adversary builds certificates.
 
 This module knows no protocol. Type annotations give the structure of each message, and `Certificate.evidence` gives the
 statements that a certificate's signatures cover. A certificate can thus be built from individually received statements.
@@ -39,8 +39,10 @@ class Provable(NamedTuple):
 
 @cache
 def fields(kind: type[Struct]) -> dict[str, Any]:
-    """Return the types of a struct's fields, without `signature`. Blocks come last: they depend on sibling
-    certificates."""
+    """Return the name and type of each field of the struct `kind`, except `signature`.
+
+    Fields of type `Block` come last, because a forged block is built to match the certificates in the other fields.
+    """
     hints = get_type_hints(kind)
     names = [name for name in kind.__struct_fields__ if name != "signature"]
     return {name: hints[name] for name in sorted(names, key=lambda name: hints[name] is Block)}
@@ -48,7 +50,7 @@ def fields(kind: type[Struct]) -> dict[str, Any]:
 
 @cache
 def structs_within(*types: Any) -> tuple[type[Struct], ...]:
-    """Return all struct types that are, or are nested in, one of `types`, in a deterministic order."""
+    """Return the struct types among `types` and all struct types nested in them, in a deterministic order."""
     found: dict[type[Struct], None] = {}
     waiting = [*types]
     while waiting:
@@ -62,8 +64,10 @@ def structs_within(*types: Any) -> tuple[type[Struct], ...]:
 
 
 class SignaturePool:
-    """An index of received messages: signatures grouped by the certificate that they can form, and recent
-    field values."""
+    """A store of data from received messages, from which an adversary builds new messages.
+
+    It groups signatures by the certificate that they can form, and keeps the latest value of each message field.
+    """
 
     def __init__(self, messages: Sequence[type[Message]], committee: Committee, certificate_size: int) -> None:
         self._committee, self._enough = committee, certificate_size
@@ -107,7 +111,10 @@ class SignaturePool:
         return news
 
     def helps(self, message: Message) -> bool:
-        """Return True if another signature on `message` could count towards a certificate or be quoted in a message."""
+        """Return True if a further signed copy of `message` would be useful to the adversary.
+
+        It is useful if it counts towards a certificate, or if other messages can embed messages of this type.
+        """
         return type(message) in self._quoted or type(message) in self._gathered or bool(self._proves(message))
 
     def suffices(self, signers: Sequence[ReplicaId]) -> bool:
@@ -115,8 +122,10 @@ class SignaturePool:
         return self._committee.votes(signers) >= self._enough
 
     def pick_signers(self, rng: Random, signers: Sequence[ReplicaId]) -> list[ReplicaId]:
-        """Return a random subset of `signers` just large enough for a certificate, sorted; all of them if they are too
-        few."""
+        """Return a sorted random subset of `signers` that is just large enough for a certificate.
+
+        If there are too few signers, all are returned.
+        """
         chosen = rng.sample(sorted(signers), len(signers))
         while chosen and self.suffices(chosen[1:]):
             del chosen[0]
@@ -187,23 +196,28 @@ def _as_it_is(certificate: Certificate, _: Random) -> Certificate:
 
 
 def _certificate_type(message: Any) -> Any:
-    """Return the type of certificate that the `certified` method of the message type `message` builds."""
+    """Return the type of certificate that a quorum of messages of the class `message` forms."""
     return get_type_hints(message.certified)["return"]
 
 
 @cache
 def _per_signer_fields(kind: type[Certificate]) -> tuple[str, ...]:
-    """Return the names of a certificate type's per-signer tuples: signers, signatures, then any others."""
+    """Return the names of the fields of the certificate type `kind` that hold one entry per signer.
+
+    `signers` and `signatures` come first.
+    """
     more = [name for name, hint in fields(kind).items() if get_args(hint)[1:] == (...,)]
     return tuple(dict.fromkeys(["signers", "signatures", *more]))
 
 
 def _certificate_template(kind: type[Certificate], statement: Message) -> tuple[Certificate, tuple[Any, ...]] | None:
-    """Return the certificate of type `kind`, without signers, that a signature on `statement` counts towards, and the
-    signer's other per-signer values. Returns None if this type of certificate covers other statements.
+    """Find the certificate of type `kind` towards which a signature on the message `statement` counts.
 
-    A per-signer field is named after the statement's field, in the plural. If the statement has no such field, the
-    value is a flag for which of two statements was signed.
+    Returns that certificate with no signers yet, and the signer's entries for any extra per-signer fields, such as
+    `high_views`. Returns None if such certificates are not made of such statements.
+
+    An extra field takes its entry from the statement's field with the singular name (`high_view`). If there is no such
+    field, the entry is a flag that tells which of two possible statements was signed.
     """
     lists = _per_signer_fields(kind)
     said: dict[str, Any] = {name: getattr(statement, name, None) for name in fields(kind) if name not in lists}

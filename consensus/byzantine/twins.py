@@ -22,7 +22,10 @@ FIRST, SECOND = 0, 1
 
 
 def all_but_last(payloads: Payloads) -> Payloads:
-    """Wrap `payloads` to omit the last transaction, so that the second copy's block differs from the first copy's."""
+    """Return a payload source like `payloads` that omits the last transaction of each block.
+
+    The second copy of a duplicated replica uses it, so that the two copies propose different blocks.
+    """
 
     def fewer(now_ns: int, max_bytes: int, parent: Block) -> AnyPayload:
         found = payloads(now_ns, max_bytes, parent)
@@ -36,8 +39,10 @@ def all_but_last(payloads: Payloads) -> Payloads:
 
 
 class Twins(Byzantine):
-    """An adversary that runs two honest copies of a replica with one key. Outside the fault's window only the first
-    sends."""
+    """An adversary that runs two honest copies of a replica, which sign with the same key.
+
+    Outside the fault's time window, only the first copy sends messages to other replicas.
+    """
 
     name = "twins"
     does = (
@@ -62,7 +67,8 @@ class Twins(Byzantine):
         return (copy == SECOND) == (self.active and to in self.victims)
 
     def overhears(self, copy: int, message: Message) -> bool:
-        """Return True if the other copy also receives `message`, which `copy` sends to itself or broadcasts."""
+        """Return True if `message`, which one `copy` of the replica sends to itself or to all, reaches the
+        other copy."""
         return False
 
     def note(self, copy: int, effect: Effect) -> None:
@@ -105,8 +111,11 @@ class Twins(Byzantine):
         return said
 
     def _second_copy_effects(self, effects: Sequence[Effect]) -> list[Effect]:
-        """Translate the second copy's effects: route its messages, prefix its timers, and drop its `Persist`s and
-        facts."""
+        """Convert the effects of the replica's second copy into effects for the host that both copies share.
+
+        Messages go only to the peers that this copy may reach, and timer names get a prefix. Writes to the store and
+        facts (reports such as commits) are dropped.
+        """
         said: list[Effect] = []
         for effect in effects:
             self.note(SECOND, effect)
@@ -135,8 +144,10 @@ class Twins(Byzantine):
 
 
 class ScheduledTwins(Twins):
-    """Twins whose copies exchange messages with the nodes on their side of each round's partition, including each
-    other."""
+    """Two copies of one replica whose connectivity follows a schedule with one network partition per round.
+
+    Each copy exchanges messages only with the nodes on its side of the partition, which may include the other copy.
+    """
 
     def __init__(self, part: Part) -> None:
         super().__init__(part)

@@ -30,9 +30,10 @@ Partition = tuple[tuple[int, ...], ...]
 
 
 class Schedule(msgspec.Struct, frozen=True):
-    """The leader and the partition of every round; the first round is number 1.
+    """A Twins test case: the leader and the network partition of every round. Rounds count from 1.
 
-    If one view can commit many blocks, as in PBFT, a view's leader is that of the round of its first block.
+    In protocols such as PBFT, one view can commit many blocks and so span several rounds. The first of those rounds
+    then determines the view's leader.
     """
 
     leaders: tuple[int, ...]
@@ -62,7 +63,7 @@ class Rounds:
         return self._facts.leaders()(committee, view)
 
     def place(self, view: int, height: int) -> int:
-        """Return the schedule's round for a view and a height."""
+        """Return the number of the schedule's round to which `view` and the block height `height` belong."""
         number = self._turn(self._committee, view, height)
         assert number is not None, "a view and a height are a place in any protocol"
         return number
@@ -92,7 +93,10 @@ class Rounds:
 
 
 class RoundTracker:
-    """One node's current round, tracked from its facts, and the partition that follows for its messages."""
+    """A tracker of one node's current round in a Twins schedule, which decides what the node may send and receive.
+
+    The round follows from the views that the node enters and the blocks that it commits.
+    """
 
     def __init__(self, rounds: Rounds, node: int) -> None:
         self.node = node
@@ -124,9 +128,9 @@ class RoundTracker:
 
 
 class PartitionedReplica:
-    """A wrapper that drops an honest replica's incoming messages from across the partition.
+    """A wrapper that drops an honest replica's incoming messages from the other side of a network partition.
 
-    The twin's messages always pass, because its copies filter them when sending.
+    Messages from the duplicated replica (the twin) always pass, because its two copies filter them when sending.
     """
 
     def __init__(self, honest: StateMachine, tracker: RoundTracker, twin: ReplicaId) -> None:

@@ -64,7 +64,10 @@ class Part(NamedTuple):
 
 
 class Byzantine:
-    """The pass-through base of all adversaries. A behaviour overrides `edit_message` or an event handler."""
+    """The base class of adversaries: a wrapper around an honest replica, which by default changes no message.
+
+    A subclass misbehaves by overriding `edit_message` or an event handler.
+    """
 
     name: ClassVar[str]
     does: ClassVar[str]

@@ -1,4 +1,7 @@
-"""A fuzzing campaign: runs all strategies on all cores until it reaches its count or time limit, or finds a failure."""
+"""A fuzzing campaign: runs random scenarios and message schedules against one protocol, on all cores.
+
+It stops at its count or time limit, or at the first failure.
+"""
 
 from __future__ import annotations
 
@@ -71,7 +74,7 @@ class Campaign:
     """The strategy of the first task that found a failure: a key of `TASK_SHARES`."""
 
     def add(self, number: int, trial: Trial) -> None:
-        """Add the `trial` of scenario `number` to the counts, and keep it if it failed."""
+        """Add the outcome `trial` of scenario `number` to the counts, and keep the outcome if the scenario failed."""
         self.runs += 1
         self.deliveries += trial.deliveries
         self.blocks += trial.blocks
@@ -81,7 +84,7 @@ class Campaign:
             self.failures[number] = trial
 
     def take(self, number: int, task: Task, result: object) -> None:
-        """Record the `result` of task `number`, and note the task if it is the earliest with a failure."""
+        """Record the `result` of a worker's `task`, and remember the lowest task `number` that found a failure."""
         before = self._count_failures()
         task.take(result)
         if self._count_failures() > before and (self.first_task is None or number < self.first_task):
@@ -117,12 +120,14 @@ def run_campaign(
     processes: int | None = None,
     progress: Callable[[Campaign], None] | None = None,
 ) -> Campaign:
-    """Fuzz `protocol` in worker processes, and return the counts and failures.
+    """Fuzz `protocol` in worker processes for at most `seconds`, and return the counts and failures.
 
-    The campaign plays `steps` step schedules, `runs` scenarios, and `schedules` each of enumerated and aimed Twins
-    schedules, for at most `seconds`. None means no limit. The strategies are interleaved, so that an early stop has
-    tried all of them. If `schedules` is positive and `runs` is None, the slow liveness search of `fuzz.search` runs
-    too.
+    These strategies are interleaved, so that an early stop has tried them all. A limit of None means no limit.
+
+    - `runs` random scenarios.
+    - `steps` step schedules: random orders of single deliveries, timers and restarts.
+    - `schedules` enumerated and `schedules` random Twins schedules, in which one replica runs as two copies.
+    - The slow search for stalls (`fuzz.search`), only if `schedules` is positive and `runs` is None.
 
     No new task starts after a failure. Ctrl-C returns the results so far. Raises `ProtocolError` if the protocol ends a
     worker process.
@@ -201,7 +206,7 @@ def _search_tasks(campaign: Campaign) -> Iterator[Task]:
 
 
 def shrink_scenario(campaign: Campaign, number: int) -> tuple[Tables, Trial]:
-    """Shrink the failed scenario `number` of a campaign, and return the smaller scenario with its trial."""
+    """Shrink the failed scenario `number` of a campaign. Return the smaller scenario and the outcome of running it."""
     tables = draw_for_campaign(campaign.protocol, campaign.seed, number)
     facts = load_protocol(campaign.protocol).facts
     return _shrink_failure(
@@ -210,7 +215,10 @@ def shrink_scenario(campaign: Campaign, number: int) -> tuple[Tables, Trial]:
 
 
 def shrink_stall(campaign: Campaign, number: int) -> tuple[Tables, Trial]:
-    """Shrink the scenario that stalled in run `number` of the liveness search, and return it with its trial."""
+    """Shrink the scenario that stalled in run `number` of the campaign's search for liveness bugs.
+
+    Returns the smaller scenario and the outcome of running it.
+    """
     stop, facts = campaign.search.failures[number], load_protocol(campaign.protocol).facts
     return _shrink_failure(
         stop.tables, set(stop.trial.failed), lambda candidate: is_within_fault_bound(candidate, facts)
@@ -218,9 +226,10 @@ def shrink_stall(campaign: Campaign, number: int) -> tuple[Tables, Trial]:
 
 
 def shrink_schedule(protocol: str, outcome: Outcome) -> tuple[Tables, Trial]:
-    """Convert a failed Twins schedule to a scenario, shrink that, and return it with its trial.
+    """Convert the failed Twins schedule in `outcome` to a scenario, and shrink the scenario.
 
-    If the scenario fails no check in the full simulator, it is returned unshrunk.
+    Returns the scenario and the outcome of running it. A scenario that fails no check in the full simulator is not
+    shrunk.
     """
     arena = Arena(load_protocol(protocol), space_of(load_protocol(protocol)))
     tables = schedule_tables(arena, protocol, outcome)
@@ -228,8 +237,11 @@ def shrink_schedule(protocol: str, outcome: Outcome) -> tuple[Tables, Trial]:
 
 
 def _shrink_failure(tables: Tables, wanted: set[str], is_allowed: Callable[[Tables], bool]) -> tuple[Tables, Trial]:
-    """Return the smallest scenario found that passes the filter `is_allowed` and fails a check in `wanted`, with
-    its trial."""
+    """Shrink the scenario `tables` as far as it still fails one of the checks named in `wanted`.
+
+    Only candidates that pass the filter `is_allowed` are tried. Returns the smallest scenario and the outcome of
+    running it.
+    """
     deliveries = 0
 
     def fails(candidate: Tables) -> bool:

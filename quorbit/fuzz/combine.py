@@ -66,10 +66,10 @@ ATTEMPTS = 30
 
 
 def combine(protocols: Sequence[str], seed: int, number: int) -> Tables:
-    """Draw scenario `number` of the engine campaign with this `seed`, using one of `protocols`.
+    """Draw random scenario `number` of this `seed` for fuzzing the simulator itself, with one of `protocols`.
 
-    The scenario has at most f Byzantine replicas, and its Δ covers a broadcast without queueing. It does not expect
-    progress.
+    The scenario has at most f Byzantine replicas. Its delay bound Δ is long enough for a broadcast without queueing.
+    The run is not required to commit any block.
     """
 
     def rng_for(name: str) -> random.Random:
@@ -128,10 +128,10 @@ def _station(name: str) -> Tables:
 
 
 def _choose_network(rng: random.Random, network: Tables) -> None:
-    """Draw a delay model for the `network` table, and often a dissemination method too.
+    """Draw a delay model for a scenario's `network` table, and often a method of broadcasting too.
 
-    A laboratory model is replaced by a laboratory model, and a geometric one by a geometric one. Models that need a
-    file are never drawn.
+    The new model is of the same kind as the old: synthetic delays, or delays from satellite geometry. Models that need
+    a file are never drawn.
     """
     laboratory = MODELS[network.get("model", "latency")].laboratory
     model = rng.choice([each for each in MODELS.values() if each.laboratory == laboratory and each.file is None])
@@ -186,8 +186,8 @@ def _add_censor(rng: random.Random, tables: Tables) -> None:
 
 
 def _add_orbital_fault(rng: random.Random, tables: Tables) -> None:
-    """Randomly add a copy of one fault that applies during an orbital condition, such as an eclipse or the radiation
-    belt."""
+    """Randomly duplicate one of the scenario's faults, and tie the duplicate to an orbital condition such as
+    eclipse."""
     if "shell" not in tables or not tables["fault"] or rng.random() > 0.5:
         return
     fault = {**rng.choice(tables["fault"]), "during": rng.choice(sorted(CONDITIONS))}
@@ -301,9 +301,10 @@ def _draw_number(rng: random.Random, key: str, schema: JsonSchema) -> float:
 
 
 def _repair(rng: random.Random, tables: Tables) -> World:
-    """Make the scenario valid by removing rejected keys and drawing missing ones, and return its world.
+    """Make the scenario `tables` valid by removing rejected keys and drawing missing ones.
 
-    Raises `ScenarioError` if the scenario is still invalid after `ATTEMPTS` repairs.
+    Returns the `World` built from the valid scenario. Raises `ScenarioError` if the scenario is still invalid after
+    `ATTEMPTS` repairs.
     """
     for attempt in range(ATTEMPTS):
         try:
@@ -321,10 +322,10 @@ def _repair(rng: random.Random, tables: Tables) -> World:
 
 
 def _repair_key(rng: random.Random, tables: Tables, path: KeyPath, *, late: bool) -> None:
-    """Remove the rejected key at `path`, or draw a value for it if it is unset.
+    """Repair the key at `path`, which scenario validation has rejected.
 
-    If `late` is true, an unset key gets its default instead. The rejected value may come from a preset, which only an
-    explicit value overrides.
+    A key that `tables` sets is removed. An unset key gets a random value, because only an explicit value overrides a
+    rejected one from a preset. If `late` is true, an unset key gets its default instead, if it has one.
     """
     if (path[0], path[-1]) == ("committee", "on"):
         # Keep the committee, since its size sets the fault bound. The cause is a lack of ground links.

@@ -61,9 +61,9 @@ delays that a broadcast takes."""
 
 
 def draw(protocol: str, seed: int, number: int, in_orbit: float = 0.25) -> Tables:
-    """Draw scenario `number` of the campaign with this `seed`.
+    """Draw random scenario `number` of this `seed` for fuzzing `protocol`, as the tables of a scenario file.
 
-    With probability `in_orbit` the scenario has satellites; otherwise it has a laboratory network.
+    With probability `in_orbit` the scenario has satellites. Otherwise its network has synthetic delays and no orbits.
     """
     replica_class = load_protocol(protocol)
     facts = replica_class.facts
@@ -128,8 +128,7 @@ def draw(protocol: str, seed: int, number: int, in_orbit: float = 0.25) -> Table
 def draw_sleeper(protocol: str, seed: int, number: int) -> Tables:
     """Draw a scenario in which one satellite is down for a long time, while slow links carry a steady load.
 
-    Blocks are small enough that the copies for all replicas cross one link in Δ/2, so only catching up can overload a
-    link.
+    Only catching up can overload a link: blocks are so small that one copy per replica crosses a link within Δ/2.
     """
     facts, rng = load_protocol(protocol).facts, python_random(seed, f"fuzz/{protocol}/{number}/sleeper")
     n = max(facts.resilience + 1, facts.shape.chain + 2 if isinstance(facts.shape, Chained) else 0)
@@ -158,7 +157,8 @@ def draw_sleeper(protocol: str, seed: int, number: int) -> Tables:
 
 
 def draw_flapping(protocol: str, seed: int, number: int) -> Tables:
-    """Draw a scenario in which one replica misses several blocks, and crashes again while it catches up, repeatedly."""
+    """Draw a scenario in which one replica crashes repeatedly, each time while it still fetches blocks that
+    it missed."""
     facts, rng = load_protocol(protocol).facts, python_random(seed, f"fuzz/{protocol}/{number}/flapping")
     n = max(facts.resilience + 1, facts.shape.chain + 2 if isinstance(facts.shape, Chained) else 0)
     place, delta_ms = _draw_laboratory(rng, n)
@@ -183,8 +183,11 @@ def draw_flapping(protocol: str, seed: int, number: int) -> Tables:
 
 
 def draw_for_campaign(protocol: str, seed: int, number: int) -> Tables:
-    """Draw scenario `number` of a protocol's campaign. Most come from `draw`; at fixed intervals, one tests catching
-    up."""
+    """Draw random scenario `number` of this `seed` for fuzzing `protocol`.
+
+    Most are general scenarios from `draw`. At fixed intervals, a scenario instead tests how a crashed replica catches
+    up.
+    """
     if not isinstance(load_protocol(protocol).facts.shape, Lottery):
         if number % SLEEPERS == 4:
             return draw_sleeper(protocol, seed, number)
@@ -258,9 +261,11 @@ def _tolerated_votes(committee: Committee, facts: ProtocolFacts) -> int:
 
 
 def _draw_stakes(rng: random.Random, place: Tables, facts: ProtocolFacts, faulty: Sequence[int]) -> list[Tables]:
-    """Return the committee's tables, with random stakes in a fraction `STAKED` of the calls.
+    """Return the `committee` tables of the partial scenario `place`, with random stakes added with probability
+    `STAKED`.
 
-    The stakes are discarded if `faulty` would exceed the fault bound, or one replica alone would be a quorum.
+    The stakes are discarded if the replicas in `faulty` would then exceed the fault bound, or if one replica alone
+    would be a quorum.
     """
     groups: list[Tables] = place["committee"]
     if rng.random() >= STAKED:
@@ -274,8 +279,10 @@ def _draw_stakes(rng: random.Random, place: Tables, facts: ProtocolFacts, faulty
 
 
 def _draw_laboratory(rng: random.Random, n: int) -> tuple[Tables, float]:
-    """Draw a laboratory network of `n` replicas. Return its tables and a Δ in ms that is at least the longest delay,
-    and sometimes equals it."""
+    """Draw a network of `n` replicas with synthetic delays and no orbits.
+
+    Returns its scenario tables and a delay bound Δ in ms. Δ is at least the longest delay, and sometimes equals it.
+    """
     low_ms = rng.randint(1, 30)
     high_ms = low_ms + rng.randint(1, 60)
     model = rng.choice(["fixed", "fixed", "uniform", "uniform", "pairs", "pairs", "pairs"])
@@ -317,8 +324,10 @@ def _draw_shell(rng: random.Random, n: int) -> tuple[Tables, float]:
 
 
 def _draw_link_model(rng: random.Random) -> Tables:
-    """Draw network keys for links with limited rates and a dissemination method, or return none to model only
-    delays."""
+    """Draw a scenario's `network` keys for rate-limited links and a method of broadcasting.
+
+    In 60 % of the calls the result is empty, so that the network models only delays.
+    """
     if rng.random() < 0.6:
         return {}
     dissemination = rng.choice(list(DISSEMINATIONS.values()))
@@ -336,18 +345,20 @@ def _draw_link_model(rng: random.Random) -> Tables:
 
 
 def _draw_faulty(rng: random.Random, facts: ProtocolFacts, n: int) -> list[int]:
-    """Draw up to f permanently faulty replicas. They are adjacent, because chained protocols need consecutive honest
-    leaders."""
+    """Draw the permanently faulty replicas of a committee of `n`, at most as many as the protocol tolerates.
+
+    Their numbers are consecutive, which leaves the run of honest leaders that chained protocols need.
+    """
     count = rng.randint(0, _tolerated_votes(Committee.of(n, resilience=facts.resilience), facts))
     first = rng.randrange(n)
     return sorted((first + i) % n for i in range(count))
 
 
 def _draw_faulty_by_plane(rng: random.Random, planes: Planes) -> list[int]:
-    """Draw permanently faulty replicas for a protocol that agrees plane by plane.
+    """Draw permanently faulty replicas for a protocol that agrees within each orbital plane, and then between planes.
 
-    Up to f planes may have any faulty replicas. In each other plane fewer than a third are faulty, and never its
-    representative.
+    Up to f planes may have any number of faulty replicas. In every other plane fewer than a third are faulty, and the
+    first replica, which votes for the plane, is honest.
     """
     lost = rng.sample(planes, rng.randint(0, Committee.of(len(planes)).f))
     faulty: list[int] = []
@@ -375,11 +386,11 @@ def must_recover(tables: Tables, facts: ProtocolFacts, faulty: Collection[int]) 
 def _draw_fault_kinds(
     rng: random.Random, rng_for: Callable[[str], random.Random], lottery: bool
 ) -> Iterator[tuple[random.Random, type[FaultKind]]]:
-    """Yield the kinds of temporary fault for a scenario, each with the random generator from which to draw its details.
+    """Yield the kinds of temporary fault for a scenario, each with the random generator for drawing its details.
 
-    Up to four kinds share one generator. Each other kind has its own, and is included with probability `ALONE`. If
-    `lottery` is true, kinds that partition the network are left out, because a longest chain does not tolerate long
-    partitions.
+    Up to four kinds are drawn with `rng`. Kinds marked "alone" have their own generator, `rng_for(name)`, and are each
+    included with probability `ALONE`. `lottery` is true for a longest-chain protocol. That does not tolerate long
+    partitions, so kinds that partition the network are then left out.
     """
     kinds = [kind for kind in FAULTS.values() if not (lottery and kind.divides)]
     # Crashes sort last. This order must stay, so that a seed keeps drawing the same scenarios.
@@ -432,7 +443,10 @@ def _draw_adversary(rng: random.Random, facts: ProtocolFacts, replica: int, n: i
 def _draw_extra_behaviours(
     rng_for: Callable[[str], random.Random], faults: Sequence[Tables], faulty: Sequence[int]
 ) -> Iterator[Tables]:
-    """Randomly yield an extra fault for each `drawn_alone` behaviour, on a replica that is already Byzantine."""
+    """Yield extra Byzantine faults at random, for those replicas in `faulty` that `faults` already makes Byzantine.
+
+    The candidates are the behaviours marked `drawn_alone`. Each is drawn with its own generator, `rng_for(name)`.
+    """
     for behaviour in (name for name, each in BEHAVIOURS.items() if each.drawn_alone):
         rng = rng_for(behaviour)
         target = [f"replica/{rng.choice(faulty)}"]
@@ -442,10 +456,10 @@ def _draw_extra_behaviours(
 
 
 def draw_parameters(rng: random.Random, protocol: type[Replica], delta_ms: float) -> Tables:
-    """Draw other values for some of a protocol's parameters.
+    """Draw random values for some of a protocol's parameters, and return them by name.
 
-    Of a user's protocol, only parameters that one of ours has too are drawn: the valid range of others is unknown.
-    Times are at most a few Δ, so that no replica waits for longer than a view lasts.
+    Only parameters that a built-in protocol also has are drawn, because the valid range of others is unknown. Durations
+    are at most a few Δ, so that no replica waits for longer than a view lasts.
     """
     chosen = {}
     for field in msgspec.structs.fields(protocol.Parameters):

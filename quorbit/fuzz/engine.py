@@ -35,7 +35,10 @@ class WorkerPair:
         self._workers = [HashWorker(seed) for seed in HASH_SEEDS]
 
     def submit(self, tables: Tables) -> Callable[[], Trial]:
-        """Start a scenario in both processes. Return a function that waits for both and returns the compared trial."""
+        """Start the scenario `tables` in both processes, and return a function that waits for the outcome.
+
+        The outcome has a failed determinism check if the two runs differ.
+        """
         one, other = (worker.submit(tables) for worker in self._workers)
         return lambda: _compare_trials(one.result(), other.result())
 
@@ -46,7 +49,7 @@ class WorkerPair:
 
 
 def _compare_trials(one: Trial, other: Trial) -> Trial:
-    """Return the trial `one`, with a failed determinism check added if it differs from `other`."""
+    """Compare the outcomes of two runs of a scenario. Return `one`, with a failed determinism check if they differ."""
     if (one.failed, one.digest, one.deliveries) == (other.failed, other.digest, other.deliveries):
         return one
     digests = " and ".join(
@@ -66,8 +69,8 @@ def run_engine_campaign(
 ) -> tuple[Campaign, tuple[Tables, Trial] | None]:
     """Fuzz Quorbit itself with random scenarios of `protocols`, until one fails or `runs` or `seconds` is reached.
 
-    Returns the campaign's counts, and the shrunk failing scenario with its trial, or None if none failed. Ctrl-C
-    returns the results so far.
+    Returns a pair. The first item has the campaign's counts. The second is the shrunk failing scenario with its
+    outcome, or None if none failed. Ctrl-C returns the results so far.
     """
     campaign = Campaign("the engine", seed)
     deadline_s = None if seconds is None else time.monotonic() + seconds
@@ -94,7 +97,10 @@ def run_engine_campaign(
 def _run_in_order(
     pairs: Sequence[WorkerPair], protocols: Sequence[str], seed: int, numbers: Iterator[int]
 ) -> Iterator[tuple[int, Tables, Trial]]:
-    """Yield the number, tables and trial of each scenario in order, while the next scenarios already run."""
+    """Draw a scenario for each of `numbers`, and run the scenarios in parallel on the worker `pairs`.
+
+    Yields each scenario's number, tables and outcome, in the order of `numbers`.
+    """
     under_way: deque[tuple[int, Tables, Callable[[], Trial]]] = deque()
     for number in numbers:
         tables = combine(protocols, seed, number)

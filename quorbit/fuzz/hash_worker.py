@@ -28,7 +28,7 @@ class HashWorker:
         self._process = self._start()
 
     def submit(self, tables: Tables) -> Future[Trial]:
-        """Queue a scenario for the worker, and return the future of its trial."""
+        """Queue the scenario `tables` for the worker process, and return a future of the run's outcome."""
         return self._thread.submit(self._run, tables)
 
     def close(self) -> None:
@@ -62,7 +62,10 @@ class HashWorker:
 
 
 def main() -> None:
-    """Read scenarios from standard input and write their trials to standard output. Ctrl-C is left to the parent."""
+    """Run each pickled scenario from standard input, and write its pickled outcome to standard output.
+
+    Ctrl-C is left to the parent process.
+    """
     leave_ctrl_c_to_parent()
     answers = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)  # a protocol's prints go to stderr, so that they cannot corrupt the pickles

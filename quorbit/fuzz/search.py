@@ -54,7 +54,7 @@ NEW = 0.3
 
 
 class Stall(NamedTuple):
-    """A scenario in which an honest replica stalled, and its trial."""
+    """A scenario in which an honest replica stopped committing, with the outcome of its run."""
 
     tables: Tables
     trial: Trial
@@ -108,9 +108,10 @@ class ShortRun(NamedTuple):
 
 
 def play_search(name: str, seed: int, begin: int, end: int) -> Search:
-    """Play runs `begin` to `end` - 1 of the liveness search with this `seed`, and stop at the first confirmed stall.
+    """Search for Byzantine behaviour that stalls the protocol `name`, in runs `begin` to `end` - 1 of this `seed`.
 
-    Each call starts with an empty pool of runs to mutate.
+    Each run is either random or a mutation of an earlier run of the same call. The search stops at the first confirmed
+    stall.
     """
     protocol, rng, seen = load_protocol(name), python_random(seed, f"fuzz/{name}/search/{begin}"), Search()
     pool: list[tuple[float, Tables]] = []
@@ -140,8 +141,10 @@ def play_search(name: str, seed: int, begin: int, end: int) -> Search:
 
 
 def _draw_scenario(rng: random.Random, name: str, protocol: type[Replica]) -> Tables:
-    """Draw a scenario with the smallest committee that tolerates one Byzantine replica, and give that replica random
-    habits."""
+    """Draw a scenario with the smallest committee that tolerates one Byzantine replica.
+
+    That replica gets one or two random `Habit`s: rules for the messages that it builds and sends.
+    """
     n = protocol.facts.resilience + 1
     byzantine = rng.randrange(n)
     tables: Tables = {
@@ -170,7 +173,7 @@ def _draw_scenario(rng: random.Random, name: str, protocol: type[Replica]) -> Ta
 
 
 def _mutate_scenario(rng: random.Random, protocol: type[Replica], tables: Tables) -> Tables:
-    """Return a copy of a scenario with one random change to the Byzantine replica's habits or to a link's delay."""
+    """Return a copy of a scenario with one random change to the Byzantine replica's attacks or to a link's delay."""
     varied = deepcopy(tables)
     habits = [*map(Habit.read, varied["fault"][0]["habits"])]
     number, other = rng.randrange(len(habits)), Habit.drawn(rng, protocol.messages)
@@ -196,8 +199,10 @@ def _with_silent_replica(tables: Tables) -> Tables:
 
 
 def _extend_scenario(tables: Tables) -> Tables:
-    """Return the scenario extended to `LONG` view timeouts, with the expectation that replicas commit after its first
-    quarter."""
+    """Return a longer copy of a scenario, to confirm a suspected stall.
+
+    The copy lasts `LONG` view timeouts, and requires commits after the first quarter of the run.
+    """
     duration_s = tables["duration_s"] / SHORT * LONG
     return tables | {"duration_s": duration_s, "expect": {"progress_after_s": duration_s / 4}}
 
@@ -207,7 +212,7 @@ def _view_timeout_s(protocol: type[Replica]) -> float:
 
 
 def _play(tables: Tables, protocol: type[Replica]) -> ShortRun:
-    """Run a scenario and measure its commits. No full result is built, which would double the cost."""
+    """Run a scenario and measure its commits. This skips building a full `Result`, which would double the run time."""
     scenario = make_scenario(tables)
     n, end_ns = scenario.committee[0].count or 0, round(scenario.duration_s * 1e9)
     pace = CommitCounter(n)

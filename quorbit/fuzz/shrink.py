@@ -43,8 +43,10 @@ def shrink(
 
 
 def _simplify_scenario(tables: Tables) -> Iterator[Tables]:
-    """Yield variants of a scenario with one simplification each, such as a fault or replica removed, the
-    largest first."""
+    """Yield simpler variants of a scenario, each with one change such as a fault or a replica removed.
+
+    The most drastic changes come first.
+    """
     for index in range(len(tables["fault"])):
         copy = deepcopy(tables)
         del copy["fault"][index]
@@ -85,8 +87,10 @@ def _without_keys(tables: Tables) -> Iterator[Tables]:
 
 
 def _without_one_replica(tables: Tables) -> Iterator[Tables]:
-    """Yield the scenario without the last replica that no fault names, if there is one. Later replicas are
-    renumbered."""
+    """Yield a copy of the scenario with one replica removed: the last one that is not involved in any fault.
+
+    Later replicas are renumbered. Nothing is yielded if every replica is a target or victim of a fault.
+    """
     named = {name for fault in tables["fault"] for key in _NAMES for name in fault.get(key, ())}
     spare = [i for i in range(committee_size(tables)) if f"replica/{i}" not in named]
     if not spare:
@@ -102,8 +106,10 @@ def _without_one_replica(tables: Tables) -> Iterator[Tables]:
 
 
 def _weaken_fault(fault: Tables) -> Iterator[Tables]:
-    """Yield weaker variants of `fault`: with one replica, habit, round or partition removed, or with half its time
-    window."""
+    """Yield weaker variants of a scenario's `fault`, each with one change.
+
+    A variant has half the time window, or lacks one target, victim, attack, Twins round or partition.
+    """
     for names in (*_NAMES, "habits"):
         listed = fault.get(names, ())
         if len(listed) > 1:
@@ -131,7 +137,7 @@ def _without(listed: Sequence[Item], number: int, *instead: Item) -> list[Item]:
 
 
 def _on_laboratory_network(tables: Tables) -> Tables:
-    """Return a copy of a scenario with as many replicas on a laboratory network, with equal delays and equal stakes."""
+    """Return a copy of a scenario without satellites: the same number of replicas, one fixed delay and equal stakes."""
     copy = deepcopy(tables)
     for key in ("shell", "ground_station"):
         copy.pop(key, None)

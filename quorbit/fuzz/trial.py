@@ -87,9 +87,9 @@ class Trial:
 
 
 def attempt(tables: Tables, protocol: type[Replica] | None = None) -> Trial:
-    """Run the scenario in `tables` and return its trial. If `protocol` is given, it replaces the scenario's protocol.
+    """Run the scenario in `tables`, and return the outcome: which checks failed and which kinds of event occurred.
 
-    Raises `ScenarioError` if the scenario is invalid.
+    If `protocol` is given, it replaces the scenario's protocol. Raises `ScenarioError` if the scenario is invalid.
     """
     scenario = make_scenario(tables)
     observed = RunFeatures(*_awaited(tables))
@@ -151,7 +151,10 @@ def _make_trial(tables: Tables, result: Result, observed: RunFeatures) -> Trial:
 
 
 def _has_idle_fault(result: Result) -> bool:
-    """Return True if a fault that should always have an effect had none, and is the only such fault of its kind."""
+    """Return True if a fault of the run had no effect, although its kind should always have one.
+
+    A fault counts only if the run has no second such fault of the same kind.
+    """
     # A fault that depends on the orbit or on randomness may affect no replica.
     certain = [fault for fault in result.faults if FAULTS[fault.kind].certain and fault.struck_s is None]
     alone = [fault for fault in certain if sum(fault.kind == other.kind for other in certain) == 1]

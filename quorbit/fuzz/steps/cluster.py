@@ -1,5 +1,7 @@
-"""The replicas of a step schedule, with the normal hosts and safety checks. The caller drives their clock and
-network."""
+"""A cluster of replicas whose clock and network the fuzzer drives one event at a time.
+
+The replicas run in the normal hosts, under the normal safety checks.
+"""
 
 from __future__ import annotations
 
@@ -59,8 +61,10 @@ def scenario_tables(script: Script) -> Tables:
 
 
 def check_script(script: Script) -> None:
-    """Raise `LookupError` or `ValueError` if a script has an unknown protocol, parameter or behaviour, or a forbidden
-    step."""
+    """Validate a fuzzer script's protocol, parameters, Byzantine behaviours and steps.
+
+    Raises `LookupError` or `ValueError` if a name is unknown or a step is not allowed.
+    """
     protocol = load_protocol(script.protocol)
     try:
         msgspec.convert(script.parameters, protocol.Parameters)
@@ -79,8 +83,10 @@ def check_script(script: Script) -> None:
 
 
 class Cluster:
-    """The hosts of one step schedule. The cluster acts as their network, and collects the messages they send in
-    `outbox`."""
+    """The replicas of one fuzzer run, each in its host, with a stand-in for their network.
+
+    Sent messages are not delivered, but collected in `outbox` for the fuzzer to schedule.
+    """
 
     def __init__(self, script: Script, observers: Sequence[Observer] = ()) -> None:
         self.script, self.n = script, script.replicas
@@ -124,7 +130,11 @@ class Cluster:
         ]
 
     def leader(self, committee: Committee, view: View) -> ReplicaId:
-        """Return the leader of a view. The first look-up of a turn fixes its leader for all replicas."""
+        """Return the leader of `view`: the replica that the script last chose to lead, or else the protocol's own
+        leader.
+
+        The choice is fixed for all replicas when the first replica asks.
+        """
         turn = self.protocol.turn(self.committee, view, 1)
         if turn not in self.leaders:
             self.leaders[turn], self.next_leader = self.next_leader, None
@@ -132,7 +142,7 @@ class Cluster:
         return self.facts.leaders()(committee, view) if chosen is None else ReplicaId(chosen)
 
     def start(self, me: int) -> None:
-        """Start a replica from its store, in a new host."""
+        """Start or restart replica `me` in a new host, from its persisted state."""
         node = self.nodes[me]
         host = Host(
             node.me,
@@ -158,15 +168,18 @@ class Cluster:
 
 
 class _AnyPayload:
-    """A mempool for the validity check. Step schedules have no workload, so every payload is valid."""
+    """A stand-in for the mempool that accepts every block payload, because these fuzzer runs have no real workload."""
 
     def valid(self, *_: object) -> bool:
         return True
 
 
 class Node:
-    """One replica's store and timers. It acts as the host's clock, and wraps the replica to simulate a crash in
-    mid-event."""
+    """One replica's persistent store and pending timers, under the control of the fuzzer.
+
+    The node is the clock of the replica's host. It also wraps the replica, to simulate a crash in the middle of an
+    event.
+    """
 
     def __init__(self, cluster: Cluster, me: ReplicaId) -> None:
         self.me, self.store = me, MemoryStore()
@@ -188,7 +201,10 @@ class Node:
         return self._cluster.now_ns
 
     def at(self, due_ns: int, action: Callable[[Any, int], object], parcel: Any = None) -> None:
-        """Store a timer until a step fires it. A call without `parcel` starts the replica, and runs at once."""
+        """Store the timer `parcel`, whose `action` runs when the fuzzer chooses to fire it.
+
+        If `parcel` is None, `action` runs at once: the host makes such a call to start the replica.
+        """
         if parcel is None:
             action(None, due_ns)
         else:
@@ -203,8 +219,10 @@ class Node:
             self.store.put(write.key, write.value)
 
     def spawn(self) -> StateMachine:
-        """Create a new replica, wrapped in its Byzantine behaviours if any, and return this node as its state
-        machine."""
+        """Create a fresh replica inside this node, with any Byzantine behaviours that the script gives it.
+
+        Returns the node itself, which forwards the host's events to the replica.
+        """
         cluster, script = self._cluster, self._cluster.script
         self.timers.clear()
         self.crashing = self.down = False

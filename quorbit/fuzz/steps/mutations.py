@@ -35,8 +35,10 @@ Path = tuple[str, ...]
 
 
 def walk(value: Any, path: Path = (), owner: object = None) -> Iterator[tuple[Path, object, Any]]:
-    """Yield the path, key and value of every field of a message, recursively. The same field of the same type has the
-    same key."""
+    """Yield a (path, key, value) triple for every field of the message `value`, including nested fields.
+
+    The key identifies the field by struct type and name, so that its values can be compared between messages.
+    """
     inner: list[tuple[str, object, Any]]
     if isinstance(value, Struct):
         inner = [(name, (type(value), name), getattr(value, name)) for name in value.__struct_fields__]
@@ -56,7 +58,10 @@ def _fields(message: Message) -> list[tuple[Path, object, Any]]:
 
 
 def fields_of(message: Message) -> list[tuple[Path, object, Any]]:
-    """Return the fields that `walk` yields for `message`. The result is cached if the message is hashable."""
+    """Return a (path, key, value) triple for every field of `message`, including nested fields.
+
+    The key identifies the field by struct type and name. The result is cached if the message is hashable.
+    """
     try:
         return _fields(message)
     except TypeError:
@@ -64,9 +69,10 @@ def fields_of(message: Message) -> list[tuple[Path, object, Any]]:
 
 
 def draw_changes(rng: random.Random, message: Message, cycle: int) -> list[tuple[str, str]]:
-    """Draw a change for every field of a message, in a random order in which outer fields tend to come first.
+    """Draw one mutation for every field of `message`, as (field path, change) pairs such as ("view", "+1").
 
-    `cycle` is the number of views after which the same replica leads again.
+    The order is random, but outer fields tend to come first. `cycle` is the number of views after which the same
+    replica leads again; some changes add it to a number.
     """
     fields = sorted(fields_of(message), key=lambda each: rng.expovariate(1 / len(each[0])))
     return [_draw_change(rng, path, value, cycle) for path, _, value in fields]
@@ -89,9 +95,10 @@ def _draw_change(rng: random.Random, path: Path, value: object, cycle: int) -> t
 
 
 def mutate(message: Message, field: str, change: str, known: Sequence[Message]) -> Message | None:
-    """Return an unsigned copy of a message with one field changed; None if the change does not apply.
+    """Return an unsigned copy of `message` with `change`, such as "+1", applied to the field at the path `field`.
 
-    `known` are the messages from which other values are taken, oldest first.
+    Returns None if the change does not fit the field. The change "other k" takes its value from the messages in
+    `known`, which are listed oldest first.
     """
     if change:
         fields = fields_of(message)
@@ -111,9 +118,10 @@ def mutate(message: Message, field: str, change: str, known: Sequence[Message]) 
 
 
 def _other(key: object, old: Any, known: Sequence[Message], age: int) -> Any:
-    """Return a value other than `old` that the field `key` has in the `known` messages, skipping the `age` newest ones.
+    """Return a replacement for the value `old` of the field `key`, taken from the same field in the `known` messages.
 
-    A hash may also be replaced by the id of any known block. Raises `IndexError` if there is no other value.
+    `age` selects among the values that differ from `old`: 0 is the newest. A hash may also be replaced by the id of any
+    known block. Raises `IndexError` if there is no other value.
     """
     values: list[Any] = []
     for message in reversed(known):
@@ -128,7 +136,8 @@ def _other(key: object, old: Any, known: Sequence[Message], age: int) -> Any:
 
 
 def _changed(value: Any, change: str) -> Any:
-    """Apply a change that needs no other message. Raises TypeError if it does not fit the value."""
+    """Return `value` after a mutation such as "+1", "flip" or "shorter". Raises `TypeError` if `change` does
+    not fit."""
     if change[0] in "+-" and type(value) is int:
         return value + int(change)
     if change == "flip" and type(value) is bool:

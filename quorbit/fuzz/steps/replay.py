@@ -1,4 +1,4 @@
-"""Replays step scripts, to shrink a failing script and to describe its events."""
+"""Replays a fuzzer script, a recorded list of deliveries, timers and restarts, to shrink it or describe its events."""
 
 from __future__ import annotations
 
@@ -28,15 +28,18 @@ FAIR_LINES: Final = 30
 
 
 def replay(script: Script, stalled: float = STALLED) -> Trial:
-    """Play `script` and return its trial. `stalled` is the time allowed for recovery, in view timeouts."""
+    """Run the recorded steps of `script`, then let the replicas recover on a timely network, and return the outcome.
+
+    `stalled` is the time allowed for recovery, in view timeouts.
+    """
     return Run(script).play(script.steps, stalled)
 
 
 def shrink_script(script: Script, check: str) -> tuple[Script, Trial]:
-    """Return a shorter script that still fails `check`, and its trial.
+    """Shrink a failing `script`. Return a shorter one that still fails the check named `check`, and its outcome.
 
-    Ever smaller runs of steps are removed, as in delta debugging. To save time, candidates get a quarter of the usual
-    time to recover. The script returned is checked again with the full time.
+    Ever smaller sequences of steps are removed, as in delta debugging. To save time, replicas get only a quarter of the
+    usual time to recover in these attempts. The final script is checked again with the full time.
     """
     shorter, events = [script], 0
 
@@ -77,7 +80,10 @@ def _simpler_settings(script: Script) -> Iterator[dict[str, object]]:
 
 
 def describe(script: Script) -> tuple[Excerpt, Trial]:
-    """Play a script, and return a line for each event: which replica, why, and what it did."""
+    """Run `script`, and return a readable log with one line per event, and the outcome of the run.
+
+    Each line names the replica, the cause of the event, and what the replica did.
+    """
     narrator = Narrator()
     run = narrator.run = Run(script, [narrator])
     run.on_event = narrator.begin
@@ -94,7 +100,7 @@ def describe(script: Script) -> tuple[Excerpt, Trial]:
 
 
 class Narrator(Observer):
-    """An observer that records each event of a step schedule with its effects, as text."""
+    """An observer that records each event of a fuzzer run as text, with the replica's reaction to it."""
 
     run: Run
 
@@ -111,9 +117,10 @@ class Narrator(Observer):
         self._events.append((self.run.now_ns, me, event, self.run.progress.fair, []))
 
     def lines(self, *, whole: bool) -> list[Line]:
-        """Return a line for each step, and for each event of the fair phase that had an effect.
+        """Return the log of the run as lines of text.
 
-        Unless `whole` is true, the fair phase is cut off after `FAIR_LINES` lines.
+        Every scripted event has a line. In the recovery phase after the script, only events with an effect have one.
+        That phase is cut off after `FAIR_LINES` lines unless `whole` is true.
         """
         steps: list[Line] = []
         fair: list[Line] = []

@@ -1,5 +1,7 @@
-"""Runs a step script: first its steps, then a fair phase with timely delivery, in which honest replicas must commit
-again."""
+"""Runs a fuzzer script: a list of steps, such as delivering one message, firing a timer or restarting a replica.
+
+A fair phase follows the steps. In it all messages arrive on time, and the honest replicas must commit again.
+"""
 
 from __future__ import annotations
 
@@ -54,7 +56,7 @@ Link = tuple[int, int, str]
 
 
 class Run(Cluster):
-    """A cluster that executes the steps of a script and then its fair phase."""
+    """A cluster of replicas that executes a fuzzer script, and then tests that they recover on a timely network."""
 
     def __init__(self, script: Script, observers: Sequence[Observer] = ()) -> None:
         super().__init__(script, observers)
@@ -80,7 +82,10 @@ class Run(Cluster):
         """When each replica last received a message."""
 
     def play(self, steps: Iterable[Step], stalled: float = STALLED) -> Trial:
-        """Execute `steps` and then the fair phase, stop at the first failure, and return the trial."""
+        """Execute `steps`, then let the replicas recover on a timely network, and return the outcome.
+
+        The run stops at the first failure. `stalled` is the time allowed for recovery, in view timeouts.
+        """
         try:
             with watched(self.hosts, patience_s(os.environ)):
                 for me in range(self.n):
@@ -136,7 +141,10 @@ class Run(Cluster):
         self._collect()
 
     def _carry(self, step: Step) -> None:
-        """Deliver a message that is in transit, a duplicate of it, or the Byzantine replica's echo of it."""
+        """Execute a `deliver`, `duplicate` or `echo` step on a message in transit.
+
+        `duplicate` also leaves the message in transit. `echo` delivers a copy signed by the Byzantine replica instead.
+        """
         if waiting := self.in_transit.get((step.sender, step.replica, step.kind)):
             index = max(0, len(waiting) - 1 - step.age)
             if step.verb != "echo":
@@ -198,16 +206,20 @@ class Run(Cluster):
     # The Byzantine replica
 
     def forge(self, step: Step) -> Envelope | None:
-        """Build the message of a `forge` step. Return None if it has no template, or its signatures would not
-        verify."""
+        """Build the forged message that `step` describes, by mutating one that the Byzantine replica sent or received.
+
+        Returns None if there is no such message, or if the signatures of the result would not verify.
+        """
         found = self.known.get((step.sender, step.kind))
         if not found or step.replica == self.script.byzantine:
             return None
         return self._sign_changed(found[max(0, len(found) - 1 - step.age)], step)
 
     def _sign_changed(self, message: Message, step: Step) -> Envelope | None:
-        """Apply the mutation of `step` to `message`, and sign it with the Byzantine replica's key. Return None if it is
-        invalid."""
+        """Apply the mutation in `step` to `message`, and sign the result with the Byzantine replica's key.
+
+        Returns None if the mutation does not apply or the result is invalid.
+        """
         assert self.script.byzantine is not None, "only a Byzantine replica knows messages, or has rules"
         me = ReplicaId(self.script.byzantine)
         # Other values come from earlier messages of the same sender and kind, or else from the latest of any.
@@ -233,8 +245,11 @@ class Run(Cluster):
     # The fair phase
 
     def _run_fairly(self, stalled: float) -> None:
-        """Run the fair phase: deliver messages and fire timers on time, until all honest replicas reach the commit goal
-        or stall."""
+        """Test recovery after the script: deliver all messages and fire all timers on time.
+
+        This ends when every honest replica has committed enough new blocks, or one has stalled. `stalled` is the basic
+        time allowed without a commit, in view timeouts.
+        """
         script, progress = self.script, self.progress
         faulty = self.stopped | {me for me in range(self.n) if me == script.byzantine}
         awaited = [me for me in range(self.n) if me not in faulty]
@@ -266,7 +281,10 @@ class Run(Cluster):
         self.features |= {RECOVERIES} if least >= goal else set()
 
     def _advance(self, queue: deque[tuple[int, int, Envelope]]) -> bool:
-        """Handle the next timer or the next deliveries of the fair phase. Return False if no event is left."""
+        """Handle the next event of the recovery phase: the earliest timer, or the earliest deliveries in `queue`.
+
+        Returns False if no event is left.
+        """
         for to, envelope in self.outbox:  # which grows meanwhile
             if to in self.stopped:
                 continue
@@ -291,8 +309,7 @@ class Run(Cluster):
         return True
 
     def _repeat_forged(self, me: int) -> None:
-        """Resend the forged messages to replica `me`. This is called after its timers, which may make it
-        forget them."""
+        """Send replica `me` the recent forged messages again, because a timer may have made the replica forget them."""
         for to, envelope in self._forged if self.script.repeats else ():
             if to == me and not self._is_unsafe():
                 self._send_forged(to, envelope)

@@ -1,4 +1,7 @@
-"""Random step schedules. Each run draws its own mix of steps (swarm testing: Groce et al., ISSTA 2012)."""
+"""Generates random step schedules: sequences of single message deliveries, timer expiries, restarts and forgeries.
+
+Each run draws its own probabilities for these kinds of step (swarm testing: Groce et al., ISSTA 2012).
+"""
 
 from __future__ import annotations
 
@@ -53,7 +56,7 @@ MOST_FORGERIES: Final = 60
 
 @dataclass
 class StepResults:
-    """Counts of the step schedules that were played."""
+    """The counts and failures from a batch of fuzzer runs with random orders of events."""
 
     schedules: int = 0
     events: int = 0
@@ -70,7 +73,10 @@ class StepResults:
 
 
 def play_steps(protocol: str, seed: int, begin: int, end: int) -> StepResults:
-    """Play step schedules `begin` to `end` - 1 of the campaign with this seed, up to the first that fails."""
+    """Fuzz `protocol` with random orders of deliveries, timers and restarts, and return the counts and failures.
+
+    The runs are numbers `begin` to `end` - 1 of this `seed`. The first failure ends the batch.
+    """
     results = StepResults()
     for number in range(begin, end):
         rng = python_random(seed, f"fuzz/steps/{number}")
@@ -194,11 +200,13 @@ class Scheduler:
     def _period(
         self, apart: set[int], share: float, rounds: float, strikes: float
     ) -> Generator[Step, None, int | None]:
-        """Yield the steps of about `rounds` rounds, with the replicas in `apart` cut off and a fraction `share` of the
-        message classes held back.
+        """Yield the fuzzer's steps for one period with a fixed network disturbance.
 
-        When a replica is the first to commit a height, the period ends with probability `strikes` and returns that
-        replica. Otherwise it returns None.
+        The period lasts for about `rounds` all-to-all exchanges. The replicas in `apart` are cut off from the rest.
+        Messages are grouped, for example by sender and kind, and a fraction `share` of the groups is held back.
+
+        When a replica is the first to commit a height, the period ends early with probability `strikes`, and the
+        generator returns that replica. Otherwise it returns None.
         """
         run, rng, progress = self._run, self._rng, self._run.progress
         classify, favoured, fired = rng.choice(CLASSES), rng.randrange(run.n), 0
@@ -234,14 +242,18 @@ class Scheduler:
         return None
 
     def _release(self) -> None:
-        """Return the queued messages to `Run.fresh` for reclassification. Add the latest held-back ones, unless this
-        run loses those."""
+        """Move all queued messages back to `Run.fresh`, so that the scheduler decides again which ones to hold back.
+
+        The latest held-back messages are moved too, unless this run treats held-back messages as lost.
+        """
         self._run.fresh[:0] = ([] if self._loses else self._held[-8 * self._run.n :]) + self._free.drain()
         self._held = []
 
     def _take_next(self) -> Generator[Step, None, Step]:
-        """Yield and return the next step: a due timer, the delivery of a message that is not held back, or an early
-        timer."""
+        """Choose the next step: deliver a queued message, or fire a timer, possibly before it is due.
+
+        The step is yielded for execution, and is also the generator's return value.
+        """
         run, rng = self._run, self._rng
         due_ns, owner = run.first_timer(self._frozen) or (0, 0)
         if due_ns <= run.now_ns and rng.random() < 0.5:
@@ -261,7 +273,10 @@ class Scheduler:
         return step
 
     def _find_first_of_kind(self) -> Link | None:
-        """Return the link of a message that was just sent and is the first of its kind in its view, if there is one."""
+        """Find a newly sent message that is the first of its kind in its view.
+
+        Returns the message's (sender, receiver, kind), or None if there is no such message.
+        """
         for link, envelope in self._run.fresh:
             key = link[2], str(getattr(envelope.message, "view", len(self._run.progress.views)))
             if key not in self._sent:
@@ -270,9 +285,10 @@ class Scheduler:
         return None
 
     def _interrupt(self, link: Link) -> Iterator[Step]:
-        """Deliver the sender's latest message on `link` to a random set of replicas, and stop the sender permanently.
+        """Yield steps that crash a replica for good in the middle of a broadcast, which only a random subset receives.
 
-        Nothing happens if that would exceed the fault bound.
+        `link` is the (sender, receiver, kind) of the broadcast message. Nothing is yielded if the crash would exceed
+        the fault bound.
         """
         run, rng, (sender, _, kind) = self._run, self._rng, link
         if run.script.byzantine in (None, sender) and not isinstance(run.facts.shape, Lottery):
@@ -280,8 +296,11 @@ class Scheduler:
             yield Step("stop", sender)
 
     def _restart_probability(self, step: Step) -> float:
-        """Return the probability that a replica restarts after `step`. It is much higher if the replica sent or
-        received a trigger message."""
+        """Return the probability of restarting the replica that has just handled `step`.
+
+        Each run picks some kinds of message as triggers. The probability is much higher if the replica has just sent or
+        received one.
+        """
         fresh = self._run.fresh
         triggered = fresh and (self._is_trigger["received", step.kind] or self._is_trigger["sent", fresh[-1][0][2]])
         return 0.4 if triggered else self._restarts
@@ -293,14 +312,18 @@ class Scheduler:
 
 
 class Queue:
-    """The messages that may be delivered next, by priority and then by age (PCT: Burckhardt et al., ASPLOS 2010).
+    """A queue of deliverable messages, ordered by random priority and then by age.
 
-    With a priority for each receiver, the first replica commits while the last ones know as little as possible.
+    The idea is from PCT (Burckhardt et al., ASPLOS 2010). Priorities by receiver let one replica commit while the
+    others know as little as possible.
     """
 
     def __init__(self, rng: random.Random, classify: Callable[[Link], Hashable] = len, hurry: float = 0.3) -> None:
-        """Give each class of links a random priority; by default all links are one class. `hurry` is the probability
-        that a timer fires while only surplus messages wait."""
+        """Create an empty queue, in which each class of messages gets a random priority.
+
+        `classify` maps a message's (sender, receiver, kind) to its class; by default there is only one class. `hurry`
+        is the probability of firing a timer while all waiting messages are ones that `add` has demoted.
+        """
         self.ranks: defaultdict[Hashable, float] = defaultdict(rng.random)
         self._rng, self._classify, self._hurry = rng, classify, hurry
         self._shuffles = rng.choice([0, 0.3, 1])
@@ -308,17 +331,20 @@ class Queue:
         self._added: Counter[Link] = Counter()
 
     def add(self, link: Link, envelope: Envelope, limited: bool) -> None:
-        """Queue a message. If `limited` is true, messages after the first two on a link are surplus and are delivered
-        last.
+        """Queue the message `envelope`, whose (sender, receiver, kind) is `link`.
 
-        Otherwise an endless exchange of requests and replies could starve all other messages.
+        If `limited` is true, all but the first two messages with the same `link` are demoted to the end of the queue.
+        This keeps an endless exchange of requests and replies from starving other messages.
         """
         self._added[link] += limited
         entry = self._added[link] > 2, self.ranks[self._classify(link)], link, envelope
         insort(self._waiting, entry, key=itemgetter(0, 1))
 
     def timer_probability(self, usual: float) -> float:
-        """Return the probability that the next step fires a timer, which is `usual` while ordinary messages wait."""
+        """Return the probability that the fuzzer fires a timer next instead of delivering a message.
+
+        It is 1 for an empty queue, the queue's `hurry` if only demoted messages wait, and `usual` otherwise.
+        """
         return 1 if not self._waiting else self._hurry if self._waiting[0][0] else usual
 
     def pop(self, *, at_random: bool) -> tuple[Link, Envelope]:
@@ -326,7 +352,8 @@ class Queue:
         return self._waiting.pop(self._rng.randrange(len(self._waiting)) if at_random else 0)[2:]
 
     def drain(self) -> list[tuple[Link, Envelope]]:
-        """Remove and return all messages, reset the limits of links, and in some runs draw new priorities."""
+        """Remove and return all queued messages, and reset the message counts. Sometimes new priorities are
+        drawn too."""
         waiting, self._waiting, self._added = self._waiting, [], Counter()
         if self._rng.random() < self._shuffles:
             self.ranks.clear()
@@ -334,11 +361,10 @@ class Queue:
 
 
 class Ambush(Scheduler):
-    """A scheduler that attacks agreement: one replica commits alone and is cut off, and the others continue without its
-    knowledge.
+    """A scheduler that attacks agreement: it lets one replica commit alone, and then cuts that replica off.
 
-    Some of the others restart. The Byzantine replica forgets its votes, echoes the votes of others, and leads more
-    often.
+    The others continue without knowing of the commit, and some of them restart. The Byzantine replica forgets its
+    votes, copies the votes of others, and leads more often.
     """
 
     def __init__(self, run: Run, rng: random.Random) -> None:
@@ -383,9 +409,10 @@ class Ambush(Scheduler):
                 return
 
     def _steer(self, absent: int | None, weight: int) -> None:
-        """Freeze the timers of replica `absent`, and draw new message priorities and candidate leaders.
+        """Prepare the next part of the attack: freeze the timers of replica `absent`, and redraw message priorities.
 
-        The Byzantine replica is `weight` times as likely to lead as an honest one.
+        If this run also chooses the leaders, the Byzantine replica becomes `weight` times as likely to lead as an
+        honest one.
         """
         run, byzantine = self._run, self._run.script.byzantine
         self._frozen = absent
@@ -396,8 +423,10 @@ class Ambush(Scheduler):
                 self._leaders += [absent] * self._rng.choice([0, 0, 3])
 
     def _interrupt(self, link: Link) -> Iterator[Step]:
-        """Drop all messages in transit, so that only the sender knows the state that led to its message. Sometimes
-        restart replicas too."""
+        """Drop all queued and newly sent messages, so that no replica learns what the sender on `link` has just learnt.
+
+        Sometimes this also yields steps that restart replicas.
+        """
         self._run.fresh.clear()
         self._free.drain()
         yield from self._restart_several(0.15)
@@ -416,9 +445,10 @@ class Liar:
         """Probability that the echo of a vote names a block that does not exist."""
 
     def echo(self, delivery: Step, message: Message) -> Iterator[Step]:
-        """Yield a step in which the Byzantine replica sends its own copy of an honest `message` to the same receiver.
+        """Yield a step in which the Byzantine replica sends an honest replica's `message` under its own signature.
 
-        Each message is echoed once, which gives every vote, timeout and report a second signer.
+        The copy goes to the receiver of the step `delivery`. Each message is copied once, which gives every vote and
+        timeout a second signer.
         """
         if (
             delivery.sender in self._others
@@ -450,7 +480,10 @@ class Liar:
             yield from (lie._replace(verb="corrupt" if lasting else "forge", replica=to) for to in receivers)
 
     def lie_last(self, victim: int | None) -> Iterator[Step]:
-        """Yield the last forgeries before the fair phase, preferably for the replica that has committed least."""
+        """Yield the last steps with forged messages, just before the network becomes timely.
+
+        They preferably target the replica that has committed least, or `victim` if no honest replica is behind.
+        """
         heights = self._run.progress.heights
         behind = min(self._rng.sample(self._others, len(self._others)), key=heights.__getitem__)
         for _ in range(self._rng.choice([0, 1, 2, 3])):

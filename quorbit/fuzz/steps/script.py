@@ -1,4 +1,4 @@
-"""Step scripts: a step schedule as plain data, and its TOML file format."""
+"""Fuzzer scripts and their TOML format. A script records a run's deliveries, timers and restarts for replay."""
 
 from __future__ import annotations
 
@@ -66,7 +66,8 @@ class Step(NamedTuple):
 
 
 class Script(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """A reproducible step schedule: the committee, the steps, and the settings of the fair phase that follows them."""
+    """A reproducible fuzzer run: the committee, the sequence of steps, and the settings of the recovery test after
+    them."""
 
     protocol: str
     replicas: Annotated[int, msgspec.Meta(ge=2, le=1000)]
@@ -87,13 +88,14 @@ class Script(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
 
 def format_script(script: Script, comment: str) -> str:
-    """Return the text of a script's file, which is TOML."""
+    """Return `script` as the text of a TOML file, with `comment` at the top."""
     tables = msgspec.to_builtins(script) | {"steps": [*map(str, script.steps)]}
     return "".join(f"# {' '.join(line.split())}\n" for line in comment.splitlines()) + tomli_w.dumps(tables)
 
 
 def read_script(file: Path) -> Script:
-    """Read a script's file. Raises OSError, or ValueError with one sentence."""
+    """Read a fuzzer script from a TOML file. Raises `OSError` if it is unreadable, and `ValueError` if it is
+    invalid."""
     try:
         tables = msgspec.toml.decode(file.read_bytes())
         steps = msgspec.convert(tables.pop("steps", []), list[str])

@@ -1,6 +1,7 @@
-"""The setup that all plays of Twins schedules share: the protocol, the replicas' seats and the delays.
+"""The setup shared by all simulations of Twins schedules: the protocol, the replicas' settings and the delays.
 
-The arena holds no state of a play. It forwards the replicas' leader look-ups to the play that is running.
+An `Arena` holds no state of a single simulation (a `Play`). It forwards the replicas' leader look-ups to the simulation
+that is running.
 """
 
 from __future__ import annotations
@@ -32,15 +33,15 @@ DELTA_NS = 2 * DELAY_NS
 
 
 class Arena:
-    """The shared setup for playing the Twins schedules of one `Space` with one protocol."""
+    """The setup for simulating many Twins schedules with one protocol and one committee."""
 
     def __init__(
         self, protocol: type[Replica], space: Space, *, branching: bool = True, behaviours: Sequence[str] = ()
     ) -> None:
-        """Set up the seats. With `branching`, plays may be copied midway, which `fast_copy` supports only for built-in
-        protocols.
+        """Prepare the settings of every replica, for simulating `protocol` under the schedules in `space`.
 
-        Both copies of the twin get the Byzantine behaviours named in `behaviours`.
+        `branching` allows a simulation to be copied midway, which works only for built-in protocols. Both copies of the
+        duplicated replica get the Byzantine behaviours named in `behaviours`.
         """
         facts, committee = protocol.facts, space.committee
         assert facts.timeout_deltas is not None, "a protocol without views has no rounds"
@@ -76,8 +77,8 @@ class Arena:
         ]
 
     def spawn(self, node: int) -> StateMachine:
-        """Create the replica of `node`. Its random generator is freshly seeded, so a play does not depend on earlier
-        plays."""
+        """Create the replica of `node`. Its random generator is freshly seeded, so earlier simulations cannot affect
+        it."""
         seat = replace(self.seats[node], random=random.Random(node))
         if seat.me != self.space.twin:
             return self.protocol(seat)
@@ -87,7 +88,8 @@ class Arena:
         return make(seat)
 
     def schedule(self, choices: Choices) -> Schedule:
-        """Convert `choices` to the `Schedule` that a scenario's Twins fault uses."""
+        """Convert `choices`, a tuple of rounds with a leader and a partition each, to the `Schedule` that scenarios
+        use."""
         return Schedule(
             tuple(each.leader for each in choices),
             tuple(each.groups for each in choices),
@@ -109,7 +111,8 @@ class Arena:
         return self.hearing(groups, groups[0]) if groups else self.hearing(choice.groups)
 
     def rounds(self, choices: Choices) -> Rounds:
-        """Return the schedule `choices` with its rounds mapped to the protocol's views."""
+        """Return a `Rounds` object, which maps the protocol's views and messages to the rounds of the schedule
+        `choices`."""
         return Rounds(self.schedule(choices), self.protocol, self.space.committee)
 
     def leader(self, committee: Committee, view: View) -> ReplicaId:
@@ -125,6 +128,9 @@ def _corrupted(
 
 
 def _payload(now_ns: int, max_bytes: int, parent: Block) -> Payload:
-    """Return a payload of one transaction, or an empty one at time 0, as a busy laboratory workload would."""
+    """Return a block payload of one transaction, or an empty one at time 0.
+
+    This matches the workload of the scenario that reproduces a schedule in the full simulator.
+    """
     count = 1 if now_ns else 0
     return Payload(parent.payload.end, count, count)

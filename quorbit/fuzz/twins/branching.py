@@ -1,7 +1,7 @@
-"""Plays many Twins schedules, and simulates the common prefix of similar schedules only once.
+"""Simulates many Twins schedules, and runs the common prefix of similar schedules only once.
 
-The plays form a tree. A trunk is played up to the last event that its schedules share (`Play.in_common`), and each
-schedule continues from a copy of the trunk.
+One simulation, the trunk, runs up to the last event that the schedules share. Each schedule then continues from a copy
+of the trunk.
 """
 
 from __future__ import annotations
@@ -27,11 +27,10 @@ Script = tuple[Choices, bool]
 
 
 def play_all(arena: Arena, schedules: Iterable[Choices]) -> Iterator[Outcome]:
-    """Play `schedules` in order and yield their outcomes. Neighbouring schedules share the simulation of their common
-    prefix.
+    """Simulate the Twins `schedules` in order and yield their outcomes.
 
-    The caller must stop after an outcome in which the protocol raised an exception, because that play cannot be
-    branched.
+    The common prefix of neighbouring schedules is simulated only once, and its state is copied. The caller must stop
+    after an outcome in which the protocol raised an exception, because that state cannot be reused.
     """
     remaining = ((choices, number % RECOVERING == 0) for number, choices in enumerate(schedules))
     while batch := list(islice(remaining, _BATCH)):
@@ -39,7 +38,10 @@ def play_all(arena: Arena, schedules: Iterable[Choices]) -> Iterator[Outcome]:
 
 
 def play_similar(arena: Arena, scripts: Sequence[Script]) -> Iterator[Outcome]:
-    """Play `scripts` and yield their outcomes, sharing common prefixes if the arena allows branching."""
+    """Simulate Twins schedules and yield their outcomes. With `arena.branching`, common prefixes run only once.
+
+    Each of `scripts` is a pair: a schedule, and whether to continue until all honest replicas have recovered.
+    """
     if arena.branching:
         yield from _play_branches(arena, None, scripts)
     else:
@@ -47,8 +49,11 @@ def play_similar(arena: Arena, scripts: Sequence[Script]) -> Iterator[Outcome]:
 
 
 def _play_branches(arena: Arena, trunk: Play | None, scripts: Sequence[Script]) -> Iterator[Outcome]:
-    """Play `scripts` from copies of `trunk`, and yield their outcomes. They must agree on all rounds that the trunk has
-    used."""
+    """Simulate the schedules in `scripts` from copies of the partly run simulation `trunk`, and yield their outcomes.
+
+    All schedules must agree on the rounds that `trunk` has already used. If `trunk` is None, they start from the
+    beginning.
+    """
     (first, recover), *others = scripts
     play = _start_play(arena, trunk, first)
     yield play.run(recover)

@@ -94,8 +94,11 @@ class TwinsWatch:
         """The first block that an honest replica has committed at each height."""
 
     def ended(self, now_ns: int, recovering: bool) -> Outcome:
-        """Complete and return the outcome of the play. If `recovering` is true, replicas that have not recovered count
-        as stalled."""
+        """Complete and return the outcome of the simulation, which ended at `now_ns`.
+
+        If `recovering` is true, honest replicas that committed no new block after the schedule's last round count as
+        stalled.
+        """
         self.outcome.stalled = tuple(sorted(self.waiting)) if recovering else ()
         if recovering and not self.waiting:
             self.outcome.features.add(RECOVERIES)
@@ -108,7 +111,8 @@ class TwinsWatch:
             self.outcome.features.add(VIEW_CHANGES)
 
     def committed(self, node: int, block: Block, now_ns: int) -> None:
-        """Record that a block is final for a node, and check agreement by parent links."""
+        """Record that `node` committed `block`, and check that the block fits the chain that honest replicas
+        committed."""
         if node in self._copies:
             return
         chain = self.outcome.committed.setdefault(node, [])
@@ -174,8 +178,10 @@ class TwinsWatch:
             self.outcome.features.add(LOCKS)
 
     def _compare_copies(self, place: tuple[str, int, int], block: BlockId) -> None:
-        """Record an equivocation if the twin's copies have named different blocks for the same phase, view
-        and height."""
+        """Record an equivocation if the duplicated replica proposed or voted for a block other than `block` at `place`.
+
+        `place` is a (phase, view, height) triple.
+        """
         if self._of_copies.setdefault(place, block) != block:
             self.outcome.features.add(EQUIVOCATIONS)
 

@@ -1,4 +1,7 @@
-"""Plays batches of enumerated or aimed Twins schedules for a protocol, and counts their events and failures."""
+"""Runs batches of Twins schedules for a protocol, and counts their events and failures.
+
+The schedules are either enumerated systematically, or drawn at random to attack safety rules ("aimed").
+"""
 
 from __future__ import annotations
 
@@ -77,9 +80,10 @@ def space_of(protocol: type[Replica]) -> Space:
 
 
 def play_enumerated(name: str, begin: int, end: int) -> Enumeration:
-    """Play schedules `begin` to `end` - 1 of a protocol, in the order of `Space.spread`, up to the first that fails.
+    """Simulate the enumerated Twins schedules `begin` to `end` - 1 for the protocol `name`, until one fails.
 
-    It must run in the main thread, which is interrupted when a handler does not return.
+    Schedules are numbered in the order of `Space.spread`. Call this in the main thread: a watchdog interrupts that
+    thread if the protocol hangs.
     """
     protocol = load_protocol(name)
     arena = Arena(protocol, space_of(protocol), branching=name in PROTOCOLS)
@@ -87,9 +91,10 @@ def play_enumerated(name: str, begin: int, end: int) -> Enumeration:
 
 
 def play_aimed(name: str, seed: int, begin: int, end: int) -> Enumeration:
-    """Play aimed schedules `begin` to `end` - 1 of the campaign with this `seed`, up to the first that fails.
+    """Simulate random Twins schedules that attack the safety rules of the protocol `name`, until one fails.
 
-    Like `play_enumerated`, it must run in the main thread.
+    The schedules are numbers `begin` to `end` - 1 of this `seed`. Call this in the main thread: a watchdog interrupts
+    that thread if the protocol hangs.
     """
     protocol = load_protocol(name)
     space = Space(space_of(protocol).committee, AIMED_ROUNDS, most_groups=3)

@@ -123,7 +123,7 @@ class Play:
         """Number of events until the first honest replica left the last round; 0 while none has."""
 
     def branch(self, choices: Choices) -> Play:
-        """Return a copy of this play in its current state, which continues with the schedule `choices`."""
+        """Return a copy of this simulation in its current state. The copy continues with the schedule `choices`."""
         arena = self.arena
         memo: Memo = {id(arena): arena}
         # These containers hold immutable entries, so detach them and copy them shallowly, which is faster.
@@ -147,14 +147,17 @@ class Play:
         self.watch.outcome.choices = choices
 
     def in_common(self, rounds: int) -> int:
-        """Return the number of events that this play shares with any schedule that has the same first
-        `rounds` rounds."""
+        """Return how many events of this simulation would be identical under any schedule with the same first rounds.
+
+        `rounds` is the number of those shared rounds.
+        """
         # A schedule that does not wait for recovery ends at `over`, even if this play went further.
         untouched = self.untouched[rounds] if rounds < len(self.untouched) else self.events
         return min(untouched, self.over) if self.over else untouched
 
     def leader(self, view: View) -> ReplicaId:
-        """Return the leader of `view` in this schedule, and record that its round was used."""
+        """Return the leader of `view`, and record that the simulation now depends on that view's round of the
+        schedule."""
         leader = self.leaders.get(view)
         if leader is None:
             self._use(self.rounds.place(view, 1))
@@ -170,10 +173,10 @@ class Play:
     # Events
 
     def run(self, recover: bool = True) -> Outcome:
-        """Play the schedule and return its outcome.
+        """Simulate the schedule and return its outcome.
 
-        With `recover`, the play ends when all honest replicas have committed a new block after the schedule's end.
-        Otherwise it ends when one of them leaves the last round. It also ends if no event is left or replicas have
+        With `recover`, the simulation ends when all honest replicas have committed a new block after the schedule's
+        end. Otherwise it ends when one of them leaves the last round. It also ends if no event is left or replicas have
         stalled.
         """
         waiting = self.watch.waiting
@@ -219,7 +222,8 @@ class Play:
         return True
 
     def _start(self) -> None:
-        """Start all replicas in their order. Both copies start in one event, because they are on one machine."""
+        """Start all replicas in order of their numbers. The two copies of the duplicated replica start in the same
+        event."""
         self.replicas = [self.arena.spawn(node) for node in range(len(self.identity))]
         self.receives = [replica.receive for replica in self.replicas]
         self.stores = [{} for _ in self.identity]
@@ -251,8 +255,11 @@ class Play:
         self._execute(node, replica.start(dict(self.stores[node]), self.now_ns))
 
     def _deliver(self, machines: Machines, sender: ReplicaId, message: Message) -> None:
-        """Deliver `message` to the nodes of each machine, followed by the messages that those nodes send to
-        themselves."""
+        """Deliver `message` to its receivers, which `machines` lists as one tuple of nodes per machine.
+
+        The two copies of the duplicated replica share a machine. Messages that a machine sends to itself are delivered
+        before the next machine is served.
+        """
         receives, now_ns, own = self.receives, self.now_ns, self.own
         for machine in machines:
             for node in machine:
@@ -298,8 +305,12 @@ class Play:
                 self.timers[node].pop(effect.timer, None)
 
     def _hold_back_late(self, node: int, effects: Sequence[Effect]) -> Sequence[Effect]:
-        """Return the effects of a twin's copy to execute now. From its first message of the late round on, its messages
-        are held back."""
+        """Hold back messages among the `effects` of `node`, a copy of the duplicated replica, and return the other
+        effects.
+
+        The schedule may mark one round as late. The first message of that round and all messages after it are held
+        back.
+        """
         sends = [effect for effect in effects if isinstance(effect, Broadcast | Send)]
         if not sends or not (self.held_back or any(self._round_of(node, each.message) == self.late for each in sends)):
             return effects
@@ -309,7 +320,7 @@ class Play:
         return [effect for effect in effects if not isinstance(effect, Broadcast | Send)]
 
     def _send_held_back(self) -> None:
-        """Send the messages that the copies have held back."""
+        """Send the messages that the two copies of the duplicated replica have been delaying."""
         held_back, self.held_back = self.held_back, []
         self.spoken, self.late = self.late, 0
         self.watch.outcome.held_back = dict.fromkeys(self.watch.outcome.held_back, self.now_ns)
@@ -327,10 +338,9 @@ class Play:
                 self.over = self.events
 
     def _begin_round(self, number: int) -> None:
-        """Set the alarms for the restarts and delayed messages of round `number`, which the first honest replica has
-        just reached.
+        """Set timers for the restarts and delayed messages that the schedule prescribes for round `number`.
 
-        The alarms of any skipped rounds are set now too.
+        Call this when the first honest replica reaches that round. The timers of any skipped rounds are set too.
         """
         honest = [final for node, final in enumerate(self.finals) if self.identity[node] != self.twin]
         if min(honest) < self._highest:
@@ -361,9 +371,10 @@ class Play:
     # Messages
 
     def _send(self, node: int, message: Message, to: int) -> None:
-        """Send `message` from `node` to the replica `to`, or to all (`_TO_ALL`), subject to the partition of its round.
+        """Send `message` from `node` to the replica `to`, or to all (`_TO_ALL`), unless a partition blocks it.
 
-        A partition applies to the twin's messages at the time of sending, and to other messages at the time of arrival.
+        The partition is that of the message's round, and expires at a fixed time. The expiry is compared with the time
+        of sending for the duplicated replica's messages, and with the time of arrival for all others.
         """
         me, now_ns = self.identity[node], self.now_ns
         due_ns = now_ns + self.arena.delay_ns
@@ -386,7 +397,10 @@ class Play:
         self.queue.append((due_ns, self.serial, node, message, machines if number != _RECEIVERS else None, to))
 
     def _round_of(self, node: int, message: Message) -> int:
-        """Return the round to which `message` belongs, or `_OUTSIDE` or `_RECEIVERS` if it names no round."""
+        """Return the round of the schedule whose partition applies to `message`, which `node` sends.
+
+        The result is `_OUTSIDE` if no partition applies, and `_RECEIVERS` if each receiver's current round decides.
+        """
         kind = type(message)
         if kind is Fetch or kind is Ancestors:
             return _OUTSIDE
@@ -396,8 +410,10 @@ class Play:
         return number
 
     def _receivers(self, sending_node: int, to: int) -> Machines:
-        """Return the receivers of a message that names no round. The partition of each receiver's current round
-        applies."""
+        """Return the nodes that receive a message without a view, which `sending_node` sent to `to`.
+
+        Each addressee receives it only if the partition of that addressee's current round allows.
+        """
         everybody = self.hearing[0]
         meant = everybody.all[sending_node] if to == _TO_ALL else everybody.one[sending_node][to]
         heard = (tuple(node for node in machine if self._is_near(node, sending_node)) for machine in meant)

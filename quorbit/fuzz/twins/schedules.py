@@ -74,9 +74,10 @@ class Space:
 
     @cached_property
     def partitions(self) -> tuple[Partition, ...]:
-        """The partitions that a round may have. The first one has all nodes in one group.
+        """The network partitions that a round may have. The first one has all nodes in one group.
 
-        Each has a group with a quorum, because otherwise replicas could only wait for the next round.
+        Only partitions in which some group is a quorum are included. Under any other, replicas could only wait for the
+        next round.
         """
         n, quorum = self.committee.n, self.committee.quorum
         return tuple(
@@ -99,10 +100,11 @@ class Space:
         return tuple(self._digits(index, self.rounds))
 
     def spread(self) -> Iterator[Choices]:
-        """Yield every schedule once, in a fixed order in which any long run of schedules samples the whole space.
+        """Yield every schedule once, in a fixed order that samples the whole space evenly even if it is stopped early.
 
-        Schedules come in families that differ only in their last two rounds (see `FANS`). The families are visited with
-        a stride that is coprime to their number and close to its golden section, so that all rounds keep changing.
+        Schedules come in families that differ only in their last two rounds. From one family to the next, the index
+        advances by about 0.618 times the number of families, so that all rounds keep changing. This stride is coprime
+        to that number, so every family is visited.
         """
         steps = [max(1, len(self.choices) // fan) for fan in FANS[-self.rounds :]]
         families = int(len(self.choices) ** (self.rounds - len(steps))) * math.prod(steps)

@@ -25,7 +25,7 @@ ATTACK_EVERY = 3
 
 
 def search(arena: Arena, rng: random.Random) -> Iterator[Outcome]:
-    """Play aimed schedules and yield their outcomes, without end."""
+    """Simulate random Twins schedules that attack safety rules, and yield their outcomes without end."""
     arena.restarting = True
     # Each group has its own generator, so that adding a group does not change the draws of the others.
     trouble, attacks, forks, silences = (Aim(arena.space, each) for each in (rng, *(_copy_rng(rng) for _ in range(3))))
@@ -45,8 +45,11 @@ def _copy_rng(rng: random.Random) -> random.Random:
 
 
 def _play_with_continuations(arena: Arena, aim: Aim, choices: Choices) -> Iterator[Outcome]:
-    """Play a schedule and yield its outcome. If an honest replica committed alone, also play random continuations from
-    that round."""
+    """Simulate the schedule `choices` and yield its outcome, possibly followed by the outcomes of variants.
+
+    Variants are tried if one honest replica committed a block that another had not. They keep the schedule up to that
+    round, and `aim` draws the rest.
+    """
     outcome = Play(arena, choices).run(recover=False)
     yield outcome
     if outcome.alone and not outcome.failed:
@@ -56,7 +59,7 @@ def _play_with_continuations(arena: Arena, aim: Aim, choices: Choices) -> Iterat
 
 
 class Aim:
-    """Draws aimed Twins schedules from one `Space`."""
+    """A generator of random Twins schedules (a leader and a partition per round) that attack safety rules."""
 
     def __init__(self, space: Space, rng: random.Random) -> None:
         self._space, self._rng = space, rng
@@ -90,8 +93,11 @@ class Aim:
         return Round(self._rng.choice(self._honest), (self._everybody,))
 
     def _draw_adversarial_round(self, last: Round | None) -> Round:
-        """Draw an adversarial round to follow `last`. It shows all votes to one replica only, cuts off the
-        best-informed one, or has a random partition."""
+        """Draw a round with a harmful network partition, to follow the round `last`.
+
+        The round is one of three kinds. Only one replica receives the votes; or the replica that learnt most in `last`
+        is cut off; or the partition is random.
+        """
         rng, space = self._rng, self._space
         groups: Partition = (self._everybody,)
         votes_reach: Partition = ()
@@ -115,13 +121,14 @@ class Aim:
         return Round(leader, groups, votes_reach, restarts, bool(restarts) and rng.random() < 0.5)
 
     def attack_on_lock(self) -> Choices:
-        """Draw a schedule in which the twin hides a certificate, the others lock on another block, and the twin leads
-        them back.
+        """Draw a schedule that tempts replicas to abandon their locked block for an older certified one.
 
-        First, only one copy of the twin receives a quorum of votes for a block. The others then certify a second block,
-        and only one of them learns that it is final. The copy then proposes to the rest. In each round every node
-        receives a quorum of votes, though not always for one block, so no node has to wait. A random adversarial round
-        may replace one of these rounds.
+        First, only one copy of the duplicated replica receives a quorum of votes for a block. The other nodes then
+        certify a second block, and only one of them learns that the second block is final. The copy then proposes to
+        the rest.
+
+        In each round every node receives a quorum of votes, though not always for one block, so no node has to wait. A
+        random adversarial round may replace one of these rounds.
         """
         rng, twin, n = self._rng, self._space.twin, self._space.committee.n
         informed, late = rng.sample(self._honest, 2)
@@ -141,9 +148,10 @@ class Aim:
         return self._pad([self._draw_fault_free_round() for _ in range(rng.randint(0, 3))] + rounds)
 
     def attack_by_reign(self) -> Choices:
-        """Draw a schedule in which the twin leads long enough to build two chains.
+        """Draw a schedule in which the duplicated replica leads long enough to build two competing chains.
 
-        The others extend one chain, one replica commits it alone, and the twin returns with the other chain.
+        The honest replicas extend one chain, and one of them commits it alone. The duplicated replica then leads again,
+        and can propose on the other chain.
         """
         rng, twin = self._rng, self._space.twin
         late = rng.choice(self._honest)
@@ -161,9 +169,10 @@ class Aim:
         )
 
     def attack_by_memory(self) -> Choices:
-        """Draw a schedule in which one replica keeps an older certificate while the others agree on another block.
+        """Draw a schedule in which replica A keeps an older certificate while the others agree on another block.
 
-        Only one of the others learns that the block is final. It is then cut off, and the first replica returns.
+        Only replica B learns that this block is final. B is then cut off, and A rejoins the rest with its old
+        certificate.
         """
         rng = self._rng
         keeper, late = rng.sample(self._honest, 2)
@@ -183,12 +192,12 @@ class Aim:
         )
 
     def attack_after_timeout(self) -> Choices:
-        """Draw a schedule in which the twin's proposal arrives just after the honest replicas have timed out in its
-        view.
+        """Draw a schedule in which the duplicated replica's proposal arrives just after the honest replicas have timed
+        out.
 
-        In one variant, all of them restart in between, which tests whether they persisted the timeout. In the other,
-        one replica restarts earlier, is the first to see a quorum of timeouts, and leads the next view before the
-        proposal arrives.
+        In one variant, all honest replicas restart between the timeout and the proposal, which tests whether they
+        persisted the timeout. In the other variant, one replica restarts earlier. It is then the first to see a quorum
+        of timeouts, and leads the next view before the proposal arrives.
         """
         rng, twin, honest = self._rng, self._space.twin, self._honest
         together = (self._everybody,)
@@ -207,9 +216,11 @@ class Aim:
         return self._pad(rounds)
 
     def attack_after_restart(self) -> Choices:
-        """Draw a schedule in which one replica commits alone, the others restart, and the twin then leads.
+        """Draw a schedule in which one replica commits alone, the others restart, and the duplicated replica then
+        leads.
 
-        One copy of the twin was cut off before, so it has no lock and can support a conflicting block.
+        One copy of the duplicated replica was cut off before. That copy has no lock, and can support a conflicting
+        block.
         """
         rng, twin = self._rng, self._space.twin
         away = rng.choice((twin, self._space.committee.n))
@@ -227,10 +238,10 @@ class Aim:
         )
 
     def attack_with_few(self) -> Choices:
-        """Draw a schedule in which one copy of the twin and one honest replica miss a block, and that copy then leads.
+        """Draw a schedule in which a leader that missed a committed block proposes with too little support.
 
-        Only one other replica knows that the block is final. The copy's proposal can rely only on the two nodes that
-        missed it.
+        The leader is one copy of the duplicated replica, and one honest replica misses the block too. The proposal can
+        rely only on these two nodes. Only one other replica knows that the block is final.
         """
         rng, twin = self._rng, self._space.twin
         copy, other = rng.sample((twin, self._space.committee.n), 2)
@@ -249,11 +260,11 @@ class Aim:
         )
 
     def attack_by_two_blocks(self) -> Choices:
-        """Draw a schedule in which the twin proposes two blocks, both are certified, and both are then extended.
+        """Draw a schedule in which the duplicated replica proposes two blocks, and both are certified and extended.
 
-        Only the next leader sees the first certificate, and is cut off. The others certify the second block, and only
-        one copy of the twin sees that. Then one replica commits the first block alone, and the others continue with the
-        second.
+        Only the next leader sees the first block's certificate, and that leader is cut off. The others certify the
+        second block, which only one copy of the duplicated replica learns. Then one replica commits the first block
+        alone, and the others continue with the second.
         """
         rng, twin, other = self._rng, self._space.twin, self._space.committee.n
         early, late = rng.sample(self._honest, 2)
@@ -273,10 +284,10 @@ class Aim:
         )
 
     def attack_after_silence(self) -> Choices:
-        """Draw a schedule in which one replica commits alone, the others certify the same chain, and some views have no
-        proposal.
+        """Draw a schedule in which the duplicated replica leads after some views without a proposal.
 
-        The twin then leads, when all others know the newest certificate and have not voted since.
+        Before that, one replica commits alone and is cut off, and the others certify the same chain. By the time the
+        duplicated replica leads, those others know the newest certificate and have not voted since.
         """
         rng = self._rng
         late = rng.choice(self._honest)

@@ -11,7 +11,10 @@ _DOWN_NS = 1_000
 
 
 def schedule_tables(arena: Arena, name: str, outcome: Outcome) -> Tables:
-    """Return a scenario in which the protocol `name` goes through the schedule of `outcome`, for at least as long."""
+    """Return the tables of a scenario that reproduces the Twins schedule in `outcome` with the protocol `name`.
+
+    The scenario lasts at least as long as the original simulation.
+    """
     over_ns = len(outcome.choices) * arena.round_ns
     expect: Tables = {"progress_after_s": over_ns / 1e9} if outcome.stalled else {}
     return {
@@ -28,8 +31,11 @@ def schedule_tables(arena: Arena, name: str, outcome: Outcome) -> Tables:
 
 
 def _faults(arena: Arena, outcome: Outcome) -> list[Tables]:
-    """Return the scenario's faults: the twin's behaviours, its delayed messages, the schedule itself, and the
-    restarts."""
+    """Return the scenario fault tables that reproduce the Twins schedule in `outcome`.
+
+    They describe the duplicated replica's Byzantine behaviours and delayed messages, each round's leader and partition,
+    and the restarts.
+    """
     schedule = arena.schedule(outcome.choices)
     target = [f"replica/{arena.space.twin}"]
     faults: list[Tables] = [
