@@ -1,8 +1,8 @@
 """The network layer: decides whether and when a message arrives, and keeps time.
 
 This package knows endpoints, positions, links, sizes and bytes. It must not know what the bytes mean, nor views, blocks
-or votes. Kilometres and degrees are floats inside the geometry; they become integer nanoseconds when they leave it
-and are never floats again.
+or votes. The geometry code computes with kilometres and degrees as floats. The delays that it hands to other code are
+integer nanoseconds.
 """
 
 if __name__ == "network":

@@ -1,7 +1,7 @@
-"""Array type aliases, sentinel values, and a fast row-wise dot product.
+"""Array type aliases, sentinel values such as `UNREACHABLE`, and a fast row-wise dot product.
 
-Each sentinel belongs to one kind of value and must be compared by its own name; do not rely on several being -1.
-Dropped messages have negative due times that encode the reason: see `delivery.channel.Drop`.
+Several sentinels equal -1, but do not rely on that: always compare a value with the sentinel defined for its kind. A
+dropped message has a negative arrival time that encodes the reason: see `delivery.channel.Drop`.
 """
 
 from __future__ import annotations

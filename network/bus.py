@@ -16,13 +16,21 @@ Payload = TypeVar("Payload", contravariant=True)
 
 
 class Bus(Protocol[Payload]):
-    """Interface for sending parcels between members, independent of the underlying transport."""
+    """Interface for sending messages between network members (replicas and clients), whatever the transport."""
 
     def broadcast(self, source: int, size_bytes: int, parcel: Payload, now_ns: int) -> IntArray:
-        """Send to all other members. Returns the due times, int64[n-1] in member order; see `Forwarding.carry`."""
+        """Send the message `parcel` from `source` to all other replicas.
+
+        Returns one arrival time per receiver, in order of their numbers. A negative entry means that the copy was
+        dropped or that its arrival time is not yet known.
+        """
 
     def send(self, source: int, target: int, size_bytes: int, parcel: Payload, now_ns: int) -> IntArray:
-        """Send to one other member, and return the due time, int64[1]. `target` must differ from `source`."""
+        """Send the message `parcel` to `target`, which must differ from `source`.
+
+        Returns the arrival time in a one-element array; it is negative if the message was dropped or the time is not
+        yet known.
+        """
 
 
 class Directions:
@@ -32,7 +40,8 @@ class Directions:
         self._members = np.arange(count, dtype=np.int64)
 
     def targets(self, source: int, target: int | None) -> IntArray:
-        """Return the recipients of a message, int64[targets] in member order; `target` None means all others."""
+        """Return an array of a message's recipients: `target` alone, or if that is None, all but `source`,
+        ascending."""
         if target is None:
             # Not cached: the arrays of all sources would be as large as the delay matrix.
             others = self._members[:-1].copy()
@@ -44,10 +53,10 @@ class Directions:
 
 
 class VirtualBus:
-    """Carries parcels between members in virtual time.
+    """Delivers messages between replicas and clients in simulated time.
 
-    `receivers[i](parcel, due_ns)` is called when a parcel arrives at member i. Without a `dissemination`, a broadcast
-    sends a separate copy to each member.
+    When a message arrives at replica i, the bus calls `receivers[i](message, arrival time in ns)`. `dissemination` is
+    the broadcast method; without one, a broadcast sends a separate copy to each receiver.
     """
 
     def __init__(
@@ -59,7 +68,6 @@ class VirtualBus:
         self.directions = Directions(len(self._receivers))
 
     def broadcast(self, source: int, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
-        """Send to all other members, and return the due times, int64[n-1] in member order."""
         targets = self.directions.targets(source, None)
         if not len(targets):
             return targets
@@ -68,7 +76,10 @@ class VirtualBus:
         return self._dissemination.spread(source, targets, size_bytes, parcel, now_ns)
 
     def send(self, source: int, target: int, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
-        """Send to one other member, and return the due time, int64[1]. Raises ValueError for a message to oneself."""
+        """Send the message `parcel` to `target`, and return its arrival time in a one-element array.
+
+        Raises ValueError if `target` is `source`.
+        """
         if target == source:
             raise ValueError(f"member {source} sent a message to itself over the bus")
         due_ns = self._transport.carry_one(source, target, size_bytes, parcel, self._receivers, now_ns)

@@ -34,7 +34,8 @@ class Clock(Protocol):
         """The due time of the current event, in nanoseconds since the start."""
 
     def at(self, due_ns: int, action: Action[Cargo], parcel: Cargo | None = None) -> None:
-        """Call `action(parcel, due_ns)` at that time."""
+        """Schedule the call `action(parcel, due_ns)` for the time `due_ns`. `parcel` is any value that the action
+        needs."""
 
 
 class TimeStandsStillError(RuntimeError):
@@ -48,7 +49,7 @@ class TimeStandsStillError(RuntimeError):
 
 
 class Deliveries:
-    """One heap entry that delivers a parcel to several actions, at ascending due times."""
+    """One entry of the event heap that delivers a message to several receivers' callbacks, each at its own time."""
 
     __slots__ = ("actions", "count", "index", "parcel", "times_ns")
 
@@ -61,7 +62,7 @@ class Deliveries:
 
 
 class VirtualClock:
-    """Delivers parcels in order of their due times, jumping from one to the next."""
+    """The simulation's clock and event queue. It runs events in time order, jumping from each to the next."""
 
     def __init__(self) -> None:
         self.now_ns = 0
@@ -78,9 +79,10 @@ class VirtualClock:
         self._stopped = False
 
     def schedule(self, times_ns: Sequence[int], actions: Actions[Cargo], parcel: Cargo) -> None:
-        """Call `actions[i](parcel, times_ns[i])` at each of the ascending times.
+        """Schedule the delivery of the message `parcel` to several receivers.
 
-        Raises ValueError if a time is before `now_ns`.
+        `actions[i](parcel, times_ns[i])` is called at `times_ns[i]`. The times must ascend. Raises ValueError if one is
+        in the past.
         """
         if not times_ns:
             return
@@ -97,7 +99,7 @@ class VirtualClock:
         heappush(self._heap, (due_ns, self._serial, action, parcel, 1))
 
     def at(self, due_ns: int, action: Action[Cargo], parcel: Cargo | None = None) -> None:
-        """Schedule an alarm, `action(parcel, due_ns)`. It does not count as a delivery."""
+        """Schedule the call `action(parcel, due_ns)` as a timer event, which is not counted as a message delivery."""
         if due_ns < self.now_ns:
             raise ValueError(f"scheduled at {due_ns} ns, but it is already {self.now_ns} ns")
         self._serial += 1
@@ -111,7 +113,11 @@ class VirtualClock:
         heappush(self._heap, (due_ns, -self._serial, action, None, 0))
 
     def reserve(self, count: int) -> int:
-        """Reserve `count` consecutive sequence numbers for `at_place`, and return the first."""
+        """Reserve `count` consecutive sequence numbers, and return the first.
+
+        Sequence numbers order the events that are due at the same instant. `at_place` schedules an event with a
+        reserved one.
+        """
         first = self._serial + 1
         self._serial += count
         return first
@@ -119,15 +125,20 @@ class VirtualClock:
     def at_place(
         self, due_ns: int, place: int, action: Action[Cargo], parcel: Cargo, *, delivers: bool = False
     ) -> None:
-        """Schedule `action(parcel, due_ns)` with the reserved sequence number `place`. `delivers` counts it as a
-        delivery."""
+        """Schedule the call `action(parcel, due_ns)` for the time `due_ns`, with a sequence number from `reserve`.
+
+        That number, `place`, orders the event among those at the same instant. With `delivers`, the event counts as a
+        message delivery.
+        """
         if (due_ns, place) < (self.now_ns, self.turn):
             raise ValueError(f"scheduled at {due_ns} ns, but it is already {self.now_ns} ns")
         heappush(self._heap, (due_ns, place, action, parcel, int(delivers)))
 
     def pending(self) -> Iterator[tuple[KeptAction, object]]:
-        """Yield (action, parcel) for every pending event, in heap order. The deliveries of one broadcast stay
-        together."""
+        """Yield (callback, argument) for every pending event, earliest first.
+
+        The remaining deliveries of a broadcast are yielded together, at the position of the earliest.
+        """
         for _, _, action, parcel, _ in sorted(self._heap):
             if action is not None:
                 yield action, parcel
@@ -137,12 +148,12 @@ class VirtualClock:
 
     @property
     def next_ns(self) -> int | None:
-        """The time at which the next parcel or alarm is due; None if there is none."""
+        """The time of the next scheduled event; None if there is none."""
         return self._heap[0][0] if self._heap else None
 
     @property
     def flying(self) -> int:
-        """Number of parcels that are scheduled but not yet delivered, excluding alarms."""
+        """The number of messages in flight: scheduled for delivery, but not yet delivered."""
         return self.aside + sum(
             alone if action is not None else parcel.count - parcel.index for _, _, action, parcel, alone in self._heap
         )
@@ -157,9 +168,9 @@ class VirtualClock:
         return self._stopped
 
     def pass_over(self, until_ns: int) -> None:
-        """Advance to `until_ns`, discarding the events due by then. The caller must have accounted for their effects.
+        """Advance the clock to `until_ns`, and discard the events due by then without running them.
 
-        Discarded parcels count as delivered.
+        The caller must already have accounted for their effects. Discarded messages count as delivered.
         """
         left: list[tuple[int, int, KeptAction | None, Any, int]] = []
         for due_ns, serial, action, parcel, delivers in self._heap:

@@ -1,7 +1,7 @@
-"""Delay maps: the delay and the route between any two members at any time.
+"""Delay maps: the delay and the route between any two members (replicas or clients) at any time.
 
-A *member* is a replica or a client. Everything outside the geometry sees the network through these types. Kilometres
-and degrees stop here: a delay map answers in integer nanoseconds.
+All code outside the geometry sees the network through these types. A delay map gives integer nanoseconds, never
+kilometres or degrees.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ from quorbit.network.arrays import UNREACHABLE, BoolArray, FloatArray, IntArray
 
 
 class Routes(Protocol):
-    """The routes of one reconfiguration interval, shared by all snapshots in it."""
+    """The routes between replicas and clients during one period in which the links are not reconfigured."""
 
     def path(self, source: int, target: int) -> tuple[str, ...]:
-        """Return the endpoint names from member `source` to member `target`, both included, or () if there is
+        """Return the names of the endpoints along the route from `source` to `target`, including both; () if there is
         no route."""
 
     @property
@@ -31,18 +31,18 @@ class Routes(Protocol):
 
     @property
     def links(self) -> IntArray:
-        """The directed links, int64[links, 2], from node to node."""
+        """The directed links, as an array with one row (from node, to node) per link."""
 
     def load(self, amount: FloatArray) -> FloatArray:
-        """Sum an amount per member pair, float64[source, target], over the links it crosses, as float64[links]."""
+        """Return the total traffic on each link, given the traffic `amount[source, target]` between each pair."""
 
 
 @dataclass(frozen=True, eq=False)
 class Jitter:
-    """The random part of delays, which is sampled for each message and added to the route's minimum delay.
+    """The random extra delay that is sampled for each message and added to its route's minimum delay.
 
-    It is the sum of `draws` exponentially distributed times with a mean of `mean_ns` each: int64 and float64, both
-    [source, target]; 0 draws where nothing is random.
+    The extra delay is the sum of `draws` exponential random variables, each with the mean `mean_ns`. Both fields are
+    matrices indexed [source, target]. `draws` is 0 for a pair without jitter.
     """
 
     draws: IntArray
@@ -53,21 +53,22 @@ class Jitter:
             array.setflags(write=False)
 
     def among(self, count: int) -> Jitter:
-        """Return the jitter restricted to the first `count` members."""
+        """Return this jitter restricted to the first `count` senders and receivers."""
         return Jitter(self.draws[:count, :count], self.mean_ns[:count, :count])
 
 
 @dataclass(frozen=True, eq=False)
 class Snapshot:
-    """Delays between members at one update step. All arrays are [source, target] and read-only.
+    """The network's delays at one moment, as read-only matrices indexed [source, target].
 
-    Every member is a source. Targets are the members that receive: clients come last and have rows but no columns.
+    Replicas have a row and a column. Clients only send, so they have rows (the last ones) but no columns.
 
-    `delay_ns` is the least one-way delay over the route: propagation, processing at each hop, and the minimum access
-    delay of ground links (`access_delay_ms`). It is `UNREACHABLE` without a route and 0 on the diagonal. `hops` counts
-    the links of the route, 0 on the diagonal and where there is none. `ns_per_byte` is the transmission time of one
-    byte on the route's slowest link, 0 for infinite rates. `routes` is None where there are no links to account for
-    (laboratory networks). `jitter` is None where every message takes exactly `delay_ns`.
+    - `delay_ns` is the least one-way delay over the route: propagation, processing at each hop, and the minimum access
+      delay of ground links (`access_delay_ms`). It is `UNREACHABLE` without a route and 0 on the diagonal.
+    - `hops` counts the route's links. It is 0 on the diagonal and without a route.
+    - `ns_per_byte` is the transmission time of one byte on the route's slowest link, 0 for infinite rates.
+    - `routes` is None for synthetic networks, which have delays but no links to report traffic on.
+    - `jitter` is None if every message takes exactly `delay_ns`.
     """
 
     delay_ns: IntArray
@@ -93,16 +94,16 @@ class Snapshot:
         return np.not_equal(self.delay_ns, UNREACHABLE)
 
     def among(self, count: int) -> Snapshot:
-        """Return the snapshot restricted to the first `count` members."""
+        """Return this snapshot restricted to the first `count` senders and receivers."""
         of = slice(count)
         jitter = None if self.jitter is None else self.jitter.among(count)
         return Snapshot(self.delay_ns[of, of], self.hops[of, of], self.ns_per_byte[of, of], self.routes, jitter)
 
 
 class OneHop(Snapshot):
-    """A snapshot in which every pair that can reach each other has a link of its own.
+    """The delays at one moment of a network in which every connected pair has a direct link.
 
-    `hops` and `ns_per_byte` are computed on demand, because for ten thousand members each takes 800 MB.
+    The matrices `hops` and `ns_per_byte` are computed on demand, because each takes 800 MB for 10,000 replicas.
     """
 
     def __init__(
@@ -114,7 +115,7 @@ class OneHop(Snapshot):
 
     @cached_property
     def hops(self) -> IntArray:
-        """The hop count, int64[source, target]: 1 for distinct members that can reach each other, otherwise 0."""
+        """The hop count for each [source, target]: 1 if the two differ and are connected, otherwise 0."""
         return _linked(self.delay_ns).astype(np.int64)
 
     @cached_property
@@ -124,14 +125,13 @@ class OneHop(Snapshot):
         return np.where(_linked(self.delay_ns), rates, 0.0)
 
     def among(self, count: int) -> Snapshot:
-        """Return the snapshot restricted to the first `count` members."""
         of, rates = slice(count), vars(self)["_rates"]
         jitter_ns = None if self.jitter is None else self.jitter.mean_ns[of, of]
         return OneHop(self.delay_ns[of, of], rates[of, of], self.routes, jitter_ns)
 
 
 def _linked(delay_ns: IntArray) -> BoolArray:
-    """Return a mask of the pairs of distinct members that have a route, bool[source, target]."""
+    """Return a boolean matrix that is True at [source, target] if the two differ and a route connects them."""
     linked: BoolArray = np.not_equal(delay_ns, UNREACHABLE)
     np.fill_diagonal(linked, False)
     return linked
@@ -146,11 +146,11 @@ class DelayMap(ABC):
     @property
     @abstractmethod
     def constant(self) -> bool:
-        """True if `at` gives the same snapshot at every time."""
+        """True if the delays never change."""
 
     @abstractmethod
     def at(self, now_ns: int) -> Snapshot:
-        """Return the snapshot of delays `now_ns` after the start. It is the same object throughout an update step."""
+        """Return the delays in effect at `now_ns`. The same object is returned until the delays are next updated."""
 
     @abstractmethod
     def changes_ns(self, until_ns: int) -> list[int]:
@@ -163,26 +163,26 @@ class DelayMap(ABC):
         return self.changes_ns(until_ns)
 
     def choices_ns(self, until_ns: int) -> Collection[int]:
-        """Return the times in (0, `until_ns`] at which links are reconfigured: a cheaper subset of
-        `link_changes_ns`."""
+        """Return the times in (0, `until_ns`] at which the set of links is chosen anew.
+
+        Links may also appear or vanish at other times; `link_changes_ns` includes those, but takes longer to compute.
+        """
         return self.changes_ns(until_ns)
 
     def measured(self, now_ns: int) -> Snapshot:
-        """Return a snapshot with delays computed for exactly `now_ns`. `at` returns those of the latest
-        update instead."""
+        """Return the delays computed for exactly `now_ns`. In contrast, `at` returns those of the latest periodic
+        update."""
         return self.at(now_ns)
 
     def struck(self, begin_ns: int) -> IntArray | None:
-        """Count, per receiver, the senders that the outage starting at `begin_ns` cuts off or reroutes,
-        int64[receivers].
+        """For each receiver, count the senders that the outage starting at `begin_ns` cuts off or reroutes.
 
-        Returns None if the caller must compare with a delay map without the outage to find out.
+        Returns None if this delay map cannot tell. The caller must then compare it with a map that lacks the outage.
         """
         return None
 
     def detour_ns(self) -> int | None:
-        """Return a cheap upper bound on the delay between any two members at the start, or None if none is
-        available."""
+        """Return a quickly computed upper bound on all one-way delays at time 0, or None if there is no such bound."""
         return None
 
     def reuse_links(self, other: DelayMap, until_ns: int | None = None) -> None:
@@ -227,14 +227,14 @@ def boundaries_ns(outages: Sequence[Outage], until_ns: int) -> list[int]:
 
 @dataclass(frozen=True)
 class DirectRoutes:
-    """One private link per pair of members, as over fibre: every reachable pair is one hop."""
+    """The routes of a network in which each connected pair has its own direct link, as over fibre."""
 
     names: tuple[str, ...]
     reachable: BoolArray
 
     @cached_property
     def links(self) -> IntArray:
-        """The directed links as member pairs, int64[links, 2]. Members at the same endpoint have no link."""
+        """The directed links, one row (source, target) each. Replicas or clients at the same endpoint have no link."""
         _, place = np.unique(np.array(self.names), return_inverse=True)
         return np.argwhere(self.reachable & np.not_equal.outer(place, place[: self.reachable.shape[1]]))
 
@@ -247,7 +247,7 @@ class DirectRoutes:
         return self.names[source], self.names[target]
 
     def load(self, amount: FloatArray) -> FloatArray:
-        """Return each link's entry of the per-pair `amount`, float64[links]."""
+        """Return the traffic on each link, which is `amount[source, target]` for the pair that the link joins."""
         return amount[self.links[:, 0], self.links[:, 1]]
 
 
@@ -255,9 +255,9 @@ _NONE: Final = frozenset[int]()
 
 
 class MatrixDelays(DelayMap):
-    """A delay map from a fixed matrix of one-way delays, for laboratory networks and fibre.
+    """A delay map given by a fixed matrix of one-way delays, for synthetic networks and terrestrial fibre.
 
-    Every pair has its own link, and members do not relay. Traffic is therefore never rerouted around an outage.
+    Every pair has its own link, and nobody relays. Traffic is therefore never rerouted around an outage.
     """
 
     def __init__(
@@ -271,12 +271,12 @@ class MatrixDelays(DelayMap):
         accounted: bool = False,
         receivers: int | None = None,
     ) -> None:
-        """Build the map from `delay_ns`, int64[source, target], with `UNREACHABLE` for no link. The diagonal is taken
-        as 0.
+        """Build the map from the matrix `delay_ns[source, target]`, in which `UNREACHABLE` means no link.
 
-        If `delay_ns` is a function that builds the matrix, `forget` can free its memory. `jitter_ns`, float64[n, n], is
-        the mean random delay added per message. With `accounted`, snapshots have routes, so that traffic can be
-        reported per link. With `receivers`, all arrays have only that many columns.
+        The diagonal is taken as 0. `delay_ns` may be a function that builds the matrix, which lets `forget` free its
+        memory. `jitter_ns` is a matrix of the mean random delay added to each message. Set `accounted` to report
+        traffic per link. If `receivers` is given, only that many of the first endpoints receive, and the matrices have
+        that many columns.
         """
         self.endpoints = tuple(endpoints)
         count = len(self.endpoints)
@@ -308,7 +308,7 @@ class MatrixDelays(DelayMap):
         return boundaries_ns(self._outages, until_ns)
 
     def forget(self) -> None:
-        """Free the delay matrix, which takes 800 MB for 10,000 members. It is rebuilt on next use."""
+        """Free the delay matrix, which takes 800 MB for 10,000 replicas. It is rebuilt on next use."""
         self._delay_ns = None
         self._snapshots.clear()
 
@@ -324,7 +324,7 @@ class MatrixDelays(DelayMap):
         return OneHop(delay_ns, self._ns_per_byte, routes, self._jitter_ns)
 
     def _cut(self, outages: Sequence[Outage]) -> BoolArray:
-        """Return a mask of the member pairs that `outages` disconnect, bool[source, target]."""
+        """Return a boolean matrix that is True at [source, target] if `outages` disconnect that pair."""
         receivers = self._shape[1]
         gone = frozenset().union(*(outage.endpoints for outage in outages))
         out = np.array([endpoint in gone for endpoint in self.endpoints], dtype=np.bool_)
@@ -337,7 +337,7 @@ class MatrixDelays(DelayMap):
 
 
 class Among(DelayMap):
-    """A view of a delay map that is restricted to its first `count` members: the replicas without the clients."""
+    """A view of a delay map that keeps only the first `count` endpoints: the replicas, without the clients."""
 
     def __init__(self, plan: DelayMap, count: int) -> None:
         self.endpoints = plan.endpoints[:count]
@@ -350,7 +350,7 @@ class Among(DelayMap):
         return self._plan.constant
 
     def at(self, now_ns: int) -> Snapshot:
-        """Return the snapshot at `now_ns`, restricted to this view's members."""
+        """Return the delays at `now_ns` between the replicas only, without the clients."""
         whole = self._plan.at(now_ns)
         snapshot = self._snapshots.get(whole)
         if snapshot is None:

@@ -21,7 +21,10 @@ _DOTTED_KEY: Final = re.compile(
 
 
 class NestingError(ValueError):
-    """A value is nested too deeply, or holds an integer that is too large. The message lacks only its subject."""
+    """A parsed value is nested too deeply, or holds an integer that is too large.
+
+    The error text is a sentence without a subject; the caller puts the name of the input in front.
+    """
 
 
 _TOO_DEEP: Final = f"has brackets or keys that are nested more than {MAX_DEPTH} levels deep"

@@ -1,7 +1,8 @@
-"""Declarations of scenario options and their keys, made beside the code that implements them.
+"""Tools with which a feature declares its scenario keys next to its own code.
 
-Faults, broadcast methods, network models and link policies each declare a name, a description and their keys as plain
-data. `quorbit.scenario` derives types, validation, the schema and the reference from these. Fuzzing reads them too.
+Each fault, broadcast method, network model and link policy declares a name, a description and its keys as plain data.
+From these declarations, `quorbit.scenario` derives types, validation, the schema and the reference pages. The fuzzer
+reads them too.
 """
 
 from __future__ import annotations
@@ -48,8 +49,10 @@ class Key:
 
 
 def described(does: Mapping[str, str]) -> str:
-    """Join options and their descriptions for the reference page, as in "crash: replicas stop. loss: messages
-    vanish."."""
+    """Format a mapping from option names to descriptions as one text for the reference page.
+
+    Example: "crash: replicas stop. loss: messages vanish."
+    """
     return " ".join(f"{name}: {what}." for name, what in does.items())
 
 
@@ -67,8 +70,10 @@ def keys_of(rules: type) -> Iterator[Key]:
 
 
 def optional(key: Key) -> Key:
-    """Return `key` with None as its default, so that an explicit value can be detected. Its description keeps the
-    default."""
+    """Return a copy of `key` whose default is None, so that callers can tell whether a scenario set the key.
+
+    The original default is appended to the key's description.
+    """
     return replace(key, default=None, meaning=f"{key.meaning} When left out, it is {key.default:g}.")
 
 

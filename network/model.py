@@ -1,7 +1,7 @@
-"""Network models: how messages get from member to member, behind one interface.
+"""Network models: the ways in which messages travel between replicas and clients, behind one interface.
 
-`quorbit.world.network_objects.network_model_of` chooses the model of a scenario. Engines, bounds and reports ask the
-model for what they need, and never for its kind. A model holds no state of a run, so several runs can share it.
+`quorbit.world.network_objects.network_model_of` chooses the model of a scenario. Other code calls the model's methods
+and never tests its class. A model holds no state of a run, so several runs can share it.
 """
 
 from __future__ import annotations
@@ -90,7 +90,10 @@ class Delivery(NamedTuple):
 
 @dataclass(frozen=True, eq=False)
 class NetworkModel(ABC):
-    """The interface of all models. Its defaults describe a message that follows the route it has when it is sent."""
+    """The base class of network models, which decide how and when messages arrive.
+
+    By default, a message follows the route that exists at the moment it is sent.
+    """
 
     delays: DelayMap
     """The delays between all members: the replicas, and then the clients."""
@@ -107,10 +110,13 @@ class NetworkModel(ABC):
 
     @abstractmethod
     def channel_config(self, common: ChannelConfig, down: Iterable[Windows]) -> ChannelConfig:
-        """Add the model's channels to the loss and faults in `common`. `down` has each replica's downtimes."""
+        """Return `common`, the settings for message loss and faults, extended with this model's delay settings.
+
+        `down` lists each replica's periods of downtime.
+        """
 
     def timetable(self, source: int | slice) -> Timetable:
-        """Precompute the delays from member `source` for the whole run, or from all members with `EVERYBODY`."""
+        """Precompute the delays from the sender `source` for the whole run. Pass `EVERYBODY` for all senders."""
         return Timetable.of(self.delays, source, self.duration_ns)
 
     def counter(self, channel: Channel) -> RouteCounter:
@@ -135,38 +141,46 @@ class NetworkModel(ABC):
 
     @property
     def contacts(self) -> ContactSource | None:
-        """The contacts for which messages wait; None if a message needs a route when it is sent."""
+        """A function that gives the contacts (periods in which a link exists) of a store-and-forward network.
+
+        None for other networks, in which a message needs a complete route when it is sent.
+        """
         return None
 
     @property
     def draws(self) -> Draws | None:
-        """The distribution from which each message draws its whole delay; None if delays belong to pairs."""
+        """The distribution from which each message's delay is sampled; None if delays depend on sender and receiver."""
         return None
 
     @property
     def orbits(self) -> OrbitDelays | None:
-        """The geometry behind the delays; None if members do not communicate through satellites."""
+        """The satellite geometry from which the delays are computed; None for a network without satellites."""
         return self.delays if isinstance(self.delays, OrbitDelays) else None
 
     def mesh(self) -> MeshSource:
-        """Return the source of the link graphs that underlie the delays."""
+        """Return the object that provides the network's graph of nodes and links at any time."""
         if isinstance(self.delays, MatrixDelays):
             return PrivateLinks(self.delays)
         assert self.orbits is not None, "a delay map has links if it comes from a matrix or from orbits"
         return self.orbits
 
     def connectivity(self, at_ns: int) -> IntArray:
-        """Return the directed links that a message sent at a time can use, int64[k, 2], as nodes of `mesh()`."""
+        """Return the directed links that a message sent at `at_ns` can use, one row (from node, to node) each.
+
+        Nodes are numbered as in the graphs of `mesh()`.
+        """
         graph = self.mesh().mesh(at_ns).graph
         return np.column_stack((graph.tail, graph.head))
 
     def connectivity_changes_ns(self) -> set[int]:
-        """Return the times during a run at which `connectivity` must be evaluated again."""
+        """Return the times during a run at which the set of usable links may change."""
         return set(self.delays.link_changes_ns(self.duration_ns))
 
     def travel_ms(self, sent_ns: IntArray, sources: IntArray) -> FloatArray:
-        """Return the zero-load time from the source of each message to each receiver, float64[messages, receivers];
-        infinite where it never arrives."""
+        """Return the travel times of messages on an idle network, with a row per message and a column per receiver.
+
+        Message i leaves `sources[i]` at `sent_ns[i]`. The time is infinite for a receiver that it never reaches.
+        """
         rows = [self._delays_from(*each) for each in zip(sources.tolist(), sent_ns.tolist(), strict=True)]
         delay_ns = np.array(rows) if rows else np.zeros((0, len(self.delays.endpoints)))
         return np.where(delay_ns == UNREACHABLE, np.inf, delay_ns / MILLISECOND_NS)
@@ -176,8 +190,11 @@ class NetworkModel(ABC):
         return row
 
     def mean_delay_s(self, pairs: FloatArray, until_ns: int) -> float | None:
-        """Return the mean zero-load delay from the start until `until_ns`, weighted by `pairs`, float64[n, n] for the
-        first n members. None if a pair has no route, or if pairs have no delay of their own."""
+        """Return the mean one-way delay on an idle network, from the start until `until_ns`.
+
+        `pairs[source, target]` is the weight of each pair of replicas. Returns None if some pair has no route, or if
+        the model has no fixed delay per pair.
+        """
         samples = 1 if self.delays.constant else min(SAMPLES, max(2, ROUTED_AT_MOST // len(pairs)))
         means = []
         for sample in range(samples):
@@ -190,8 +207,10 @@ class NetworkModel(ABC):
 
 @dataclass(frozen=True, eq=False)
 class DelaysOnly(NetworkModel):
-    """Network model without queues: a message takes its route's delay. `transmission` adds the slowest link's sending
-    time."""
+    """Network model without queues: each message takes the delay of its route.
+
+    If `transmission` is set, the time to transmit the message over the route's slowest link is added.
+    """
 
     transmission: bool
 
@@ -240,7 +259,10 @@ class InternetRegions(NetworkModel):
 
 @dataclass(frozen=True, eq=False)
 class QueuedLinks(NetworkModel):
-    """Messages cross links one by one, and queue at each; see `Fabric` for the fields."""
+    """Network model in which a message crosses the links of its route one by one, and queues at each.
+
+    The fields configure the simulated links, and are documented in `Fabric`.
+    """
 
     mtu_bytes: int
     isl_buffer_bytes: float
@@ -284,7 +306,10 @@ class QueuedLinks(NetworkModel):
 
 @dataclass(frozen=True, eq=False)
 class WaitForContacts(NetworkModel):
-    """Store and forward: a message without a route waits for the next contact; see `delivery.store_and_forward`."""
+    """Store-and-forward network model: a message without a route is stored until a suitable link appears.
+
+    A period in which a link exists is called a contact. See `delivery.store_and_forward`.
+    """
 
     source: ContactSource
     outages: tuple[Outage, ...]
@@ -317,8 +342,10 @@ class WaitForContacts(NetworkModel):
         return self.source
 
     def connectivity(self, at_ns: int) -> IntArray:
-        """Return the links that have a contact within a day. Contacts are assumed to recur, so their order is ignored:
-        a message can use any of them if it waits long enough."""
+        """Return the links that exist at some time during the day after `at_ns`.
+
+        The order in which they appear is ignored: links are assumed to recur, so a message can wait for any of them.
+        """
         return links_in_contact(self.source(at_ns + DAY_NS), self.outages, at_ns)
 
     def connectivity_changes_ns(self) -> set[int]:

@@ -23,7 +23,10 @@ _NAME: Final = re.compile(r"[-+]?\d+|(sat|gs|net|replica)/.*")
 
 @dataclass(frozen=True)
 class PairRows:
-    """The rows of a table of pairs. The caller reports those that do not have exactly two valid names."""
+    """The rows read from a table of name pairs, and any warnings.
+
+    The rows are not validated: the caller must check that each has exactly two valid names.
+    """
 
     rows: list[Row]
     warnings: tuple[str, ...]
@@ -31,9 +34,10 @@ class PairRows:
 
 @cached_by_file
 def read_pair_rows(file: Path) -> PairRows:
-    """Read the columns `source` and `target`, or all cells of a table without them. Raises TableError.
+    """Read a table file with a pair of names in each row. Raises TableError if it cannot be read.
 
-    The text after a # is a comment, and lines may differ in what separates their two names.
+    The columns `source` and `target` are used if they exist, and otherwise all cells. Text after a # is a comment. The
+    separator may differ from line to line.
     """
     table = TableFile(file, trailing_comments=True)
     header = table.find(_COLUMNS)

@@ -67,9 +67,10 @@ def _words(name: str) -> list[str]:
 
 @dataclass(frozen=True)
 class Column:
-    """A column that a reader expects. Names are matched ignoring case, blanks, underscores and brackets.
+    """A table column that a reader expects. Header names match regardless of case, blanks, underscores and brackets.
 
-    With `units`, any of the names may be followed by a unit, and `name` itself ends in the first of them.
+    If the column has `units`, a header name may end in any of them. The canonical `name` ends in the first unit, as in
+    `altitude_m`.
     """
 
     name: str
@@ -94,13 +95,16 @@ class Column:
 
     @cached_property
     def _ranks(self) -> dict[str, int]:
-        """The rank of each accepted name: 0 for the name and its synonyms, then 1, 2, … for the fallbacks."""
+        """The priority of each accepted header name; lower is better.
+
+        The column's name and synonyms have 0, and its fallback names have 1, 2, and so on.
+        """
         ranks = {name_key(name): rank for rank, name in enumerate(self.fallbacks, start=1)}
         return ranks | {name_key(name): 0 for name in (self.stem, *self.also)}
 
     @cached_property
     def _whole_names(self) -> dict[str, tuple[int, str]]:
-        """The rank and unit of each header name that matches without being split into words."""
+        """A lookup table from each normalised header name that matches this column exactly to (priority, unit)."""
         bare = {name_key(name) for name in (*self.also, *self.fallbacks) if name not in self.perhaps}
         with_unit = {key + self.unit: (rank, self.unit) for key, rank in self._ranks.items()}
         return {name_key(self.name): (0, self.unit)} | with_unit | {key: (self._ranks[key], "") for key in bare}
@@ -122,7 +126,7 @@ class Column:
 
 @dataclass(frozen=True)
 class Layout:
-    """The columns of a published kind of file that has no header row."""
+    """The column names and types of a known file format that has no header row."""
 
     names: Sequence[str]
     """The name of each column."""
@@ -139,7 +143,7 @@ class Match(NamedTuple):
 
 @dataclass(frozen=True)
 class Header:
-    """The names of a table's columns as written, and where the known ones are."""
+    """A table's header row: the column names as written, and the positions of the columns that the reader expects."""
 
     line: int
     names: Sequence[str]
@@ -152,7 +156,8 @@ class Header:
 
     @classmethod
     def of(cls, line: int, names: Sequence[str], columns: Iterable[Column], rows_above: int = 0) -> Header:
-        """Find the known columns among the names of a row."""
+        """Build a header from the `names` in the row at `line`, by locating each of the expected `columns`
+        among them."""
         known, words = {column.name: column for column in columns}, [_words(name) for name in names]
         matches = {}
         for column in known.values():
@@ -165,7 +170,7 @@ class Header:
 
     @cached_property
     def places(self) -> dict[str, int]:
-        """The position from which each column that was found is read, by canonical name."""
+        """A mapping from the canonical name of each column that was found to its position in a row."""
         return {name: matches[0].place for name, matches in self.matches.items()}
 
     @property
@@ -174,7 +179,11 @@ class Header:
         return [name for name, column in self.columns.items() if column.needed and name not in self.matches]
 
     def with_units(self, cells: Sequence[str]) -> Header:
-        """Return this header extended by the next row, if that holds only units, such as `-,deg,deg,km`."""
+        """Return a header whose names include the units from `cells`, the next row, such as `-,deg,deg,km`.
+
+        Returns this header unchanged if the row holds anything but units, or if a required column would no longer
+        match.
+        """
         keys = [name_key(cell) for cell in cells[: len(self.names)]]
         is_unit = (key in _ALL_UNITS or not cell.strip("-[]() ") for key, cell in zip(keys, cells, strict=False))
         if any(cells[len(self.names) :]) or not all(is_unit):
@@ -187,11 +196,14 @@ class Header:
         return self if extended.missing else extended
 
     def only(self, names: Collection[str]) -> Header:
-        """Return the header of a reader that uses only these of the known columns."""
+        """Return a copy of this header in which only the columns `names` are read."""
         return replace(self, matches={name: found for name, found in self.matches.items() if name in names})
 
     def unread(self) -> Iterator[tuple[str, str]]:
-        """Yield the name of each column that is not read, with a hint if it resembles one that is missing."""
+        """Yield (name, hint) for each column of the table that is not read.
+
+        The hint suggests a new name if the column resembles an expected one that is absent; otherwise it is empty.
+        """
         read = {match.place for matches in self.matches.values() for match in matches}
         missing = [column for name, column in self.columns.items() if name not in self.matches]
         spellings = {
@@ -212,5 +224,8 @@ class Header:
 
 
 def _hint(column: Column, unit: str) -> str:
-    """Suggest a name, and spell out its unit: renaming a column does not convert its values."""
+    """Return the header name to suggest to the user for `column`, such as "altitude_km, in km,".
+
+    The unit is repeated because renaming a column does not convert its values.
+    """
     return column.name if column.stem == column.name else f"{column.stem}_{unit}, in {unit},"

@@ -49,10 +49,10 @@ class TableError(ValueError):
 
 
 class TableFile:
-    """The rows of a table file, without empty rows and without comments (which begin with #).
+    """A table file, read as rows of cells. Empty rows and comments (which begin with #) are skipped.
 
-    `number` parses a cell, or raises ValueError. Callers append to `warnings` when they have to guess. They record
-    ignored columns in `unread`, which maps each name to an optional hint.
+    `number(cell)` parses a cell as a number, or raises ValueError. Callers add to the list `warnings` when they have to
+    guess a meaning. They record ignored columns in `unread`, which maps each column name to an optional hint.
     """
 
     number: Callable[[str], float]
@@ -134,10 +134,10 @@ class TableFile:
         return max(_SEPARATORS, key=alike.__getitem__) if divided else " " if alike[" "] else ","
 
     def find(self, columns: Sequence[Column], layouts: Sequence[Layout] = ()) -> Header | None:
-        """Find the header that has the given `columns`. Returns None if a required column is missing.
+        """Find the table's header row, given the expected `columns`. Returns None if a required column is missing.
 
-        The header is the first row that names them, else a comment above the table that does. A file without a header
-        may have one of the `layouts`.
+        The header is the first row that names the required columns. Failing that, comments above the table are tried.
+        Last come the `layouts`, which are known formats without a header row.
         """
         above = list(islice(self.rows(comments=True), _HEADER_SEARCH_ROWS))
         is_comment = _is_comment if self._converted is None else lambda _: False
@@ -156,7 +156,10 @@ class TableFile:
     def _layout_headers(
         self, rows: list[Row], columns: Sequence[Column], layouts: Sequence[Layout]
     ) -> Iterator[Header]:
-        """Yield a header for each layout that fits the first row under any titles."""
+        """Yield a header for each of the `layouts` (known formats without a header row) that fits the first data row.
+
+        Title rows at the top are skipped.
+        """
         titles = sum(1 for _ in takewhile(lambda row: sum(map(bool, row[1])) <= _TITLE_CELLS, rows))
         for line, cells in rows[titles : titles + 1]:
             filled = [place for place, cell in enumerate(cells) if cell]
@@ -165,7 +168,10 @@ class TableFile:
                     yield Header.of(max(line - 1, 1), [""] * filled[0] + list(layout.names), columns, titles)
 
     def header(self, columns: Sequence[Column], layouts: Sequence[Layout] = ()) -> Header:
-        """Find the columns as `find` does. Raises TableError that names the missing ones."""
+        """Find and return the table's header row, or raise a TableError that names the missing required `columns`.
+
+        `layouts` are known formats to try if the file has no header row.
+        """
         found = self.find(columns, layouts)
         if found is not None:
             return found
@@ -180,10 +186,11 @@ class TableFile:
         raise TableError(self.file, best.line, f"needs {needs}; {there}")
 
     def below(self, header: Header) -> Iterator[Row]:
-        """Yield the rows under a header, and note the columns that it leaves out in `unread`.
+        """Yield (line number, cells) for each data row under `header`, and record the ignored columns in `unread`.
 
-        A number under a name that states another unit than the column's own gets that unit appended, for `quantity`.
-        Raises TableError for a row with more cells than there are names, or with two different values for one column.
+        If a header name states a non-default unit, that unit is appended to the column's numbers, so that `quantity`
+        converts them. Raises TableError if a row has more cells than the header, or two different values for one
+        column.
         """
         self.unread |= header.unread()
         width = len(header.names)
@@ -238,7 +245,10 @@ class TableFile:
             return one.casefold() == other.casefold()
 
     def quantity(self, cell: str, units: Units) -> float:
-        """Return the number in a cell, converted to the first of the units if it ends in one. Raises ValueError."""
+        """Parse a cell that holds a number and, optionally, one of the `units`. Raises ValueError for anything else.
+
+        The result is in the first of the `units`; a bare number is returned as it is.
+        """
         try:
             return self.number(cell)
         except ValueError:

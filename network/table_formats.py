@@ -31,7 +31,8 @@ _NESTED_PLACES: Final = ("location", "position", "coordinates", "coords", "geo")
 
 
 class FormatError(ValueError):
-    """A text is not a table in a supported format. The message continues a sentence whose subject is the file."""
+    """A file's text is not a table in a supported format. The error text, such as "is not JSON", follows the file's
+    name."""
 
     def __init__(self, line: int, text: str) -> None:
         super().__init__(text)
@@ -69,7 +70,7 @@ def convert_table(text: str) -> ConvertedTable | None:
 
 
 def _markdown_table(text: str) -> ConvertedTable:
-    """Read the first table of a page. The last line of text above it is kept as a title."""
+    """Parse the first table in a Markdown text. The last line of text above the table is kept as a title row."""
     lines, table = text.split("\n"), ConvertedTable(is_json=False)
     rule, *others = (index for index, line in enumerate(lines) if _MARKDOWN_RULE.match(line))
     head = max(rule - 1, 0)
@@ -143,7 +144,10 @@ def _parse_with_lines(text: str) -> Any:
 
 
 def _opening_lines(text: str) -> Iterator[int]:
-    """Yield the first line of each object, in the order in which objects end, as the parser creates them."""
+    """Yield the line number on which each JSON object in `text` begins.
+
+    Objects are ordered by their closing braces, which is the order in which the parser creates them.
+    """
     line, opened = 1, []
     for token in _JSON_TOKEN.findall(text):
         if token == "\n":
@@ -155,7 +159,10 @@ def _opening_lines(text: str) -> Iterator[int]:
 
 
 def _unwrap(document: Any, table: ConvertedTable) -> Any:
-    """Return the list or object that holds the rows, which APIs wrap in an object with metadata."""
+    """Return the part of a JSON `document` that holds the table's rows, without any enclosing metadata objects.
+
+    The enclosing and the ignored keys are recorded in `table`.
+    """
     if not isinstance(document, _Object):
         return document
     if document.get("type") == "Feature":
@@ -194,7 +201,10 @@ def _flatten(record: _Object) -> _Fields:
 
 
 def _features(features: Iterable[_Object], table: ConvertedTable) -> Iterator[tuple[int, _Fields]]:
-    """Yield the properties and coordinates of GeoJSON points, whose longitude comes first."""
+    """Yield (line number, fields) for each GeoJSON point: its longitude, latitude, any altitude, and its properties.
+
+    Features that are not points are skipped, with a warning in `table`.
+    """
     skipped = []
     for feature in features:
         geometry, properties = feature.get("geometry") or {"type": "Point"}, feature.get("properties") or {}
@@ -230,7 +240,10 @@ def _cloudping_averages(regions: Iterable[_Object]) -> Iterator[tuple[int, _Fiel
 
 
 def _keyed_rows(content: dict[str, _Object]) -> list[Row]:
-    """Make a row of each object, with its key in the first column: a matrix, or records by their names."""
+    """Convert a JSON object of objects to table rows: one row per inner object, with its key in the first column.
+
+    This serves both for matrices and for records that are keyed by name.
+    """
     keys = {key.lower() for record in content.values() for key in record}
     corner = next((name for name in ("name", "id") if name not in keys), "")
     records = [(record.line, [(corner, key), *_flatten(record)]) for key, record in content.items()]
@@ -239,7 +252,10 @@ def _keyed_rows(content: dict[str, _Object]) -> list[Row]:
 
 
 def _record_rows(records: Iterable[tuple[int, _Fields]], first: Iterable[str] = ()) -> list[Row]:
-    """Make a header row of all keys, and a row of each record. A key that a record has twice gets two columns."""
+    """Convert `records` to table rows: a header row with all their keys, then one row per record.
+
+    The columns named in `first` come first. A key that occurs twice in a record gets two columns.
+    """
     places = {(name, 0): place for place, name in enumerate(first)}
     filled = []
     for line, fields in records:

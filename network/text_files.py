@@ -61,8 +61,7 @@ def read_text(file: Path, *, keep_blanks: bool = False) -> Text:
     """Read a text file in UTF-8, UTF-16 or UTF-32, with or without a byte-order mark, or in Windows-1252.
 
     `keep_blanks` preserves special spaces and combining accents, for formats with string literals. Raises OSError if
-    the file cannot be read. Raises ValueError if it is not text; the message continues a sentence whose subject is the
-    file.
+    the file cannot be read. Raises ValueError if it is not text; the error text is worded to follow the file's name.
     """
     data = file.read_bytes()
     for start, why in _NO_TEXT.items():
@@ -91,7 +90,7 @@ def read_text(file: Path, *, keep_blanks: bool = False) -> Text:
 
 
 def _without_code_fence(text: str) -> str:
-    """Remove a code fence that encloses the whole text, and keep the numbers of the lines."""
+    """Remove a Markdown code fence (```) that encloses the whole text. Line numbers stay unchanged."""
     fence = _CODE_FENCE.match(text)
     if fence is None or not text.rstrip().endswith("\n```"):
         return text
@@ -99,8 +98,10 @@ def _without_code_fence(text: str) -> str:
 
 
 def _guess_encoding(data: bytes) -> str:
-    """Guess the encoding of data without a BOM: UTF-16 if its zero bytes fit, else UTF-8. Raises ValueError
-    if binary."""
+    """Guess the encoding of data without a byte-order mark. Raises ValueError if the data is binary.
+
+    The guess is UTF-16 if the pattern of zero bytes suggests that, and otherwise UTF-8.
+    """
     if b"\0" not in data:
         return "utf-8"
     even, odd = data[::2].count(0), data[1::2].count(0)

@@ -37,8 +37,10 @@ class LinkUse:
 
 
 class CopyCounts(NamedTuple):
-    """Counts of message copies (one per recipient) by outcome. They are counted independently, so their sum can be
-    checked."""
+    """The numbers of message copies (one per recipient) that were sent, delivered, dropped, or are still in transit.
+
+    Each is counted independently, so that a check can confirm that the last three add up to the first.
+    """
 
     sent: int
     delivered: int
@@ -80,10 +82,10 @@ class NetworkUsage:
 
 
 class RouteCounter(Traffic):
-    """Counts each message on the links of the routes that it has when it is sent."""
+    """Counts traffic per link, by charging each message to the links of its route at the time of sending."""
 
     def replay(self, source: int, targets: IntArray, due_ns: IntArray, size_bytes: int, now_ns: int) -> None:
-        """Count a message that went through the channels of a real node."""
+        """Add a message to the traffic counts after the fact, when a replica running as a real process reports it."""
         self.count(source, targets, due_ns, size_bytes, now_ns)
 
     def usage(self) -> NetworkUsage:
@@ -93,8 +95,11 @@ class RouteCounter(Traffic):
 
 
 class ContactCounter(RouteCounter):
-    """A traffic counter for store-and-forward networks. It counts only drops, and gets loads and waits from the
-    channel."""
+    """A traffic counter for store-and-forward networks.
+
+    It counts dropped messages itself. Link loads and waiting times come from the store-and-forward simulation,
+    `channel`.
+    """
 
     count = Traffic.count_drops
 
@@ -103,7 +108,10 @@ class ContactCounter(RouteCounter):
         self._channel = channel
 
     def replay(self, source: int, targets: IntArray, due_ns: IntArray, size_bytes: int, now_ns: int) -> None:
-        """Follow the message from contact to contact, as its sender did: a node reports only the arrival times."""
+        """Count a message that a real process reported, and simulate its store-and-forward journey again.
+
+        The report has only arrival times, so the simulation is needed to learn which links the message used.
+        """
         self.count(source, targets, due_ns, size_bytes, now_ns)
         self._channel.carry(source, targets, size_bytes, now_ns)
 
@@ -117,7 +125,10 @@ class ContactCounter(RouteCounter):
 
 
 def fabric_usage(fabric: Fabric, until_ns: int) -> NetworkUsage:
-    """Return the use of each link with a queue that has carried or dropped anything until `until_ns`."""
+    """Return the network statistics up to `until_ns` for `fabric`, a network of links with queues.
+
+    Links that neither carried nor dropped anything are left out.
+    """
     account, names = fabric.account, fabric.wiring.node_names
     used = [link for link in fabric.wiring.links if link.messages or link.dropped]
     links = {
@@ -140,7 +151,10 @@ def fabric_usage(fabric: Fabric, until_ns: int) -> NetworkUsage:
 
 
 def transport_usage(transport: LinkTransport, until_ns: int) -> NetworkUsage:
-    """Return what `fabric_usage` does for the bursts of connections, with the counts of whole messages."""
+    """Return the network statistics up to `until_ns` when transport connections run over links with queues.
+
+    The per-link figures count bursts (groups of packets). The totals of copies and drops count whole messages.
+    """
     copies = CopyCounts(transport.sent, transport.delivered, transport.drops.total(), transport.under_way())
     usage, bursts = fabric_usage(transport.fabric, until_ns), transport.fabric.account.delivered
     return replace(usage, drops=transport.drops, copies=copies, bursts=bursts)

@@ -86,7 +86,7 @@ class Envelope:
     - `size_bytes` is the size of the encoded message plus its transactions.
     - `signatures` holds the sender's signature and all signatures inside the message.
     - `valid` is the result of verifying those signatures, or None until then.
-    - `second_copy` is copied from the `Send` effect.
+    - `second_copy` is True if the second instance of a Byzantine replica that runs twice (a twin) sent the message.
     - `aggregated` is 0, or the committee's size to count each certificate as one aggregate signature and a bitmap.
     """
 

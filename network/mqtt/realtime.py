@@ -55,7 +55,8 @@ class RealTimeClock:
         return round(wall_ns / self._scale)
 
     def at(self, due_ns: int, action: Action[Cargo], parcel: Cargo | None = None) -> None:
-        """Call `action(parcel, due_ns)` at that time, or as soon as possible if it is past."""
+        """Schedule the call `action(parcel, due_ns)` for the time `due_ns`. If that has passed, it runs as soon as
+        possible."""
         self._serial += 1
         heappush(self._heap, (due_ns, self._serial, action, parcel))
         if self._timer is not None and due_ns < self._timer_ns:

@@ -11,6 +11,9 @@ DISSEMINATIONS: dict[str, type[Dissemination]] = {way.name: way for way in (Unic
 
 
 def delays_needed(dissemination: str, lacking: bool) -> int:
-    """Return the number of one-way delays that Δ must allow for a broadcast. `lacking` is true if receivers of compact
-    blocks may have to request missing transactions."""
+    """Return how many one-way delays a broadcast may take with the method `dissemination`.
+
+    The protocols' delay bound Δ must cover that many. Set `lacking` if receivers of compact blocks may have to request
+    missing transactions, which adds a round trip.
+    """
     return DISSEMINATIONS[dissemination].delays + (MORE_DELAYS if lacking else 0)

@@ -2,8 +2,8 @@
 lacks.
 
 A receiver that knows every transaction has the block as soon as the compact form arrives. Otherwise it asks the sender
-and waits for the reply. Source: Corallo, "Compact Block Relay", Bitcoin BIP 152. Combined with gossip's lazy pull, this
-is its low-bandwidth mode.
+and waits for the reply. Source: Corallo, "Compact Block Relay", Bitcoin BIP 152. BIP 152's low-bandwidth mode
+corresponds to compact blocks with gossip that announces a block before sending it.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ MORE_DELAYS = 2
 
 @dataclass(frozen=True)
 class CompactRules:
-    """The share of compact blocks that a receiver cannot complete alone, and how much of them it must request."""
+    """Settings for compact blocks: how often a receiver lacks some of a block's transactions, and how many bytes."""
 
     misses: float = 0.0
     """Share of compact blocks for which the receiver lacks some transactions."""
@@ -53,10 +53,12 @@ class Compact(Forwarding):
         rng: random.Random,
         up: Callable[[int], bool] = lambda member: True,
     ) -> None:
-        """Wrap `transport`. A replica whose entry in `rules` is None neither sends nor receives compact blocks.
+        """Add compact blocks to `transport`. A replica whose entry in `rules` is None sends and receives only full
+        blocks.
 
-        `up` says whether a replica is running; one that is down neither requests nor answers. Requests are not retried,
-        because protocols fetch missing blocks themselves.
+        `sizes` gives a message's compact size and the bytes omitted. `up(replica)` says whether a replica is running;
+        one that is down neither requests nor supplies missing transactions. Requests are not retried, because protocols
+        fetch missing blocks themselves.
         """
         self.spared_bytes = 0
         """Total bytes omitted from compact copies. Later requests and replies are not subtracted."""
@@ -72,8 +74,10 @@ class Compact(Forwarding):
     def carry(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
-        """Send a message to each target, in compact form where possible. Compact copies return `UNDER_WAY` or a `Drop`
-        code."""
+        """Send the message `parcel` to each target, as a compact block where possible, and return the arrival times.
+
+        For a compact block, the entry is `UNDER_WAY` (time not yet known) or a `Drop` code (lost).
+        """
         some = targets.tolist()
         return np.array(self.carry_few(source, some, size_bytes, parcel, actions, now_ns), dtype=np.int64)
 
@@ -89,8 +93,11 @@ class Compact(Forwarding):
     def carry_one(
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> int:
-        """Send a message to one target, in compact form if both ends support it. A compact copy returns `UNDER_WAY` or
-        a `Drop` code."""
+        """Send the message `parcel` to one target, as a compact block if both ends support that.
+
+        Returns the arrival time. For a compact block, it returns `UNDER_WAY` (time not yet known) or a `Drop` code
+        (lost).
+        """
         compact_bytes, left_out_bytes = self.sizes(parcel, size_bytes)
         if not left_out_bytes or self.rules[source] is None or self.rules[target] is None:
             return self._transport.carry_one(source, target, size_bytes, parcel, actions, now_ns)
@@ -122,14 +129,18 @@ class Compact(Forwarding):
     # Vectorised versions for batched mining
 
     def lack(self, source: IntArray, target: IntArray, left_out_bytes: IntArray, now_ns: IntArray) -> BoolArray:
-        """Return whether each receiver of a compact block lacks transactions, with the same random draws as
-        `_on_header`."""
+        """For many deliveries of compact blocks at once, return whether each receiver lacks some of the transactions.
+
+        The random outcomes equal those of delivering the blocks one by one.
+        """
         lacking: BoolArray = self._message_rng.draw_many(source, target, left_out_bytes, now_ns) < self._misses[target]
         return lacking
 
     def lacked_bytes(self, asker: IntArray, asked: IntArray, left_out_bytes: IntArray, now_ns: IntArray) -> IntArray:
-        """Return the size of the reply to each request for missing transactions, with the same random draws as
-        `_on_request`."""
+        """For many requests for missing transactions at once, return the size of each reply.
+
+        The random outcomes equal those of handling the requests one by one.
+        """
         uniforms = self._message_rng.draw_many(asker, asked, left_out_bytes, now_ns)
         first, count = self._shares_of[asker].T
         shares = self._shares[first + (uniforms * count).astype(np.int64)]
@@ -143,12 +154,16 @@ class Compact(Forwarding):
 
     @cached_property
     def _shares(self) -> FloatArray:
-        """All distinct `CompactRules.missing` lists, concatenated."""
+        """The possible fractions of a block's omitted bytes that a receiver may lack, for all replicas in one array.
+
+        It concatenates the distinct `CompactRules.missing` lists.
+        """
         return np.concatenate([np.asarray(missing, np.float64) for missing in self._kinds])
 
     @cached_property
     def _shares_of(self) -> IntArray:
-        """The offset and length of each replica's list in `_shares`, int64[replicas, 2]."""
+        """One row (offset, length) per replica, which locates its `CompactRules.missing` list in the array
+        `_shares`."""
         counts = [len(missing) for missing in self._kinds]
         begins = np.cumsum([0, *counts]).tolist()
         place = {id(missing): (begins[kind], counts[kind]) for kind, missing in enumerate(self._kinds)}

@@ -62,7 +62,10 @@ class Medium:
 
     @property
     def bodies(self) -> Forwarding:
-        """The forwarding for message bodies: the compact one if there is one, and otherwise `transport`."""
+        """The transport for full messages, as opposed to announcements and requests.
+
+        It is the compact-block wrapper if compact blocks are enabled, and otherwise `transport`.
+        """
         return self.transport if self.compact is None else self.compact
 
 
@@ -89,18 +92,25 @@ class Dissemination(ABC):
 
     @abstractmethod
     def __init__(self, medium: Medium, *rules_and_rng: object) -> None:
-        """Set up the method on `medium`. If the class declares `rules`, it also gets an instance of them and a
-        `random.Random`."""
+        """Set up the broadcast method on the network components in `medium`.
+
+        A subclass that declares a settings class (`rules`) also receives its settings and a `random.Random`.
+        """
 
     @classmethod
     def draw(cls, rng: random.Random) -> dict[str, float]:
-        """Draw random values for some of the method's keys, for `quorbit fuzz`. The other keys keep their defaults."""
+        """Return random values for some of this broadcast method's scenario keys, for `quorbit fuzz`.
+
+        The other keys keep their defaults.
+        """
         return {}
 
     @abstractmethod
     def spread(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
-        """Broadcast a message to `targets`. Return each target's arrival time, a `Drop` code, or `UNDER_WAY` if it is
-        not yet known."""
+        """Broadcast the message `parcel` to `targets`, and return each target's arrival time.
+
+        An entry is a `Drop` code if the copy was lost, or `UNDER_WAY` if its arrival time is not yet known.
+        """
 
     @abstractmethod
     def egress_bytes(self, source: int, targets: IntArray, size_bytes: int) -> int:
@@ -128,8 +138,10 @@ class Unicast(Dissemination):
 
 
 class Multicast(Dissemination):
-    """Sends one copy over each link of a shortest-path tree. Targets whose copy the channel drops are left out of the
-    tree."""
+    """Broadcasts by sending one copy over each link of a shortest-path tree.
+
+    A target whose copy is lost to random loss or a fault is left out of the tree.
+    """
 
     name = "multicast"
     does = "one copy over each link of a least-delay tree"
@@ -142,7 +154,8 @@ class Multicast(Dissemination):
         self._receivers = medium.receivers
 
     def spread(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
-        """Send a message along a multicast tree. Return `UNDER_WAY` or a `Drop` code for each target."""
+        """Send a message along a multicast tree. For each target, return `UNDER_WAY` (in transit) or a `Drop` code
+        (lost)."""
         enters_ns = self._channel.carry(source, targets, size_bytes, now_ns)
         for enter_ns, some in self._fabric.admit(targets, enters_ns):
             self._fabric.when(enter_ns, self._enter, (source, some, size_bytes, parcel))
@@ -160,8 +173,11 @@ class Multicast(Dissemination):
 
 
 class FloodedMessage:
-    """The state of one flooded message: the nodes that have seen it, and the channel's entry time or drop for each
-    target."""
+    """The state of one message during flooding.
+
+    `seen` marks the nodes that have it. `enters_ns` gives, for each target, the sending time plus any injected delay,
+    or a negative code if that target's copy is dropped.
+    """
 
     __slots__ = ("enters_ns", "now_ns", "parcel", "seen", "size_bytes", "source")
 
@@ -184,10 +200,10 @@ class FloodedMessage:
 
 
 class Flood(Dissemination):
-    """Each node forwards a new message over all its links except the incoming one, after receiving and validating it.
+    """Broadcasts by flooding: each node validates a new message, then forwards it over all its other links.
 
-    If the channel drops a target's copy, that replica never gets the message, but its satellite still forwards it. A
-    satellite's traffic is charged to the first replica that it hosts.
+    If random loss or a fault drops a replica's copy, the replica never gets the message, but its satellite still
+    forwards it. A satellite's traffic is attributed to the first replica on that satellite.
     """
 
     name = "flood"
@@ -207,7 +223,8 @@ class Flood(Dissemination):
         self._beside = by_node(self._senders)
 
     def spread(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
-        """Start flooding a message from the source's node. Return `UNDER_WAY` or a `Drop` code for each target."""
+        """Start flooding a message from `source`. For each target, return `UNDER_WAY` (in transit) or a `Drop` code
+        (lost)."""
         enters_ns = self._channel.carry(source, targets, size_bytes, now_ns)
         self._fabric.admit(targets, enters_ns)
         wave = FloodedMessage(source, targets, enters_ns, size_bytes, parcel, self._nodes, now_ns)
@@ -259,10 +276,10 @@ class Flood(Dissemination):
             hop(link, wave.size_bytes, (wave, link), arrive, now_ns)
 
     def _hand_over(self, wave: FloodedMessage, member: int, now_ns: int) -> None:
-        """Schedule delivery of a flooded message to a replica, at most once, unless the channel dropped its copy.
+        """Schedule the delivery of the flooded message `wave` to the replica `member`.
 
-        Any delay that the channel added is applied here. Delivery is always an event, so it never interrupts the
-        sender's handler.
+        Does nothing if that replica's copy was dropped or is already scheduled. Any injected extra delay is added here.
+        Delivery is always a separate event, so it never interrupts the sender's handler.
         """
         enters_ns = wave.enters_ns.pop(member, Drop.LOSS)
         if enters_ns >= 0:

@@ -1,8 +1,8 @@
 """Gossip: each replica relays new messages to some of its peers, either at once or on request.
 
 When a replica first receives a message and finds it valid, it sends the full message to some peers (eager push) and
-announces it to others (lazy pull: a peer that lacks it requests it from the first that announced it). This is how
-gossipsub spreads blocks, and with nothing pushed how Bitcoin does.
+announces it to others (lazy pull: a peer that lacks it requests it from the first that announced it). Gossipsub spreads
+blocks this way; Bitcoin uses announcements only.
 
 Sources: Demers et al., "Epidemic algorithms for replicated database maintenance", 1987; Vyzovitis et al., "GossipSub",
 arXiv 2007.02754; Decker and Wattenhofer, IEEE P2P 2013, section III.
@@ -90,11 +90,11 @@ def regular_peers(count: int, degree: int, seed: int) -> Peers:
 
 
 def _regular_edges(count: int, degree: int, rng: random.Random) -> set[tuple[int, int]] | None:
-    """Try to draw the edges of a random regular graph by pairing edge ends, redrawing loops and duplicates. Return None
-    on failure.
+    """Make one attempt to draw the edges of a random regular graph; return None if it fails.
 
-    Source: Steger and Wormald, "Generating random regular graphs quickly", 1999. It gives the same graphs as networkx,
-    which takes longer to import than this takes to run.
+    Edge ends are paired at random, and loops and duplicate edges are redrawn. Source: Steger and Wormald, "Generating
+    random regular graphs quickly", 1999. The graphs equal those of networkx, which is avoided because it is slow to
+    import.
     """
     edges: set[tuple[int, int]] = set()
     ends = list(range(count)) * degree
@@ -160,7 +160,8 @@ class GossipAccount:
 
 
 class Gossip(Dissemination):
-    """Spreads broadcasts over a peer graph by eager push and lazy pull."""
+    """Broadcasts by gossip: each replica sends a new message to some peers, and announces it to others, who may request
+    it."""
 
     name = "gossip"
     does = "replicas relay messages to their peers"
@@ -192,7 +193,8 @@ class Gossip(Dissemination):
         return {"push": rng.randint(0, 4), "lazy": 16}
 
     def spread(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
-        """Start gossiping a message from `source`. Return `UNDER_WAY` for every target."""
+        """Start gossiping a message from `source`. Returns `UNDER_WAY` (arrival time not yet known) for every
+        target."""
         rumour = Rumour(parcel, size_bytes, len(self._receivers))
         rumour.have[source] = rumour.asked[source] = True
         self.account.rumours += 1
@@ -273,7 +275,10 @@ class Gossip(Dissemination):
     # Waits for the sleep of a peer's loop and for the flush of its connection
 
     def _send_after_waits(self, send: SendTo, me: int, rumour: Rumour, peers: Sequence[int], now_ns: int) -> None:
-        """Draw the wait for each peer, and set an alarm for the first that ends."""
+        """Call `send` for each of `peers` after a random delay, which models the sender's sleep and flush intervals.
+
+        Only the earliest send is scheduled here; each send then schedules the next.
+        """
         sleep_ns, flush_ns, draw, have = self._rules.sleep_ns, self._rules.flush_ns, self._rng.random, rumour.have
         waiting = [
             (now_ns + int(sleep_ns * draw() + flush_ns * draw()), peer)
@@ -285,7 +290,10 @@ class Gossip(Dissemination):
             self._clock.at(waiting[-1][0], self._on_wait_over, (send, me, rumour, waiting))
 
     def _on_wait_over(self, pending: tuple[SendTo, int, Rumour, list[tuple[int, int]]], now_ns: int) -> None:
-        """Send to the peer whose wait is over, and set the next alarm. A sender that is down loses all that waits."""
+        """Make the delayed gossip send that is now due, and schedule the next one in `pending`.
+
+        If the sender is down, all the remaining sends are dropped.
+        """
         send, me, rumour, waiting = pending
         if not self._up(me):
             return

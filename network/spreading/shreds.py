@@ -1,9 +1,9 @@
-"""Erasure-coded broadcast: a message is cut into pieces (shreds), each of which replicas relay along its own tree.
+"""Erasure-coded broadcast: a message is cut into pieces (shreds), and replicas relay each shred along its own tree.
 
-The source cuts a message into `data` shreds and codes `parity` more (Reed-Solomon: any `data` shreds rebuild it). It
-sends each shred to the root of a different random tree of replicas, which relay it at once. This is Solana's Turbine
-(docs.solanalabs.com, "Turbine block propagation"); with a fan-out of all replicas it is Alpenglow's Rotor. Coding takes
-no time here beyond what the hosts are charged.
+The source cuts a message into `data` shreds and adds `parity` Reed-Solomon shreds; any `data` shreds rebuild the
+message. Each shred goes to the root of a different random tree of replicas, which relay it at once. This is Solana's
+Turbine (docs.solanalabs.com, "Turbine block propagation"). If the root relays to all replicas directly, it is
+Alpenglow's Rotor. Encoding and decoding add no simulated time.
 """
 
 from __future__ import annotations
