@@ -35,30 +35,37 @@ class Channel(ABC):
 
     @abstractmethod
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
-        """Return the arrival times, int64[targets], of a message that `source` sends at `now_ns`. A dropped copy gets a
-        `Drop` code."""
+        """Return the arrival time at each of `targets` of a message that `source` sends at `now_ns`.
+
+        If the copy for a target is dropped, its entry is a negative `Drop` code.
+        """
 
     def carry_few(self, source: int, targets: Sequence[int], size_bytes: int, now_ns: int) -> list[int]:
-        """Return the arrival times of a message to a few targets, as a list. Override it to avoid the overhead of numpy
-        arrays."""
+        """Return the arrival times of a message at a few targets, as a list.
+
+        Subclasses may override this method to avoid the overhead of numpy arrays.
+        """
         due_ns: list[int] = self.carry(source, np.array(targets, np.int64), size_bytes, now_ns).tolist()
         return due_ns
 
     def carry_one(self, source: int, target: int, size_bytes: int, now_ns: int) -> int:
-        """Return the arrival time of a message to one target. Override it to avoid allocating a list."""
+        """Return the arrival time of a message at one target. Subclasses may override this method to avoid allocating a
+        list."""
         return self.carry_few(source, (target,), size_bytes, now_ns)[0]
 
 
 class Entrance(Channel):
-    """The innermost channel of the `links` model: it adds no delay, because the links themselves cause delays and
-    losses."""
+    """A channel that adds no delay and drops nothing.
+
+    It is the innermost channel of the `links` network model, in which the simulated links cause the delays and losses.
+    """
 
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
         return np.full(len(targets), now_ns, dtype=np.int64)
 
 
 class Propagation(Channel):
-    """Adds the plan's delay: propagation along the route, with processing and the access delay of ground links."""
+    """A channel that delays each message by its route's delay: propagation, processing, and access to ground links."""
 
     def __init__(self, plan: DelayMap) -> None:
         self._plan = plan
@@ -78,10 +85,10 @@ class Propagation(Channel):
 
 
 class RandomDelay(Channel):
-    """A channel that draws each message's delay independently, so messages can be reordered. Synthetic networks use it.
+    """A channel that draws each message's delay independently, so messages can be reordered.
 
-    `draw(count)` returns float64[count] milliseconds, and negative values count as zero. The plan only determines
-    reachability, so outages still apply.
+    `draw(count)` returns `count` delays in ms; negative values count as zero. The delay map `plan` only decides whether
+    a target is reachable, so that outages still apply.
     """
 
     def __init__(self, plan: DelayMap, draw: Callable[[int], FloatArray]) -> None:
@@ -96,9 +103,9 @@ class RandomDelay(Channel):
 
 
 class RouteJitter(Channel):
-    """Adds random access jitter to the delay, drawn independently for every copy of a message.
+    """A channel that adds a random wait for access to ground links, drawn independently for every copy of a message.
 
-    Jitter is never negative, so a lower bound computed from the plan's delays still holds.
+    The wait is never negative, so lower bounds computed from the routes' delays still hold.
     """
 
     def __init__(self, inner: Channel, plan: DelayMap, rng: np.random.Generator) -> None:

@@ -1,6 +1,7 @@
-"""Builds a run's stack of channels (delay, loss, faults, transport) from a serialisable description.
+"""Builds a run's stack of channels from a serialisable description.
 
-The virtual-time engine and every node process build identical channels from the same description.
+A channel computes when a message arrives or why it is dropped. Each layer of the stack adds one effect: delay, loss,
+faults or transport. The virtual-time engine and every node process build identical channels from the same description.
 """
 
 from __future__ import annotations
@@ -32,8 +33,7 @@ from quorbit.network.transport.uplinks import Rates, RegionRates, RouteRates
 
 @dataclass(frozen=True)
 class ChannelConfig:
-    """Describes everything that affects a message besides its route's delay: delay model, loss, faults and
-    transport."""
+    """The settings for delivering messages, apart from the routes: delay model, loss, faults and transport protocol."""
 
     draws: Draws | None = None
     internet: InternetRules | None = None
@@ -53,7 +53,8 @@ class ChannelConfig:
 
 
 class ChannelStack(NamedTuple):
-    """The channels of a run."""
+    """The channel that computes a run's message arrivals, together with the faults and connections that the channel
+    uses."""
 
     channel: Channel
     """The outermost channel, through which every message passes."""
@@ -64,7 +65,8 @@ class ChannelStack(NamedTuple):
 
 
 def channels(conditions: ChannelConfig, plan: DelayMap, make_rng: RngFactory) -> ChannelStack:
-    """Build the channel stack that `conditions` describes, for the endpoints of `plan`."""
+    """Build the nested channels that delay and drop messages as `conditions` describes, between the endpoints of the
+    delay map `plan`."""
     faults = {spec.number: spec.fault(len(plan.endpoints), make_rng) for spec in conditions.faults}
     if conditions.storage is not None:
         struck = [(spec, faults[spec.number]) for spec in conditions.faults]
@@ -99,7 +101,10 @@ def _with_transport(
     faults: dict[int, NetworkFault],
     make_rng: RngFactory,
 ) -> ChannelStack:
-    """Build the channel in which connections deal with rates, losses and faults."""
+    """Build the channels for a run that models transport connections, such as TCP.
+
+    The connections then apply link rates, losses and faults, in place of the separate channels for those effects.
+    """
     rng, internet = make_rng("transport"), conditions.internet
     paths = Paths(plan, tuple(faults.values()), conditions.loss, config.end_ns)
     connections = Connections(config, paths, random.Random(rng.bytes(16)))

@@ -1,7 +1,8 @@
-"""The choices for `network.model`, which determine where a run's delays come from.
+"""The choices for the scenario key `network.model`, which determine where a run's message delays come from.
 
-`latency` and `links` use the geometry. The others are synthetic ("laboratory") models that ignore it. A model with a
-fixed or random delay is defined entirely by its entry here.
+The models `latency` and `links` compute delays from the positions of satellites and stations. The other models are
+synthetic and ignore positions; the code calls them "laboratory" models. A model with a fixed or random delay needs no
+code besides its entry in `MODELS`.
 """
 
 from __future__ import annotations
@@ -18,7 +19,8 @@ from quorbit.network.menu import Key
 
 @dataclass(frozen=True)
 class ModelEntry:
-    """One choice of `network.model`: its keys, and where its delays come from (see `network.menu`)."""
+    """Describes one choice for the scenario key `network.model`: the settings that it takes, and how it produces
+    delays."""
 
     name: str
     does: str
@@ -123,7 +125,7 @@ class Draws:
     values_ms: tuple[float, ...]
 
     def drawer(self, rng: np.random.Generator) -> Callable[[int], FloatArray]:
-        """Make a function `draw(count)` that returns float64[count], delays in ms."""
+        """Return a function `draw(count)` that draws `count` random message delays in ms from `rng`."""
         draw = MODELS[self.model].draw
         assert draw is not None, f"messages of {self.model} draw no delays"
         return lambda count: draw(rng, count, *self.values_ms)

@@ -43,7 +43,10 @@ FuzzStream = Literal["with the others", "alone", "never"]
 
 
 class FaultKind:
-    """Declares a kind of fault for scenarios, validation, fuzzing and the launcher (see `network.menu`)."""
+    """Base class whose class attributes describe one kind of fault: its name, its settings and what it affects.
+
+    Scenario validation, fuzzing and the launcher read these attributes (see `network.menu`).
+    """
 
     name: ClassVar[str]
     """The value of `fault.kind` that selects this fault."""
@@ -77,15 +80,18 @@ class FaultKind:
 
     @classmethod
     def draw(cls, rng: random.Random, delta_ms: float, in_time: bool) -> dict[str, float]:
-        """Draw random values for this kind's keys, for `quorbit fuzz`. With `in_time`, no added delay exceeds
-        `delta_ms`."""
+        """Draw random values for the settings of this kind of fault, for `quorbit fuzz`.
+
+        If `in_time` is true, the fault adds no delay longer than `delta_ms`, the protocol's assumed delay bound.
+        """
         return {}
 
 
 class AffectedPairs:
-    """The (source, target) pairs that a fault affects, as a compact boolean matrix indexed by source.
+    """The (source, target) pairs of endpoints whose messages a fault affects, stored as a compact boolean matrix.
 
-    All `named` sources share one row, and all other sources share another.
+    `named` is a mask of the endpoints that the fault names. The sources in that mask share the row `from_named`, and
+    all other sources share the row `from_others`.
     """
 
     def __init__(self, named: BoolArray, from_named: BoolArray, from_others: BoolArray) -> None:
@@ -99,7 +105,7 @@ class AffectedPairs:
         return self._rows[int(self._named[source])] if row is None else row
 
     def to(self, target: int) -> BoolArray:
-        """Return the column of one target, bool[source]."""
+        """Return a mask of the sources whose messages to `target` are affected."""
         column: BoolArray = np.where(self._named, self._rows[1][target], self._rows[0][target])
         for source, row in self._own.items():
             column[source] = row[target]
@@ -141,7 +147,10 @@ class FaultSpec:
 
 
 class Phases:
-    """Splits time at the starts and ends of a fault's active intervals, and finds the affected pairs in each phase."""
+    """Splits time into phases in which a fault does not change, and finds the endpoint pairs affected in each phase.
+
+    A new phase starts whenever one of the fault's active intervals begins or ends.
+    """
 
     def __init__(self, strikes: Sequence[Strike], touching: Callable[[Sequence[Strike]], AffectedPairs]) -> None:
         self._strikes = strikes
@@ -151,7 +160,11 @@ class Phases:
         self.edges_ns = np.unique([self._begins_ns, self._ends_ns])
 
     def at(self, now_ns: int) -> tuple[Window, AffectedPairs | None]:
-        """Return the phase that contains `now_ns`, and the pairs affected in it (None if the fault is inactive)."""
+        """Return the time window around `now_ns` in which the fault does not change, and the endpoint pairs affected
+        then.
+
+        The pairs are None if the fault is inactive.
+        """
         after = int(self.edges_ns.searchsorted(now_ns, side="right"))
         begin_ns = int(self.edges_ns[after - 1]) if after else 0
         window = Window(begin_ns, int(self.edges_ns[after]) if after < len(self.edges_ns) else None)
@@ -160,8 +173,10 @@ class Phases:
 
 
 class Impairment(NamedTuple):
-    """The loss and delay that an active fault applies to each packet. The transport model uses it instead of
-    `strike`."""
+    """The loss probability and delay that an active fault applies to each packet between the affected endpoints.
+
+    The transport model uses these values, because it applies faults to packets and not to whole messages.
+    """
 
     fault: NetworkFault
     touched: AffectedPairs
@@ -170,8 +185,10 @@ class Impairment(NamedTuple):
 
 
 class NetworkFault(FaultKind, ABC):
-    """Base class of network faults. `touched` gives the affected (source, target) pairs, as `AffectedPairs` or
-    bool[source, target]."""
+    """Base class of faults that drop, delay or duplicate messages during a time window.
+
+    `touched` says which (source, target) pairs of endpoints are affected. It is an `AffectedPairs` or a boolean matrix.
+    """
 
     harms = "messages"
     on_clients = True
@@ -209,8 +226,10 @@ class NetworkFault(FaultKind, ABC):
 
     @classmethod
     def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> AffectedPairs:
-        """Return the affected pairs: messages to and from the `named` endpoints, and both directions of each of
-        `pairs`."""
+        """Return the (source, target) pairs whose messages the fault affects.
+
+        These are all pairs that include an endpoint in the mask `named`, and both directions of each of `pairs`.
+        """
         touched = AffectedPairs(named, np.ones_like(named), named)
         for one, other in pairs:
             touched.add(one, other)
@@ -224,8 +243,10 @@ class NetworkFault(FaultKind, ABC):
         return self._touched is not None and now_ns in self._window
 
     def unchanged_ns(self, now_ns: int) -> tuple[int, int]:
-        """Return the interval around `now_ns` in which the fault's state is constant. Precondition: `on(now_ns)` was
-        just called."""
+        """Return the (begin, end) times of the interval around `now_ns` in which the fault does not change.
+
+        Precondition: `on(now_ns)` was just called.
+        """
         begin_ns, end_ns = self._window.begin_ns, NEVER_NS if self._window.end_ns is None else self._window.end_ns
         if now_ns < begin_ns:
             return 0, begin_ns
@@ -233,7 +254,10 @@ class NetworkFault(FaultKind, ABC):
 
     @property
     def off_ns(self) -> int | None:
-        """The end of the active interval that the last call of `on` found; None if it never ends."""
+        """The time at which the fault's current active interval ends, or None if it never ends.
+
+        The current interval is the one that contains the time last passed to `on`.
+        """
         return self._window.end_ns
 
     @property
@@ -264,7 +288,11 @@ class NetworkFault(FaultKind, ABC):
 
     @abstractmethod
     def _change(self, due_ns: IntArray, hit: BoolArray) -> int:
-        """Change `due_ns` in place where `hit`; returns how many messages were changed."""
+        """Apply the fault to the message copies selected by the mask `hit`, changing their arrival times `due_ns` in
+        place.
+
+        Returns the number of copies changed.
+        """
 
 
 class PartitioningFault(NetworkFault):
@@ -291,19 +319,22 @@ class Partition(PartitioningFault):
 
     @classmethod
     def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> AffectedPairs:
-        """Return the affected pairs: messages between the `named` endpoints and all others."""
+        """Return the (source, target) pairs that are cut: those between an endpoint in the mask `named` and one outside
+        it."""
         return AffectedPairs(named, ~named, named)
 
 
 class OneWayPartition(PartitioningFault):
-    """Drops messages from the target to all others, but delivers those in the opposite direction."""
+    """A fault that drops messages from the targeted endpoints to all others, but delivers messages in the opposite
+    direction."""
 
     name = "one_way_partition"
     does = "messages from the target are lost, but those to it arrive"
 
     @classmethod
     def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> AffectedPairs:
-        """Return the affected pairs: messages from the `named` endpoints to all others."""
+        """Return the (source, target) pairs that are cut: those from an endpoint in the mask `named` to one
+        outside it."""
         return AffectedPairs(named, ~named, np.zeros_like(named))
 
 
@@ -351,7 +382,7 @@ class Losing(RandomFault):
 
     @property
     def on_packets(self) -> tuple[float, int]:
-        """The fault's loss probability per packet, and no added delay."""
+        """The fault's effect on each packet, as (loss probability, added delay in ns). The added delay is 0."""
         return self._probability, 0
 
     def _change(self, due_ns: IntArray, hit: BoolArray) -> int:
@@ -361,7 +392,8 @@ class Losing(RandomFault):
 
 
 class LosingSent(Losing):
-    """Loses messages that the target sends, and lets through what it receives from others."""
+    """A fault that randomly drops messages sent by the targeted endpoints. Messages from other endpoints are
+    unaffected."""
 
     name = "outgoing_loss"
     does = "messages that the target sends are lost"
@@ -380,7 +412,8 @@ class LosingSent(Losing):
 
 
 class LosingReceived(Losing):
-    """Loses messages on their way to the target, and lets through what it sends to others."""
+    """A fault that randomly drops messages sent to the targeted endpoints. Messages to other endpoints are
+    unaffected."""
 
     name = "incoming_loss"
     does = "messages to the target are lost"
@@ -416,12 +449,13 @@ class Slow(NetworkFault):
 
     @classmethod
     def draw(cls, rng: random.Random, delta_ms: float, in_time: bool) -> dict[str, float]:
-        """Draw a random `delay_ms` for `quorbit fuzz`: up to Δ if `in_time`, and otherwise up to 4Δ."""
+        """Draw a random added delay `delay_ms` for `quorbit fuzz`: up to `delta_ms` if `in_time`, otherwise up to four
+        times that."""
         return {"delay_ms": round(delta_ms * rng.uniform(0.2, 1.0 if in_time else 4.0), 1)}
 
     @property
     def on_packets(self) -> tuple[float, int]:
-        """No packet loss, and the fault's added delay in ns."""
+        """The fault's effect on each packet, as (loss probability, added delay in ns). The loss probability is 0."""
         return 0.0, self._delay_ns
 
     def _change(self, due_ns: IntArray, hit: BoolArray) -> int:
@@ -465,8 +499,10 @@ class Duplicate(RandomFault):
 
 
 class FaultyChannel(Channel):
-    """A channel that applies all active faults in order. It uses a list instead of nested wrappers, because there may
-    be thousands."""
+    """A channel that applies all active faults to each message, in order.
+
+    The faults are kept in one list instead of one nested channel each, because there may be thousands.
+    """
 
     def __init__(self, inner: Channel, faults: Sequence[NetworkFault]) -> None:
         self._inner = inner
@@ -499,7 +535,7 @@ class FaultyChannel(Channel):
 
 
 class DuplicatingForwarding(Forwarding):
-    """Wraps a `Forwarding` and sends the extra copies that `duplicate` faults cause."""
+    """Wraps a message delivery mechanism (`Forwarding`), and sends the extra copies that `duplicate` faults cause."""
 
     def __init__(self, inner: Forwarding, faults: Sequence[Duplicate]) -> None:
         self._inner = inner

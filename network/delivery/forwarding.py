@@ -1,4 +1,4 @@
-"""Point-to-point delivery between endpoints: directly at the time that a channel computes, or hop by hop over links.
+"""Point-to-point delivery of messages between endpoints: either in one step, or hop by hop over simulated links.
 
 The layer above (`spreading.dissemination`) decides how broadcasts spread. The layer below (`channel`) decides the delay
 or loss of each copy.
@@ -36,17 +36,20 @@ class Forwarding(ABC):
     def carry(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
-        """Send a copy to each target, and call `actions[target](parcel, due_ns)` when it arrives.
+        """Send a copy of a message to each target. On arrival, `actions[target]` is called with the payload `parcel`
+        and the time.
 
-        Returns int64[targets]: the arrival time, a `Drop` code if the copy is lost at once, or `UNDER_WAY` if it is not
-        yet known.
+        Returns an array with an entry per target: the arrival time, a `Drop` code if the copy is lost at once, or
+        `UNDER_WAY` if the outcome is not yet known.
         """
 
     def carry_few(
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
-        """Send a copy to each of a few targets and return the arrival times. Override it to avoid the overhead of numpy
-        arrays."""
+        """Send a copy of the payload `parcel` to each of a few targets, and return the arrival times as a list.
+
+        Subclasses may override this method to avoid the overhead of numpy arrays.
+        """
         few = np.array(targets, np.int64)
         due_ns: list[int] = self.carry(source, few, size_bytes, parcel, actions, now_ns).tolist()
         return due_ns
@@ -54,7 +57,7 @@ class Forwarding(ABC):
     def carry_one(
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> int:
-        """Send a copy to one target and return its arrival time."""
+        """Send the payload `parcel` to one target and return the arrival time."""
         return self.carry_few(source, (target,), size_bytes, parcel, actions, now_ns)[0]
 
     def announce(
@@ -68,17 +71,19 @@ class Forwarding(ABC):
         deaf: Sequence[bool],
         first_ns: list[int] | None,
     ) -> None:
-        """Send an announcement to a few targets. Implementations may skip delivering redundant copies, but must count
-        them all.
+        """Send a gossip announcement, of which each target needs only the first copy, to a few targets.
 
-        `deaf[target]` is true if the target will ignore the announcement. `first_ns`, if given, has each target's
-        earliest announcement so far and is updated; later copies are redundant.
+        An implementation may skip delivering redundant copies, but must count them as traffic. A copy is redundant if
+        `deaf[target]` is true, which means that the target will ignore it. A copy is also redundant if it does not
+        arrive before `first_ns[target]`, the target's earliest arrival so far. `first_ns` may be None, and is otherwise
+        updated in place.
         """
         self.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
 
 
 class Direct(Forwarding):
-    """Delivers each copy at the arrival time that the channel computes, without simulating individual links."""
+    """Delivers each copy of a message in one step, at its computed arrival time, without simulating
+    individual links."""
 
     def __init__(
         self,
@@ -89,11 +94,11 @@ class Direct(Forwarding):
         *,
         idle_below_bytes: float = 0,
     ) -> None:
-        """Set up direct delivery. Redundant announcements smaller than `idle_below_bytes` are counted but not
-        delivered.
+        """Set up delivery at the arrival times that `channel` computes.
 
-        That shortcut is valid only if no replica is ever down, no message is lost, `count` is None, and such small
-        messages delay no others. 0 is always valid.
+        As a shortcut, redundant gossip announcements smaller than `idle_below_bytes` are counted but not delivered. The
+        default of 0 turns the shortcut off. A larger value requires that no replica is ever down, no message is lost,
+        `count` is None, and such small messages delay no others.
         """
         assert not (idle_below_bytes and count), "whoever counts passages wants to see them all"
         self.copies = 0
@@ -109,7 +114,8 @@ class Direct(Forwarding):
     def carry(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
-        """Count and schedule a copy for each target. Return the arrival times or `Drop` codes."""
+        """Schedule a message's delivery to each target, and count the traffic. Return the arrival times or `Drop`
+        codes."""
         due_ns = self._channel.carry(source, targets, size_bytes, now_ns)
         self.copies += len(targets)
         meter = self._meter
@@ -133,8 +139,10 @@ class Direct(Forwarding):
     def carry_few(
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
-        """Count and schedule a copy for each of a few targets, without numpy. Return the arrival times or
-        `Drop` codes."""
+        """Schedule a message's delivery to a few targets, without numpy, and count the traffic.
+
+        Returns a list of the arrival times or `Drop` codes.
+        """
         due_ns = self._due_ns_of_few(source, targets, size_bytes, now_ns)
         for target, at_ns in zip(targets, due_ns, strict=True):
             self._bring_one(source, target, at_ns, size_bytes, parcel, actions, now_ns)
@@ -143,7 +151,8 @@ class Direct(Forwarding):
     def carry_one(
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> int:
-        """Count and schedule a copy for one target. Return its arrival time or `Drop` code."""
+        """Schedule a message's delivery to one target, and count the traffic. Return the arrival time or a
+        `Drop` code."""
         due_ns = self._due_ns_of_one(source, target, size_bytes, now_ns)
         self._bring_one(source, target, due_ns, size_bytes, parcel, actions, now_ns)
         return due_ns
@@ -158,7 +167,8 @@ class Direct(Forwarding):
         actions: Actions[Cargo],
         now_ns: int,
     ) -> None:
-        """Count one copy, and schedule its delivery unless it was dropped."""
+        """Count one copy of a message as traffic, and schedule its delivery at `due_ns` unless that is a negative
+        `Drop` code."""
         self.copies += 1
         meter = self._meter
         if meter is not None:
@@ -181,8 +191,11 @@ class Direct(Forwarding):
         deaf: Sequence[bool],
         first_ns: list[int] | None,
     ) -> None:
-        """Count all copies of an announcement, but schedule only those that are not redundant. In gossip, most are
-        redundant."""
+        """Send a gossip announcement, skipping the delivery of redundant copies. All copies still count as traffic.
+
+        A copy is redundant if its target will ignore it (`deaf`) or gets another copy no later (`first_ns`). Copies are
+        skipped only if the announcement is smaller than `idle_below_bytes`.
+        """
         if size_bytes >= self._idle_below_bytes:
             self.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
             return
@@ -205,7 +218,10 @@ class Direct(Forwarding):
 
 
 class HopByHop(Forwarding):
-    """Routes each copy separately over the queued links. The channel decides which copies enter the links, and when."""
+    """Delivers each copy of a message by routing it separately over simulated links with queues.
+
+    `channel` first decides whether each copy is dropped, and when it enters the first link.
+    """
 
     def __init__(self, fabric: Fabric, channel: Channel, meter: Meter | None = None) -> None:
         self._fabric = fabric
@@ -215,8 +231,10 @@ class HopByHop(Forwarding):
     def carry(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
-        """Send a copy to each target over the links. Return `UNDER_WAY`, or a `Drop` code for a copy that the channel
-        dropped."""
+        """Send a copy of a message to each target over the links.
+
+        Returns an entry per target: `UNDER_WAY`, or a `Drop` code if the copy was dropped before its first link.
+        """
         enters_ns = self._channel.carry(source, targets, size_bytes, now_ns)
         if self._meter is not None:
             self._meter.send(source, size_bytes * len(targets), now_ns)
@@ -232,6 +250,8 @@ class HopByHop(Forwarding):
 
 
 def entered(enters_ns: IntArray) -> IntArray:
-    """Convert the times at which copies enter the links into the result of `Forwarding.carry`: `UNDER_WAY` or a `Drop`
-    code."""
+    """Replace each time at which a message copy enters the links with `UNDER_WAY`, and keep the negative `Drop` codes.
+
+    The result has the form that `Forwarding.carry` returns.
+    """
     return np.where(enters_ns >= 0, UNDER_WAY, enters_ns)

@@ -109,7 +109,10 @@ across."""
 
 
 class MessageInFlight:
-    """A copy of a message, or one of its packets, in transit over links to one receiver or along a multicast tree."""
+    """A copy of a message that is travelling over links, either to one receiver or along a multicast tree.
+
+    If a message is split into packets, each packet is such an object.
+    """
 
     __slots__ = (
         "actions",
@@ -142,8 +145,12 @@ class MessageInFlight:
         member: int = NOWHERE,
         branches: MulticastTree | None = None,
     ) -> None:
-        """Create a copy for receiver `member` at node `target`, or for the tree `branches`. `actions` has each
-        receiver's callback."""
+        """Create a copy of a message with the payload `parcel` and `size` bytes. `actions` has each receiver's
+        callback.
+
+        For one receiver, pass the receiver's index as `member` and its graph node as `target`. For a multicast, pass
+        the tree as `branches`.
+        """
         self.parcel = parcel
         self.size = size
         self.actions = actions
@@ -187,8 +194,11 @@ class MessageInFlight:
         return twin
 
     def still_coming(self, now_ns: int, complete_ns: int) -> Trail:
-        """Return the links that later packets are still crossing, given that the first packet has reached a node at
-        `now_ns` and the last will at `complete_ns`."""
+        """Return the links that the message's later packets are still crossing, each with the time at which they
+        finish.
+
+        The first packet has reached the current node at `now_ns`, and the last packet will reach it at `complete_ns`.
+        """
         still = tuple(part for part in self.trail if part[1] > now_ns)
         return still if self.link is None or complete_ns <= now_ns else (*still, (self.link, complete_ns))
 
@@ -205,8 +215,10 @@ class MessageInFlight:
 
 
 class Packets:
-    """The reassembly state of a message that is split into packets: how many each receiver lacks, and which receivers
-    lost one."""
+    """Tracks the reassembly of a message that is split into packets.
+
+    It records how many packets each receiver still lacks, and which receivers have lost a packet.
+    """
 
     __slots__ = ("count", "lost", "missing")
 
@@ -216,7 +228,8 @@ class Packets:
         self.lost: set[int] = set()
 
     def completed_by(self, member: int) -> bool:
-        """Record that one packet has reached a receiver. Return True if that completes the message."""
+        """Record that one packet has reached the receiver `member`. Return True if that receiver now has the whole
+        message."""
         left = self.missing.get(member, self.count) - 1
         self.missing[member] = left
         return not left and member not in self.lost
@@ -224,7 +237,8 @@ class Packets:
 
 @dataclass
 class Delays:
-    """The components of one-way delay in ns, summed over delivered copies, and the longest queueing time."""
+    """The components of one-way delay in ns, each summed over all delivered message copies, and the longest queueing
+    time."""
 
     propagation_ns: int = 0
     transmission_ns: int = 0
@@ -235,8 +249,10 @@ class Delays:
 
 @dataclass
 class FabricAccount:
-    """Counters of all copies that entered the links. Each copy is delivered, dropped with a reason, or still
-    in flight."""
+    """Counters of the message copies sent over simulated links.
+
+    Each copy is either delivered, dropped with a reason, or still in flight.
+    """
 
     entered: int = 0
     delivered: int = 0
@@ -245,8 +261,11 @@ class FabricAccount:
     delays: Delays = field(default_factory=Delays)
 
     def deliver(self, flight: MessageInFlight, processing_ns: int, now_ns: int) -> None:
-        """Count a delivered copy and the components of its delay. Transmission is the remainder after the other
-        components."""
+        """Count a delivered message copy, and add its propagation, queueing, processing and transmission times to the
+        totals.
+
+        The transmission time is the copy's total delay minus the other three.
+        """
         self.delivered += 1
         delays, queueing_ns = self.delays, flight.queueing_ns
         delays.propagation_ns += flight.propagation_ns
@@ -262,8 +281,10 @@ class FabricAccount:
         self.drops[reason] += copies
 
     def missing(self, under_way: int) -> int:
-        """Return the number of copies that are unaccounted for, given the number in flight; negative if some are
-        counted twice."""
+        """Return how many message copies were sent but are neither delivered, dropped nor in flight.
+
+        `under_way` is the number in flight. The result should be 0, and is negative if copies were counted twice.
+        """
         return self.entered - self.delivered - self.drops.total() - under_way
 
 

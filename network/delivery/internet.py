@@ -1,8 +1,8 @@
 """Models the Internet as a few regions, with a random latency per message and one uplink per endpoint.
 
-Large messages leave an endpoint one after the other, at the lower of its uplink rate and the receiver's downlink rate.
-Small messages have no queueing or transmission time. The latency of a message to a few targets does not depend on the
-order in which messages are handled (`message_rng.py`).
+Large messages leave a sender one after the other, at the lower of the sender's uplink rate and the receiver's downlink
+rate. Small messages have no queueing or transmission time. For a message to a few targets, the latency is derived from
+a hash (`message_rng.py`), so it does not depend on the order in which messages are handled.
 
 Source: Aoki et al., "SimBlock: a blockchain network simulator", IEEE INFOCOM Workshops 2019, and its published code
 (NetworkConfiguration, Network, Node).
@@ -69,8 +69,10 @@ class Internet(Channel):
     sender's uplink."""
 
     def __init__(self, plan: DelayMap, rules: InternetRules, rng: np.random.Generator) -> None:
-        """Precompute latencies and rates by region. `plan` only determines reachability, so that outages
-        still apply."""
+        """Precompute the latency distributions and rates between regions.
+
+        The delay map `plan` only decides whether a target is reachable, so that outages still apply.
+        """
         self._plan = plan
         self._outages = not plan.constant
         self._uniform = rng.random
@@ -146,7 +148,10 @@ class Internet(Channel):
         return int((self._least_ns * 1e-9**self._exponent).max()) + self._small_ns
 
     def latencies_ns(self, source: IntArray, target: IntArray, size_bytes: IntArray, now_ns: IntArray) -> IntArray:
-        """Return the random latencies of many messages. They equal those of `carry_one` to the nanosecond."""
+        """Return the random latency of each message in a batch. The arguments have one entry per message.
+
+        Each latency equals, to the nanosecond, the one that `carry_one` draws for the same message.
+        """
         place = self._place[source]
         left = 1 - self._message_rng.draw_many(source, target, size_bytes, now_ns)
         pair = place * len(self._place) + target
@@ -178,10 +183,10 @@ class Internet(Channel):
         uplink: IntArray,
         free_ns: IntArray,
     ) -> IntArray:
-        """Return the arrival times of many messages of any size, given in sending order.
+        """Return the arrival time of each message in a batch. The messages must be given in sending order.
 
-        A large message queues on the uplink numbered `uplink`. `free_ns` has the time at which each uplink is free, and
-        is updated.
+        `uplink` has the index of the uplink that each message uses; only large messages queue there. `free_ns` has the
+        time at which each uplink becomes free, and is updated in place.
         """
         latency_ns = self.latencies_ns(source, target, size_bytes, now_ns)
         due_ns = now_ns + self._small_ns + latency_ns
@@ -197,8 +202,11 @@ class Internet(Channel):
 
 
 def serve_fifo(server: IntArray, at_ns: IntArray, takes_ns: IntArray, free_ns: IntArray) -> IntArray:
-    """Return the completion times of jobs at FIFO servers. Jobs are given in arrival order, and `free_ns` is
-    updated."""
+    """Return the completion time of each job in a set of first-in, first-out queues.
+
+    Job i arrives at `server[i]` at `at_ns[i]` and takes `takes_ns[i]`. Jobs must be given in arrival order. `free_ns`
+    has the time at which each server becomes free, and is updated in place.
+    """
     order = np.argsort(server, kind="stable")
     place = np.arange(len(order))
     begins = np.diff(server[order], prepend=-1) != 0

@@ -41,8 +41,11 @@ class LinkLoads:
         )
 
     def add(self, link: IntArray, size_bytes: IntArray, now_ns: IntArray) -> None:
-        """Assign copies that a batched engine sent to their time windows. `link` has link indices. The links' own
-        counters must already include these copies."""
+        """Record messages that were simulated in bulk, each in the time window in which it was sent.
+
+        The arguments have one entry per message: the link's index, the size and the time. Precondition: the counters on
+        the `Link` objects already include these messages.
+        """
         count = len(self._wiring.links)
         keys, row = np.unique(now_ns // self._window_ns * count + link, return_inverse=True)
         amounts = np.stack([np.bincount(row, each, len(keys)) for each in (None, size_bytes)], axis=1).astype(np.int64)
@@ -53,7 +56,7 @@ class LinkLoads:
         self._counted = self._read_counters()
 
     def _read_counters(self) -> IntArray:
-        """Return each link's current message and byte counters, int64[links, 2]."""
+        """Return an array with a row (messages, bytes) per link, with the link's totals so far."""
         return np.array([(link.messages, link.bytes) for link in self._wiring.links], dtype=np.int64).reshape(-1, 2)
 
     def _await_end(self, end_ns: int) -> None:
@@ -65,7 +68,8 @@ class LinkLoads:
         self._await_end(now_ns + self._window_ns)
 
     def _count(self, window: int) -> None:
-        """Record each link's traffic since the last reading under `window`."""
+        """Record each link's traffic since the counters were last read, as part of the time window numbered
+        `window`."""
         counted = self._read_counters()
         news = counted.copy()
         news[: len(self._counted)] -= self._counted

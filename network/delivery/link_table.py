@@ -18,8 +18,10 @@ reused."""
 
 
 class LinkTable:
-    """The current links of a plan, with routes over them. A link that returns is the same object, with an
-    empty queue."""
+    """The links that currently exist in a network, with cached routes and multicast trees over them.
+
+    A link that disappears and later returns is the same `Link` object, with an empty queue.
+    """
 
     def __init__(self, plan: MeshSource, buffer_bytes: Callable[[LinkClass], float]) -> None:
         """Create the links that exist at time 0. `buffer_bytes` gives the buffer size of each link class."""
@@ -46,11 +48,14 @@ class LinkTable:
 
     @property
     def present(self) -> Sequence[Link]:
-        """The links that exist now, in the order of the mesh's edges."""
+        """The links that exist now, in the order of the edges of the routing graph."""
         return self._present
 
     def within_ns(self, member: int) -> int:
-        """Return the delay from an endpoint to another endpoint on the same node, or `UNREACHABLE`."""
+        """Return the delay from the replica or client `member` to others at the same location.
+
+        Returns `UNREACHABLE` while that location is down.
+        """
         return int(self._mesh.within_ns[member])
 
     def neighbours(self, node: int) -> list[Link]:
@@ -68,8 +73,11 @@ class LinkTable:
         return next_hops
 
     def tree(self, node: int, targets: IntArray) -> tuple[MulticastTree, list[int]]:
-        """Return the shortest-path tree from `node` to the targets, and the targets that it omits because they are
-        unreachable or on `node` itself."""
+        """Return the shortest-path multicast tree from `node` to `targets`, and a list of the targets that are left
+        out.
+
+        A target is left out if it is unreachable or is located at `node` itself.
+        """
         key = node, targets.tobytes()
         found = self._trees.get(key)
         if found is None:
@@ -84,12 +92,12 @@ class LinkTable:
         return found
 
     def forks(self, member: int, targets: IntArray) -> int:
-        """Return the number of links that leave the root of the multicast tree from `member` to `targets`."""
+        """Return the number of links on which the sender `member` transmits when it multicasts to `targets`."""
         node = self.senders[member]
         return len(self.tree(node, targets)[0].links.get(node, ()))
 
     def change(self, now_ns: int) -> set[Link]:
-        """Switch to the plan's links at `now_ns`. Return the links that have disappeared."""
+        """Update the table to the links that exist at `now_ns`. Return the links that have disappeared."""
         chosen = self._mesh.ways
         self._mesh = self.plan.mesh(now_ns)
         vanished: set[Link] = set()
@@ -103,7 +111,7 @@ class LinkTable:
         return vanished
 
     def catch_up(self) -> None:
-        """Update the links' delays to those of the current mesh."""
+        """Refresh the delay stored in each link. `change` postpones this work until a delay is needed."""
         self._update_delays()
         self.behind = False
 

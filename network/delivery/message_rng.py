@@ -1,9 +1,8 @@
 """Random numbers derived by hashing a message's sender, receiver, send time and size.
 
-An ordinary generator's output depends on the order of calls. Here a message gets the same number in any order, so that
-batched mining can handle many messages at once. Two messages get the same number only if they agree in all four values.
-
-The mixing function is SplitMix64, as in numpy's `numpy/random/src/splitmix64`.
+An ordinary generator's output depends on the order of calls. Here a message gets the same number in any order, so
+simulations of mining can process many messages at once. Two messages get the same number only if they agree in all four
+values. The mixing function is SplitMix64, as in numpy's `numpy/random/src/splitmix64`.
 """
 
 from __future__ import annotations

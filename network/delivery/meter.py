@@ -39,13 +39,18 @@ class Meter:
         return both
 
     def send(self, member: int, size_bytes: int, now_ns: int) -> None:
-        """Count bytes that an endpoint sends. Calls may be out of time order, because hosts' local times run ahead of
-        the clock."""
+        """Count `size_bytes` as sent by the endpoint `member` at `now_ns`.
+
+        Calls may be out of time order, because a busy replica's local time runs ahead of the simulation clock.
+        """
         second = now_ns // SECOND_NS
         (self._seconds.get(second) or self._open(second))[member] += size_bytes
 
     def send_many(self, members: IntArray, size_bytes: IntArray, now_ns: IntArray) -> None:
-        """Count many sends at once. The peaks are right only if no other call counts a send in the same second."""
+        """Count a batch of sent messages. The arguments have one entry per message: the sender, the size and the time.
+
+        The peak bytes per second are correct only if no other call counts a message in any of the same seconds.
+        """
         second = now_ns // SECOND_NS
         used = np.bincount(second, minlength=1) > 0
         place = (np.cumsum(used) - 1)[second] * len(self.came) + members
@@ -55,8 +60,10 @@ class Meter:
         np.maximum(self._peaks, per_second.max(axis=0, initial=0), out=self._peaks)
 
     def come(self, members: Sequence[int], size_bytes: int) -> None:
-        """Count `size_bytes` as received by each of several endpoints. It is fast if the same list object is passed
-        repeatedly."""
+        """Count `size_bytes` as received by each of the endpoints `members`.
+
+        Repeated calls are fast if they pass the same list object.
+        """
         group = self._groups.get(id(members))
         if group is None:
             if len(self._groups) > len(self.came):

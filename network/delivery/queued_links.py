@@ -65,11 +65,11 @@ class Fabric:
         meter: Meter | None = None,
         lost: Callable[[object, str, int], None] = ignore_drop,
     ) -> None:
-        """Set up the links of `plan`, which stop changing after `until_ns`.
+        """Set up the links that `plan` provides over time. Links stop changing after `until_ns`.
 
         `vanished` says whether messages on a link that disappears are lost or rerouted. `processing_ns_per_hop` is the
-        part of each link's delay that is reported as processing. `rng` draws the access times of links with jitter.
-        `lost(parcel, reason, now_ns)` is called for every copy that is dropped in flight.
+        part of each link's delay that is reported as processing. `rng` draws the random waits for access to ground
+        links. `lost` is called with the payload, the reason and the time for every copy that is dropped in flight.
         """
         self._lost = lost
         self.account = FabricAccount()
@@ -110,8 +110,12 @@ class Fabric:
     # Sending
 
     def admit(self, targets: IntArray, enters_ns: IntArray) -> list[tuple[int, IntArray]]:
-        """Group a message's targets by the time at which their copies enter the links, as (time, targets) pairs. A
-        negative time is a `Drop` code: that copy is counted as dropped and omitted."""
+        """Group a message's targets by the time at which their copies enter the network, and return (time, targets)
+        pairs.
+
+        `enters_ns` has that time for each target. A negative entry is a `Drop` code: that copy is counted as dropped
+        and left out.
+        """
         times_ns: list[int] = np.unique(enters_ns).tolist()
         for enter_ns in times_ns:
             if enter_ns < 0:
@@ -119,8 +123,11 @@ class Fabric:
         return [(enter_ns, targets[enters_ns == enter_ns]) for enter_ns in times_ns if enter_ns >= 0]
 
     def when(self, at_ns: int, action: Action[Cargo], parcel: Cargo) -> None:
-        """Call `action` now if `at_ns` has been reached, or else schedule it. A host's local time can be ahead of the
-        clock."""
+        """Call `action` with the payload `parcel` at `at_ns`: at once if the clock has reached that time, otherwise as
+        an event.
+
+        `at_ns` can be in the future because a busy replica's local time runs ahead of the simulation clock.
+        """
         if at_ns <= self._clock.now_ns:
             action(parcel, at_ns)
         else:
@@ -129,8 +136,10 @@ class Fabric:
     def send(
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> None:
-        """Route a message from endpoint `source` to `target`. On arrival, `actions[target](parcel, due_ns)`
-        is called."""
+        """Route a message from endpoint `source` to endpoint `target`.
+
+        On arrival, `actions[target]` is called with the payload `parcel` and the time.
+        """
         self.account.entered += 1
         node = self.wiring.senders[source]
         flight = MessageInFlight(
@@ -153,7 +162,8 @@ class Fabric:
         self._branch(MessageInFlight(parcel, size_bytes, actions, now_ns, branches=branches), node, now_ns)
 
     def hop(self, link: Link, size_bytes: int, parcel: Cargo, action: Action[Cargo], now_ns: int) -> None:
-        """Send an entire message over one link. At the far end, `action(parcel, due_ns)` is called."""
+        """Send an entire message over one link. On arrival, `action` is called with the payload `parcel` and
+        the time."""
         self.account.entered += 1
         # The copy has no receiver. `NOWHERE` is -1, so `actions[member]` finds the only action.
         self._cross(
@@ -186,8 +196,12 @@ class Fabric:
             self._cross(flight.copy(), link, now_ns)
 
     def _cross(self, flight: MessageInFlight, link: Link, now_ns: int) -> None:
-        """Queue a copy on a link and schedule its arrival: that of its first packet, or of its last packet at the
-        destination."""
+        """Queue a message copy on `link` and schedule its arrival at the far end, or drop the copy if the buffer is
+        full.
+
+        At an intermediate node, the arrival is that of the first packet. At the destination, it is that of the last
+        packet.
+        """
         # This is one function with plain numbers, because every copy comes through here at every hop.
         if not link.present:
             # The link has disappeared since the multicast tree was built, or since this packet began to wait.
@@ -251,7 +265,8 @@ class Fabric:
         self._clock.at(due_ns + delay_ns, self._arrive, flight)
 
     def _split_into_packets(self, flight: MessageInFlight, link: Link, now_ns: int) -> None:
-        """Split a message into packets, and schedule each to join the link's queue when it has arrived at the node."""
+        """Split a message into packets that queue on `link` separately, each at the time when it reaches the link's
+        start node."""
         size, mtu = flight.size, self._mtu
         count = -(-size // mtu)
         message = Packets(count)
@@ -267,12 +282,12 @@ class Fabric:
             self._clock.at(came_ns, self._join, packet)
 
     def _join(self, packet: MessageInFlight, now_ns: int) -> None:
-        """Queue a packet that has just arrived at a node on its next link."""
+        """Put a packet into the queue of its next link, now that the packet has reached the link's start node."""
         if packet.link is not None and not packet.gone:
             self._cross(packet, packet.link, now_ns)
 
     def _arrive(self, flight: MessageInFlight, now_ns: int) -> None:
-        """Handle a copy that has crossed a link: deliver it, forward it, or both on a multicast tree."""
+        """Deliver or forward a message copy that has just crossed a link. On a multicast tree, a node may do both."""
         link = flight.link
         if flight.gone or link is None:
             return
@@ -328,8 +343,10 @@ class Fabric:
             self._clock.before(change_ns, self._change)
 
     def _change(self, _: object, now_ns: int) -> None:
-        """Switch to the links and delays of the plan's next step, and reroute or drop the copies on links that have
-        disappeared."""
+        """Switch to the links and delays that apply from `now_ns`.
+
+        Message copies on links that have disappeared are rerouted or dropped.
+        """
         vanished = self.wiring.change(now_ns)
         if vanished:
             for flight in self._copies_awaiting(self._arrive):
@@ -341,8 +358,10 @@ class Fabric:
         self._schedule_link_change()
 
     def _evict_from_link(self, flight: MessageInFlight, link: Link | None, now_ns: int) -> None:
-        """Reroute or drop a copy whose `link` has disappeared; do nothing if `link` is None. The time since its
-        transmission began counts as queueing."""
+        """Reroute or drop a message copy because `link` has disappeared. Do nothing if `link` is None.
+
+        The time that the copy has spent on the aborted transmission counts as queueing.
+        """
         if link is None:
             return
         flight.queueing_ns += now_ns - flight.begin_ns
@@ -352,7 +371,8 @@ class Fabric:
         flight.gone = True
 
     def _reroute_or_drop(self, flight: MessageInFlight, node: int, now_ns: int) -> None:
-        """Reroute a copy from the node before a missing link, or drop it if rerouting is off."""
+        """Reroute a message copy from `node`, where its next link has disappeared. If rerouting is off, drop
+        the copy."""
         members = flight.bound_for()
         # A copy without a receiver crosses one link only, as in a flood, so it has no other route.
         if not self._reroutes or members == (NOWHERE,):
@@ -365,7 +385,7 @@ class Fabric:
             self._route(copy, node, now_ns)
 
     def _copies_awaiting(self, stage: Action[MessageInFlight]) -> list[MessageInFlight]:
-        """Return the live copies whose pending event is the handler `stage`, earliest first."""
+        """Return the message copies in flight whose next scheduled event calls the method `stage`, earliest first."""
         return [
             flight
             for action, flight in self._clock.pending()

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 
 class Stay(NamedTuple):
-    """The interval for which a message occupies a node's buffer, and its size."""
+    """The time interval for which a message occupies a node's buffer, and the message's size."""
 
     begin_ns: int
     end_ns: int
@@ -27,7 +27,10 @@ class Waiting:
 
 
 class RelayBuffer:
-    """The buffer of one node. Space is reserved in the order in which messages are sent, not in which they arrive."""
+    """The buffer in which one node stores messages until a link is available.
+
+    Space is reserved in the order in which messages were first sent, not in the order in which they reach the node.
+    """
 
     def __init__(self, room_bytes: float) -> None:
         self._room_bytes = room_bytes
@@ -36,8 +39,10 @@ class RelayBuffer:
         """Reservations that may not have ended yet; tracked only if the capacity is limited."""
 
     def try_reserve(self, stay: Stay, now_ns: int) -> bool:
-        """Reserve buffer space for a stay, and return False if there is not enough. Precondition: no later call has a
-        stay that begins before `now_ns`."""
+        """Reserve buffer space for the time interval and size in `stay`. Return False if there is not enough space.
+
+        Precondition: no later call reserves an interval that begins before `now_ns`.
+        """
         if self._room_bytes < float("inf"):
             self._open = [each for each in self._open if each.end_ns > now_ns]
             beside = [each for each in self._open if each.begin_ns < stay.end_ns and each.end_ns > stay.begin_ns]
@@ -54,7 +59,10 @@ class RelayBuffer:
 
 
 def peak_bytes(stays: Iterable[Stay]) -> int:
-    """Return the peak total size of overlapping stays. At equal times, departures count before arrivals."""
+    """Return the most bytes that a buffer holds at once, given the time interval and size of each stored message.
+
+    At equal times, departures count before arrivals.
+    """
     turns = [turn for begin, end, size in stays for turn in ((begin, 1, size), (end, 0, -size))]
     most = level = 0
     for *_, change in sorted(turns):

@@ -59,15 +59,20 @@ class _Outages:
         self._known: dict[int, frozenset[Edge]] = {}
 
     def phase(self, now_ns: int) -> int:
-        """Return the index of the phase that contains `now_ns`."""
+        """Return the index of the phase that contains `now_ns`. A new phase starts whenever an outage or fault begins
+        or ends."""
         return bisect_right(self.edges_ns, now_ns)
 
     def end_ns(self, phase: int) -> int:
-        """Return the end time of a phase, or `FAR_NS` for the last phase."""
+        """Return the time at which the numbered `phase` ends because an outage or fault begins or ends; `FAR_NS` if it
+        never ends."""
         return self.edges_ns[phase] if phase < len(self.edges_ns) else FAR_NS
 
     def out(self, phase: int) -> frozenset[Edge]:
-        """Return the failed links in a phase. The pair (node, node) means that the node itself has failed."""
+        """Return the links that are down during `phase`, the index of a period in which no outage begins or ends.
+
+        Links are (from, to) pairs of nodes. The pair (node, node) means that the node itself is down.
+        """
         if not self._rules.outages:
             return frozenset()
         if phase not in self._known:
@@ -85,7 +90,8 @@ class _Outages:
 
 
 class StoreAndForward(Channel):
-    """A channel that routes messages over scheduled contacts, and buffers them at nodes in between."""
+    """A channel that routes messages over links that are up only at scheduled times. Messages wait in node buffers in
+    between."""
 
     def __init__(
         self,
@@ -94,7 +100,8 @@ class StoreAndForward(Channel):
         loss: float = 0.0,
         rng: np.random.Generator | None = None,
     ) -> None:
-        """Build the contact graph. Each message is lost with probability `loss`, drawn from `rng`."""
+        """Prepare routing over the link schedule in `rules`. Each message is lost with probability `loss`, drawn from
+        `rng`."""
         self._loss = loss
         self._rng = rng
         self.rules = rules
@@ -117,8 +124,10 @@ class StoreAndForward(Channel):
         return [self.carry_one(source, target, size_bytes, now_ns) for target in targets]
 
     def carry_one(self, source: int, target: int, size_bytes: int, now_ns: int) -> int:
-        """Compute one copy's journey. Return its arrival time, a `Drop` code, or `FAR_NS` if it is still in flight when
-        the run ends."""
+        """Simulate a message's whole journey from `source` to `target`, and return the arrival time.
+
+        Returns a `Drop` code if the message is lost, and `FAR_NS` if it is still in flight when the run ends.
+        """
         if self._rng is not None and self._rng.random() < self._loss:
             return int(Drop.LOSS)
         due_ns = _Journey(self, source, target, size_bytes, now_ns).due_ns()
@@ -127,7 +136,8 @@ class StoreAndForward(Channel):
         return due_ns
 
     def cross(self, leg: Leg, size_bytes: int) -> None:
-        """Occupy a leg's contact for the transmission of a message, and count the traffic."""
+        """Reserve the link of the hop `leg` until a message has been transmitted, and count the message as traffic on
+        that link."""
         assert leg.contact is not None, "only the start of a search has none"
         leg.contact.free_ns = leg.sent_ns
         amounts = self._crossed.setdefault((leg.leaves_ns // self.rules.window_ns, leg.before, leg.node), [0, 0])
@@ -145,7 +155,8 @@ class StoreAndForward(Channel):
 
 
 class _Journey:
-    """Computes the journey of one copy of a message through contacts, buffers and faults."""
+    """Simulates one message's journey to one receiver in a store-and-forward network, including waits, buffers and
+    faults."""
 
     def __init__(self, channel: StoreAndForward, source: int, target: int, size_bytes: int, now_ns: int) -> None:
         self._channel = channel
@@ -184,8 +195,10 @@ class _Journey:
         return int(drop or FAR_NS)
 
     def _held_ns(self) -> int:
-        """Return the time until which a partition, or a receiver that is down, keeps the copy waiting; 0 if neither
-        does."""
+        """Return the time until which the message must wait because of a partition or because its receiver is down.
+
+        Returns 0 if neither applies.
+        """
         held_ns = 0
         for fault in self._channel.parting:
             if fault.on(self._now_ns) and self._apply_fault(fault, self._now_ns) < 0:
@@ -197,8 +210,11 @@ class _Journey:
         return held_ns
 
     def _travel(self, phase: int, out: frozenset[Edge]) -> Drop | None:
-        """Move the copy along its route until it arrives or the network changes. Return the `Drop` reason if it is
-        lost."""
+        """Move the message along its route until it arrives, or until an outage or fault begins or ends.
+
+        `phase` is the index of the current period without such changes, and `out` has the links that are down in it.
+        Returns the `Drop` reason if the message is lost, otherwise None.
+        """
         outages = self._channel.outages
         changes_ns = outages.end_ns(phase)
         route = self._channel.graph.route(self._node, self._goal, self._now_ns, self._size_bytes, out)
@@ -224,8 +240,11 @@ class _Journey:
         return None
 
     def _apply_faults(self, left_ns: int) -> Drop | None:
-        """Apply the faults that were active when the copy left its last node. Return the `Drop` reason if it
-        is lost."""
+        """Apply the faults that were active at `left_ns`, when the message left its previous node.
+
+        Each fault is applied at most once per message. Returns the `Drop` reason if the message is lost, otherwise
+        None.
+        """
         for place, fault in enumerate(self._channel.striking):
             if place not in self._struck and fault.on(left_ns):
                 self._struck.add(place)
@@ -241,8 +260,10 @@ class _Journey:
         return int(due_ns[0])
 
     def _stay_until(self, end_ns: int) -> Drop | None:
-        """Buffer the copy at its current node from its arrival until `end_ns`. Return `Drop.STORAGE_FULL` if there is
-        no space."""
+        """Reserve buffer space for the message at its current node, from the message's arrival there until `end_ns`.
+
+        Returns `Drop.STORAGE_FULL` if there is no space, otherwise None.
+        """
         if end_ns <= self._since_ns:
             return None
         if self._node not in self._channel.stores:

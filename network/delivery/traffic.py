@@ -27,13 +27,15 @@ _NOTHING: Final = np.zeros((0, 2), dtype=np.int64)
 
 @dataclass(frozen=True, eq=False)
 class Loads:
-    """The traffic of directed links over time: one row for each link and window with traffic.
+    """The traffic of directed links over time, as a table with one row for each link and time window that had traffic.
 
-    `links`     the two ends of each link, in alphabetical order
-    `link`      int64[rows], the link's index in `links`
-    `window`    int64[rows], ascending: windows are `window_ns` long, and the first begins at 0
-    `messages`  int64[rows], transmissions over the link
-    `bytes`     int64[rows], their size together
+    `links` lists the links in alphabetical order, each as the names of its two ends. Windows are `window_ns` long, and
+    the first begins at 0. The table's columns are:
+
+    - `link`: the link's index in `links`
+    - `window`: the window's index, ascending
+    - `messages`: the number of transmissions over the link
+    - `bytes`: the total size of those transmissions
     """
 
     links: Sequence[tuple[str, str]]
@@ -45,10 +47,10 @@ class Loads:
 
     @classmethod
     def summed(cls, names: Sequence[str], ends: IntArray, window: IntArray, amounts: IntArray, window_ns: int) -> Loads:
-        """Build `Loads` by summing rows per link and window.
+        """Build the table of link traffic from raw records, adding up the records of the same link and time window.
 
-        `ends`, int64[rows, 2], has each link's ends as indices into `names`. `amounts`, int64[rows, 2], has messages
-        and bytes.
+        Each array has one row per record. `ends` has the link's two ends as indices into `names`, `window` has the
+        window's index, and `amounts` has (messages, bytes).
         """
         codes, code = np.unique(ends[:, 0] * len(names) + ends[:, 1], return_inverse=True)
         named = [(names[one], names[other]) for one, other in zip(*divmod(codes, len(names) or 1), strict=True)]
@@ -70,16 +72,19 @@ NO_LOADS: Final = Loads.summed((), _NOTHING, _NOTHING[:, 0], _NOTHING, SECOND_NS
 
 
 def window_ns(duration_ns: int, members: int = 0) -> int:
-    """Return the length of the time windows for link loads: one second, or several in long runs or with many
-    `members`."""
+    """Return the length of the time windows in which link traffic is counted.
+
+    The length is one second, or several seconds if the run is long or the number of endpoints, `members`, is large.
+    """
     windows = MAX_WINDOWS * min(1.0, (_MOST_MEMBERS / max(1, members)) ** 2)
     return max(1, ceil(duration_ns / SECOND_NS / windows)) * SECOND_NS
 
 
 class Traffic:
-    """Counts messages and bytes on every directed link, and drops by reason, in models that do not simulate each hop.
+    """Counts the messages and bytes on every directed link, for network models that do not simulate each hop.
 
-    Traffic is counted per pair of endpoints, and is mapped onto the links of their routes when a window closes.
+    Traffic is first counted per pair of endpoints. After each time window, it is added to the links on each pair's
+    route. Dropped messages are counted by reason.
     """
 
     def __init__(self, plan: DelayMap, duration_ns: int = SECOND_NS) -> None:
@@ -91,8 +96,11 @@ class Traffic:
         self.drops: Counter[str] = Counter()
 
     def count(self, source: int, targets: IntArray | int, due_ns: IntArray | int, size_bytes: int, now_ns: int) -> None:
-        """Count one message, given its targets and their arrival times or `Drop` codes. Both are arrays, or ints for
-        one target."""
+        """Count the traffic and the dropped copies of one message that `source` sends to `targets`.
+
+        `due_ns` has each target's arrival time or `Drop` code. `targets` and `due_ns` are both arrays, or both ints for
+        a single target.
+        """
         reached = targets
         if isinstance(due_ns, int):
             if due_ns < 0:
@@ -117,7 +125,10 @@ class Traffic:
     def count_drops(
         self, source: int, targets: IntArray | int, due_ns: IntArray | int, size_bytes: int, now_ns: int
     ) -> None:
-        """Count only the dropped copies of a message. The arguments are those of `count`."""
+        """Count the dropped copies of one message by reason, without counting any link traffic.
+
+        `due_ns` has each target's arrival time, or a negative `Drop` code for a dropped copy.
+        """
         if isinstance(due_ns, int):
             if due_ns < 0:
                 self.drops[Drop(due_ns).name.lower()] += 1
@@ -126,7 +137,11 @@ class Traffic:
                 self.drops[Drop(code).name.lower()] += 1
 
     def add(self, messages: FloatArray, size_bytes: FloatArray, now_ns: int) -> None:
-        """Add traffic that was counted elsewhere. `messages` and `size_bytes` are float64[source, target]."""
+        """Add traffic that the caller has already summed per pair of endpoints, to the time window that contains
+        `now_ns`.
+
+        `messages` and `size_bytes` are matrices indexed by [source, target].
+        """
         routes = self._plan.at(now_ns).routes
         if routes is not None:
             self._map_onto_links(now_ns // self._window_ns, routes, messages, size_bytes)

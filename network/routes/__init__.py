@@ -1,1 +1,2 @@
-"""Routing: least-delay routes over links that change with time, and contact plans for sparse networks."""
+"""Routing: least-delay routes over links that change with time, and link schedules for networks in which messages must
+wait."""

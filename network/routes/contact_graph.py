@@ -1,10 +1,11 @@
 """Contact graph routing (CCSDS 734.3-B-1): the earliest-arrival route for a message that may wait at any node.
 
-This is Dijkstra's algorithm on arrival times. A link transmits messages in the order of booking. A message that no
-longer fits into a contact waits for the next one.
+A contact is a period in which a link is up. The search is Dijkstra's algorithm on arrival times. A link transmits
+messages in the order in which they were booked. A message that no longer fits into a contact waits for the link's next
+contact.
 
-A search for a single goal uses A*. Its heuristic is the least delay to the goal over all links that ever exist. It
-finds the same route, and visits few nodes when messages need not wait.
+A search for a single destination uses A*. The heuristic is the least delay to the destination over all links that ever
+exist. A* finds the same route as Dijkstra's algorithm, and visits few nodes when messages need not wait.
 """
 
 from __future__ import annotations
@@ -25,7 +26,10 @@ NOTHING_OUT: Final[frozenset[Edge]] = frozenset()
 
 
 class BookedContact:
-    """A contact, plus the time `free_ns` at which it has transmitted all messages booked on it."""
+    """A contact (a period in which a link is up), with the state of its transmission queue.
+
+    `free_ns` is the time at which all messages booked on the contact have been transmitted.
+    """
 
     __slots__ = ("begin_ns", "delay_ns", "edge", "end_ns", "free_ns", "ns_per_byte")
 
@@ -38,7 +42,8 @@ class BookedContact:
 
 
 class Leg(NamedTuple):
-    """One hop of a message's route: from node `before` to `node`, over one contact."""
+    """One hop of a message's route: from node `before` to `node`, during one contact (a period in which the link is
+    up)."""
 
     arrives_ns: int
     """Arrival time at `node`. For the start node of a search, it is the send time."""
@@ -51,7 +56,7 @@ class Leg(NamedTuple):
 
 
 class ContactGraph:
-    """All contacts of a run, indexed by their sending node for route searches."""
+    """All contacts of a run (the periods in which each link is up), indexed by sending node for route searches."""
 
     def __init__(self, contacts: Iterable[Contact], nodes: int) -> None:
         links: dict[Edge, list[BookedContact]] = {}
@@ -66,7 +71,7 @@ class ContactGraph:
         self._remaining_ns: dict[int | None, list[int]] = {None: [0] * nodes}
 
     def _least_ns(self, goal: int | None) -> list[int]:
-        """Return a lower bound for the delay from each node to a goal; 0 without a goal."""
+        """Return a lower bound on the delay from each node to the node `goal`. All bounds are 0 if `goal` is None."""
         if goal not in self._remaining_ns:
             assert goal is not None, "the bounds without a goal are known"
             least_ns = self._remaining_ns[goal] = [FAR_NS] * len(self._into)
@@ -89,11 +94,11 @@ class ContactGraph:
         *,
         booked: bool = True,
     ) -> dict[int, Leg]:
-        """Search earliest arrivals from `start`, stopping at `goal` if given. Returns the last hop to each node
-        reached.
+        """Find the earliest arrival at each node of a message that leaves node `start` at `now_ns`.
 
-        Links in `out` are avoided. With `booked=False`, queues and transmission times are ignored, so the arrival times
-        are lower bounds.
+        Returns the last hop of the route to each node reached. The search stops at the node `goal`, if given, and
+        avoids the failed links in `out`. With `booked=False`, queues and transmission times are ignored, so the arrival
+        times are lower bounds.
         """
         found: dict[int, Leg] = {}
         least_ns = self._least_ns(goal)
@@ -123,8 +128,10 @@ class ContactGraph:
         return found
 
     def route(self, start: int, goal: int, now_ns: int, size_bytes: int, out: Collection[Edge]) -> list[Leg]:
-        """Return the hops of the earliest-arrival route from `start` to `goal`, or an empty list if there is
-        no route."""
+        """Return the hops of the earliest-arrival route from node `start` to node `goal`, avoiding the links in `out`.
+
+        Returns an empty list if there is no route.
+        """
         found = self.arrivals(start, now_ns, size_bytes, goal, out)
         legs: list[Leg] = []
         node = goal if goal in found else start
@@ -135,8 +142,10 @@ class ContactGraph:
 
 
 class ContactDelays:
-    """Zero-load delays in a store-and-forward network: messages wait for contacts, but have no queueing or transmission
-    time."""
+    """Computes message delays in an idle store-and-forward network.
+
+    Messages wait for links to come up, but have no queueing or transmission time.
+    """
 
     def __init__(self, plan: ContactPlan) -> None:
         self._plan = plan
@@ -148,7 +157,10 @@ class ContactDelays:
         maximum."""
 
     def from_member(self, source: int, sent_ns: int) -> IntArray:
-        """Return the delay to each member of a message sent at a time, int64[members], or `UNREACHABLE`."""
+        """Return the delay to each replica or client of a message that `source` sends at `sent_ns`.
+
+        The entry is `UNREACHABLE` for a receiver that the message never reaches.
+        """
         if (source, sent_ns) in self._known:
             return self._known[source, sent_ns]
         passed = bisect_right(self._changes_ns, sent_ns)

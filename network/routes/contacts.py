@@ -1,8 +1,8 @@
-"""Compute a contact plan from the orbits: when each link is up, and its delay and rate.
+"""Compute a contact plan from the orbits: when each link is up, and the link's delay and rate.
 
-With few satellites there is rarely an end-to-end route, but a message can wait for the next link. All contacts of a run
-are therefore computed in advance. A contact's delay uses the link's greatest length, so no message is faster than
-light.
+A contact is one period in which a link is up. With few satellites there is rarely an end-to-end route, so messages wait
+for later contacts. To route such messages, all contacts of a run are computed in advance. A contact's delay uses the
+link's greatest length, so no message is faster than light.
 """
 
 from __future__ import annotations
@@ -40,7 +40,11 @@ class Contact(NamedTuple):
 
 
 class _LinkSteps(NamedTuple):
-    """Links of one kind (ISL or ground) over time: one row for each pair and each time step in which it is linked."""
+    """A table of inter-satellite or ground links over time, with a row for each link in each time step in which it
+    exists.
+
+    A time step is the interval between two link reconfigurations.
+    """
 
     pairs: IntArray
     """The two ends of each link, int64[k, 2]."""
@@ -52,7 +56,7 @@ class _LinkSteps(NamedTuple):
 
 
 class ContactFinder:
-    """Computes the contacts of a network up to any time, reusing link selections from earlier calls."""
+    """Computes a network's contacts, the periods in which each link is up. Links chosen in earlier calls are reused."""
 
     def __init__(
         self,
@@ -71,7 +75,8 @@ class ContactFinder:
         self._chosen = _ChosenLinks(topology, choices, acquisition_ns)
 
     def until(self, until_ns: int) -> list[Contact]:
-        """Return all contacts up to `until_ns`, sorted by tail node, head node and time."""
+        """Return all contacts (periods in which a link is up) up to `until_ns`, sorted by sending node, receiving node
+        and time."""
         times_ns = np.array([0, *sorted(self._choices.until_ns(until_ns - 1)), until_ns], dtype=np.int64)
         if self._standing is None:
             seen = self._chosen.seen(times_ns)
@@ -90,9 +95,10 @@ class ContactFinder:
 def _find_links_vectorised(
     topology: Topology, standing: IntArray, acquisition_ns: int, times_ns: IntArray
 ) -> tuple[_LinkSteps, _LinkSteps]:
-    """Find the ISLs and ground links of all time steps in one vectorised pass.
+    """Find the inter-satellite links and the ground links that exist at each of `times_ns`, in one vectorised pass.
 
-    Precondition: links depend only on the geometric limits, not on a selection among candidates.
+    `standing` lists the satellite pairs that are linked whenever the geometry allows. Precondition: links depend only
+    on geometric limits, not on a selection among candidates.
     """
     track_km = topology.constellation.tracks_itrs_km(times_ns / SECOND_NS)
     lasers, ground = [_no_steps()], [_no_steps()]
@@ -117,11 +123,11 @@ def _find_links_vectorised(
 def _linked_steps(
     pairs: IntArray, linked: BoolArray, length_km: FloatArray, times_ns: IntArray, wait_ns: IntArray
 ) -> _LinkSteps:
-    """Return a row for each pair and time step at whose start the pair is linked. The last of `times_ns` starts no
-    step.
+    """Build a table with a row for each pair of nodes and each time step at whose start the pair is linked.
 
-    `linked` and `length_km` are flat arrays of [pairs * times]. A link that appears after time 0 becomes usable after
-    its pair's `wait_ns`.
+    The time steps are the intervals between consecutive `times_ns`. `linked` and `length_km` are flat arrays with one
+    entry per pair and time, ordered by pair. `wait_ns` has, for each pair, the time until a new link becomes usable.
+    Links that exist at time 0 are usable at once.
     """
     pair, step = np.nonzero(linked.reshape(len(pairs), -1)[:, :-1])
     place = pair * len(times_ns) + step
@@ -133,7 +139,8 @@ def _linked_steps(
 
 
 class _ChosenLinks:
-    """Finds ISLs and ground links step by step, for topologies that select among candidates at each reconfiguration."""
+    """Finds inter-satellite and ground links one reconfiguration at a time, for topologies that select among candidate
+    links."""
 
     def __init__(self, topology: Topology, choices: ReconfigurationSchedule, acquisition_ns: int) -> None:
         self._topology = topology
@@ -144,8 +151,10 @@ class _ChosenLinks:
         """The ISLs and ground links of each interval between two reconfigurations."""
 
     def seen(self, times_ns: IntArray) -> tuple[_LinkSteps, _LinkSteps]:
-        """Return the ISLs and ground links of each step. `times_ns` lists all reconfigurations from 0, and then an end
-        time."""
+        """Return two tables, of the inter-satellite links and of the ground links in each interval between `times_ns`.
+
+        `times_ns` must list all link reconfigurations from time 0, followed by an end time.
+        """
         *whole, last = zip(times_ns[:-1].tolist(), times_ns[1:].tolist(), strict=True)
         for at_ns, next_ns in whole[len(self._steps) :]:
             self._steps.append(self._between(len(self._steps), at_ns, next_ns))
@@ -176,7 +185,10 @@ def _concatenate(found: Sequence[_LinkSteps]) -> _LinkSteps:
 
 
 def _merge_into_contacts(seen: _LinkSteps, times_ns: IntArray) -> tuple[IntArray, FloatArray, IntArray]:
-    """Merge a link's consecutive steps into contacts. Returns pairs, greatest lengths, and (begin, end) times."""
+    """Merge the consecutive time steps in which a link exists into contacts, which are unbroken periods of that link.
+
+    Returns three arrays with a row per contact: the link's two ends, its greatest length, and the (begin, end) times.
+    """
     if not len(seen.step):
         return NO_PAIRS, np.empty(0), NO_PAIRS
     order = np.lexsort((seen.step, seen.pairs[:, 1], seen.pairs[:, 0]))
@@ -192,7 +204,7 @@ def _merge_into_contacts(seen: _LinkSteps, times_ns: IntArray) -> tuple[IntArray
 
 
 class ContactPlan(NamedTuple):
-    """All contacts of a network, as plain data that can be sent to another process."""
+    """The schedule of when each link of a network is up, as plain data that can be sent to another process."""
 
     names: tuple[str, ...]
     """The endpoint at each node."""
@@ -206,11 +218,13 @@ class ContactPlan(NamedTuple):
 
 
 def longest_wait_ns(plan: ContactPlan, members: int, until_ns: int) -> int | None:
-    """Return the worst-case delivery time among the first `members` members, for messages sent before `until_ns`.
+    """Return the longest time that a message sent before `until_ns` needs in a store-and-forward network.
 
-    Returns None if some message cannot be delivered over the known contacts. Propagation delays, which are under a
-    second, are ignored. Between two contact changes a message reaches its whole connected component, so arrival times
-    are computed backwards from the last change.
+    Only messages among the first `members` replicas or clients of the link schedule `plan` count. Returns None if some
+    message cannot be delivered within the schedule.
+
+    Propagation delays are under a second and are ignored, so a message reaches all connected nodes at once. Arrival
+    times are computed backwards from the last link change.
     """
     there = np.unique(plan.members[:members])
     begins, ends = (sorted(plan.contacts, key=itemgetter(place)) for place in (BEGIN, END))
@@ -244,12 +258,16 @@ def _connected_components(links: Iterable[tuple[int, int]]) -> list[list[int]]:
 
 
 def contacts_cut(plan: ContactPlan, outages: Sequence[Outage]) -> int:
-    """Count the contacts that `outages` shorten or prevent. Each direction counts separately."""
+    """Count the contacts (periods in which a link is up) that `outages` shorten or prevent.
+
+    Each direction of a link counts separately.
+    """
     return sum(any(_outages_of(plan, contact, outages)) for contact in plan.contacts)
 
 
 def links_in_contact(plan: ContactPlan, outages: Sequence[Outage], from_ns: int) -> IntArray:
-    """Return the directed links that are up at any time after `from_ns` despite the outages, int64[k, 2]."""
+    """Return the directed links that are up at some time after `from_ns` despite `outages`, as rows of (from, to)
+    nodes."""
     ascending, links = sorted(outages, key=attrgetter("begin_ns")), set()
     for contact in plan.contacts:
         if contact[:2] not in links and contact.end_ns > from_ns:
@@ -263,7 +281,7 @@ def links_in_contact(plan: ContactPlan, outages: Sequence[Outage], from_ns: int)
 
 
 def _outages_of(plan: ContactPlan, contact: Contact, outages: Sequence[Outage]) -> Iterator[Outage]:
-    """Yield the outages that affect a contact's link, or one of its ends, while the contact lasts."""
+    """Yield the outages that overlap `contact` in time and affect its link or a node at either end."""
     ends = {plan.names[contact.tail], plan.names[contact.head]}
     for outage in outages:
         overlaps = outage.begin_ns < contact.end_ns and (outage.end_ns is None or contact.begin_ns < outage.end_ns)

@@ -1,8 +1,8 @@
 """Handover: when links are reconfigured, and when a new inter-satellite link (ISL) becomes usable.
 
-Links are chosen at the start, at regular intervals, and when an outage begins or ends. An ISL that is new in a
-reconfiguration must be acquired first. Everything follows from the time and the geometry. Earlier links are recomputed
-if needed, so any time can be queried in any order.
+Links are chosen at the start, at regular intervals, and when an outage begins or ends. A newly chosen ISL is usable
+only after acquisition, the time that its terminals need to lock onto each other. Results depend only on the time and
+the geometry. Earlier links are recomputed if needed, so times can be queried in any order.
 """
 
 from __future__ import annotations
@@ -24,8 +24,10 @@ from quorbit.network.space.links import Links, Topology
 
 
 def grid_ns(now_ns: int, interval_ns: int | None, offset_ns: int = 0) -> int:
-    """Round `now_ns` down to the grid offset + k * interval, k >= 0. Returns 0 before the offset or without an
-    interval."""
+    """Round `now_ns` down to the nearest time of the form `offset_ns` + k * `interval_ns`, with k >= 0.
+
+    Returns 0 if `now_ns` is before `offset_ns`, or if `interval_ns` is None.
+    """
     if interval_ns is None or now_ns < offset_ns:
         return 0
     return now_ns - (now_ns - offset_ns) % interval_ns
@@ -33,9 +35,10 @@ def grid_ns(now_ns: int, interval_ns: int | None, offset_ns: int = 0) -> int:
 
 @dataclass(frozen=True)
 class ReconfigurationSchedule:
-    """The schedule of link reconfigurations: 0, offset + k * interval for k >= 0, and those in `more_ns`, ascending.
+    """The times at which a network's links are chosen anew.
 
-    With an interval of None there is no grid.
+    These are time 0, the regular times `offset_ns` + k * `interval_ns` for k >= 0, and the extra times in `more_ns`,
+    which must ascend. If `interval_ns` is None, there are no regular times.
     """
 
     interval_ns: int | None
@@ -66,11 +69,11 @@ class ReconfigurationSchedule:
 
 
 class ReconfigurationCounts(NamedTuple):
-    """Link counts of one reconfiguration, compared with the previous one.
+    """Counts of the links chosen at one reconfiguration.
 
-    - `handovers`: new ground-satellite links
-    - `acquisitions`: ISLs that must be acquired
-    - `lasers`: all chosen ISLs
+    - `handovers`: ground-satellite links that are new since the previous reconfiguration
+    - `acquisitions`: inter-satellite links that must be newly set up
+    - `lasers`: all chosen inter-satellite links
     """
 
     handovers: int
@@ -79,14 +82,15 @@ class ReconfigurationCounts(NamedTuple):
 
 
 class Handover:
-    """Chooses a topology's links at each reconfiguration, taking outages and the acquisition time of new ISLs into
-    account.
+    """Chooses a satellite network's links at each reconfiguration, and tracks when new links become usable.
 
-    A permanent in-plane link needs no acquisition after the geometric limits have interrupted it. It does need one
-    after an outage of the link or of either end. Links chosen at time 0 count as acquired.
+    A new inter-satellite link needs an acquisition time before it carries messages. Links chosen at time 0 need none. A
+    permanent link within an orbital plane needs none after an interruption by geometric limits. It does need one after
+    an outage of the link or of either end.
 
-    Normally the choice depends only on the geometry. If terminals are limited or the policy keeps links, existing links
-    take priority. A query then replays the reconfigurations since the start, or since the last cached one.
+    Normally the choice depends only on the geometry and the outages. If terminals are limited or the link policy keeps
+    links, existing links take priority. A query then replays the reconfigurations since the start, or since the last
+    cached one.
     """
 
     def __init__(
@@ -108,8 +112,10 @@ class Handover:
         self._carries_ns: Cache[int, IntArray] = Cache(limit=CACHED_STEPS)
 
     def links(self, chosen_ns: int) -> Links:
-        """Return the links chosen at `chosen_ns`, including those still being acquired and those cut by a
-        link outage."""
+        """Return the links chosen at the reconfiguration at `chosen_ns`.
+
+        The result includes links that are not usable, because they are still being set up or are in a link outage.
+        """
         links = self._links.get(chosen_ns)
         if links is None:
             lasers = self.lasers(chosen_ns)
@@ -130,32 +136,34 @@ class Handover:
         return max([chosen_ns, *ready_ns[:passed]]), min([next_ns, *ready_ns[passed:]])
 
     def changes_anyway(self, now_ns: int) -> bool:
-        """Return whether links change at `now_ns` even without an outage: by a regular reconfiguration or an
-        acquisition."""
+        """Return whether links would change at `now_ns` even without an outage.
+
+        That is so at a regular reconfiguration, and when a new inter-satellite link becomes usable.
+        """
         if grid_ns(now_ns, self.choices.interval_ns, self.choices.offset_ns) == now_ns:
             return True
         chosen_ns = self.choices.last_ns(now_ns - 1)
         return bool(self.acquisition_ns and chosen_ns and (self.carries_ns(chosen_ns) == now_ns).any())
 
     def carries_ns(self, chosen_ns: int) -> IntArray:
-        """Return when each ISL chosen at `chosen_ns` becomes usable, int64[k]. 0 means that it is usable at once."""
+        """Return the time at which each inter-satellite link chosen at `chosen_ns` becomes usable; 0 means at once."""
         carries_ns = self._carries_ns.get(chosen_ns)
         if carries_ns is None:
             carries_ns = self._carries_ns.put(chosen_ns, self._compute_ready_ns(chosen_ns))
         return carries_ns
 
     def changes_ns(self, until_ns: int) -> set[int]:
-        """Return the times in (0, `until_ns`] at which links can change: reconfigurations and the ends of
-        acquisitions."""
+        """Return the times in (0, `until_ns`] at which links are reconfigured or newly chosen links may
+        become usable."""
         times_ns = self.choices.until_ns(until_ns)
         return times_ns | {ready for time in times_ns if (ready := time + self.acquisition_ns) <= until_ns}
 
     def unseen(self, until_ns: int) -> int:
-        """Count the reconfigurations in (0, `until_ns`] that `turns` would still have to compute."""
+        """Count the link reconfigurations in (0, `until_ns`] whose handover statistics have not been computed yet."""
         return len(self.choices.until_ns(until_ns) - self._turns.keys())
 
     def turns(self, until_ns: int) -> list[ReconfigurationCounts]:
-        """Return the link counts of each reconfiguration in (0, `until_ns`], in time order."""
+        """Return the numbers of new and chosen links for each reconfiguration in (0, `until_ns`], in time order."""
         times_ns = sorted(self.choices.until_ns(until_ns))
         for at_ns in times_ns:
             if at_ns not in self._turns:
@@ -170,25 +178,35 @@ class Handover:
         self._turns[chosen_ns] = ReconfigurationCounts(handovers, acquisitions, len(links.isl))
 
     def over(self, topology: Topology) -> Handover:
-        """Return a handover with this one's schedule and outages for `topology`, which must have the same satellites
-        and ISLs."""
+        """Return a new `Handover` for `topology`, with the same reconfiguration schedule and outages as this object.
+
+        `topology` must have the same satellites and inter-satellite links as the current topology.
+        """
         other = Handover(topology, self.choices, self._outages, self.acquisition_ns)
         other.share(self)
         return other
 
     def share(self, other: Handover) -> None:
-        """Share the ISL cache of `other` if it has the same schedule and outages. It must have the same satellites."""
+        """Use the cache of inter-satellite links of `other`, if both objects have the same schedule and outages.
+
+        Precondition: both objects have the same satellites.
+        """
         if (self.choices, self._outages) == (other.choices, other._outages):
             self._lasers = other._lasers
 
     def follow(self, other: Handover, until_ns: int) -> None:
-        """Take all ISLs chosen before `until_ns` from `other`, which must have the same satellites and outages until
-        then."""
+        """Reuse the inter-satellite links that `other` chooses before `until_ns`, instead of computing them again.
+
+        Precondition: `other` has the same satellites, and the same outages before `until_ns`.
+        """
         self._followed = other, until_ns
 
     def _compute_ready_ns(self, chosen_ns: int) -> IntArray:
-        """Compute when each ISL chosen at `chosen_ns` becomes usable, from the reconfigurations within the acquisition
-        time."""
+        """Compute the time at which each inter-satellite link chosen at `chosen_ns` becomes usable; 0 means at once.
+
+        A link is usable `acquisition_ns` after it was first chosen, so only the reconfigurations within that span are
+        examined.
+        """
         if not self.acquisition_ns or not chosen_ns:
             return np.zeros(len(self.lasers(chosen_ns).pairs), dtype=np.int64)
         if (found := self._ready_ns_from_previous(self.choices.last_ns(chosen_ns - 1), chosen_ns)) is not None:
@@ -209,9 +227,10 @@ class Handover:
         return carries_ns
 
     def _ready_ns_from_previous(self, before_ns: int, chosen_ns: int) -> IntArray | None:
-        """Derive the times at which ISLs become usable from those of the previous reconfiguration, at `before_ns`.
+        """Compute when each inter-satellite link chosen at `chosen_ns` becomes usable, by updating earlier results.
 
-        Returns None if those are not cached, or if a permanent link returns that was not chosen then.
+        The earlier results are those of the previous reconfiguration, at `before_ns`. Returns None if they are not
+        cached. Also returns None if a permanent link is chosen now but was not chosen at `before_ns`.
         """
         if self._followed is not None and before_ns < self._followed[1]:
             known_ns: IntArray | None = self._followed[0].carries_ns(before_ns)
@@ -230,7 +249,8 @@ class Handover:
         return carries_ns
 
     def lasers(self, chosen_ns: int) -> Lasers:
-        """Return the ISLs chosen at `chosen_ns`, first computing any earlier choices on which they depend."""
+        """Return the inter-satellite links chosen at `chosen_ns`. Earlier choices are computed first if this one
+        depends on them."""
         missing, at_ns = [], chosen_ns
         while (known := self._known(at_ns)) is None:
             missing.append(at_ns)
@@ -243,7 +263,10 @@ class Handover:
         return known
 
     def _known(self, at_ns: int) -> Lasers | None:
-        """Return the ISLs chosen at `at_ns` from the followed handover or from the cache, or None."""
+        """Return the inter-satellite links chosen at `at_ns` if they need not be computed here; otherwise None.
+
+        They come from the cache, or from the other `Handover` that was passed to `follow`.
+        """
         if self._followed is not None and at_ns < self._followed[1]:
             return self._followed[0].lasers(at_ns)
         return self._lasers.find(at_ns)
@@ -258,7 +281,7 @@ class Handover:
         return Lasers(pairs, held)
 
     def _down(self, at_ns: int) -> BoolArray | None:
-        """Return a mask of the satellites that are down at `at_ns`, bool[n], or None if no outage is active."""
+        """Return a mask of the satellites that are down at `at_ns`, or None if no outage is active."""
         active = [outage for outage in self._outages if outage.active(at_ns)]
         if not active:
             return None
@@ -269,7 +292,7 @@ class Handover:
         return down
 
     def _cut(self, at_ns: int) -> IntArray:
-        """Return the satellite pairs whose link is in an outage at `at_ns`, int64[k, 2]."""
+        """Return the inter-satellite links that are in an outage at `at_ns`, as rows of two satellite indices."""
         find = self._topology.constellation.endpoints.find
         links = [link for outage in self._outages if outage.active(at_ns) for link in outage.links]
         cut = [ends for one, other in links if None not in (ends := (find(one), find(other)))]

@@ -23,11 +23,11 @@ CACHE_BYTES: Final = 64_000_000
 
 @dataclass(frozen=True, eq=False)
 class Lasers:
-    """The inter-satellite links of one reconfiguration.
+    """The inter-satellite links of one reconfiguration, as arrays with a row of two satellite indices per link.
 
-    `pairs`  int64[k, 2], the chosen ones
-    `held`   int64[h, 2], the pairs that need no acquisition if they are chosen next: those that are chosen, and
-             the permanent ones, except those affected by an outage
+    - `pairs`: the chosen links
+    - `held`: the links that would need no set-up time if the next reconfiguration chose them. These are the chosen
+      links and the permanent links, except any that an outage affects.
     """
 
     pairs: IntArray
@@ -39,15 +39,16 @@ class Lasers:
         return self.pairs.nbytes + (0 if self.held is self.pairs else self.held.nbytes)
 
     def same_as(self, other: Lasers) -> bool:
-        """Return whether `other` has the same chosen and held pairs."""
+        """Return whether `other` has the same links in both `pairs` and `held`."""
         return np.array_equal(self.pairs, other.pairs) and np.array_equal(self.held, other.held)
 
 
 class IslCache:
-    """A cache of ISL choices, keyed by time.
+    """A cache of the inter-satellite links chosen at each reconfiguration, keyed by time.
 
-    Consecutive equal choices share one object, so a whole day usually fits. When memory is full, only the latest few
-    are kept. With `chain` (each choice depends on the previous one), one checkpoint per `CHECKPOINT_NS` is also kept.
+    Consecutive equal choices share one object, so a whole day usually fits. Once memory is full, only the latest few of
+    the further choices are kept. Set `chain` if each choice depends on the previous one; one choice per `CHECKPOINT_NS`
+    is then always kept, as a starting point for recomputing.
     """
 
     def __init__(self, *, chain: bool) -> None:
@@ -63,8 +64,12 @@ class IslCache:
         return self._latest.get(at_ns) or self._retained.get(at_ns)
 
     def keep(self, at_ns: int, lasers: Lasers, latest: int) -> Lasers:
-        """Cache the ISLs chosen at `at_ns`, for at least `latest` further entries. Returns the shared object to use
-        instead."""
+        """Cache the inter-satellite links `lasers`, chosen at `at_ns`, and return the object that the caller should
+        use.
+
+        The result is an earlier, equal object if one can be shared. Even when memory is full, the `latest` most recent
+        entries stay cached.
+        """
         if self._last is not None and lasers.same_as(self._last):
             lasers = self._last
         news_bytes = 0 if lasers is self._last else lasers.nbytes

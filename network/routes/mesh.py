@@ -30,15 +30,19 @@ class LinkClass(IntEnum):
 
 @dataclass(frozen=True, eq=False)
 class Mesh:
-    """Links at one update step, in the order of the graph's edges; read-only.
+    """A read-only view of a network's links at one instant, as a directed graph with delays and rates.
 
-    `ways`         the graph and its shortest paths; the same object until the usable links change
-    `delay_ns`     int64[e], the link's minimum delay including processing, see `Snapshot`
-    `ns_per_byte`  float64[e], the time to transmit one byte, 0 for infinite rates
-    `link_class`   int64[e], see `LinkClass`
-    `within_ns`    int64[members], the delay between two members at one endpoint; `UNREACHABLE` while it is down
-    `jitter_ns`    int64[e], the mean random delay added per message; None without jitter
-    `waits_ns`     int64[e], the part of the delay that is caused by background traffic; None without such traffic
+    - `ways`: the graph and its shortest paths; the same object until the usable links change
+    - `within_ns`: for each replica or client, the delay to others at the same endpoint; `UNREACHABLE` while that
+      endpoint is down
+
+    The other arrays have one entry per link, in the order of the graph's edges:
+
+    - `delay_ns`: the minimum delay, including processing
+    - `ns_per_byte`: the time to transmit one byte; 0 for an infinite rate
+    - `link_class`: the kind of link, as a `LinkClass`
+    - `jitter_ns`: the mean random delay added per message; None without jitter
+    - `waits_ns`: the part of the delay that background traffic causes; None without such traffic
     """
 
     ways: ShortestPaths
@@ -56,7 +60,10 @@ class Mesh:
 
 
 class MeshSource(Protocol):
-    """Provides the mesh at any time. Node numbers are fixed, and each member has one sending and one receiving node."""
+    """Provides a network's graph of links (the mesh) at any time.
+
+    Node numbers never change. Each replica or client has one node for sending and one for receiving.
+    """
 
     @property
     def node_names(self) -> Sequence[str]:
@@ -64,21 +71,22 @@ class MeshSource(Protocol):
 
     @property
     def senders(self) -> IntArray:
-        """The node at which each member sends, int64[members]."""
+        """The index of the graph node from which each replica or client sends."""
 
     @property
     def receivers(self) -> IntArray:
-        """The node at which each member receives, int64[members]."""
+        """The index of the graph node at which each replica or client receives."""
 
     def mesh(self, now_ns: int) -> Mesh:
-        """Return the mesh at `now_ns`. It is the same object throughout an update step."""
+        """Return the graph of links at `now_ns`. The same object is returned until links or delays are next updated."""
 
     def changes_ns(self, until_ns: int) -> list[int]:
-        """Return the times in (0, `until_ns`] at which the mesh may change, ascending."""
+        """Return the times in (0, `until_ns`] at which links or their delays may change, ascending."""
 
 
 class PrivateLinks:
-    """Presents a delay matrix as a mesh: each sender has a direct link to each receiver, and no member relays."""
+    """Presents a matrix of delays as a graph of links, with a direct link from each sender to each receiver and no
+    relaying."""
 
     def __init__(self, plan: MatrixDelays) -> None:
         self._plan = plan
@@ -90,7 +98,7 @@ class PrivateLinks:
         self._meshes: dict[int, Mesh] = {}
 
     def mesh(self, now_ns: int) -> Mesh:
-        """Return the mesh of direct links at `now_ns`, cached per snapshot of the delays."""
+        """Return the graph of direct links at `now_ns`. The graph is cached for as long as the delays stay the same."""
         snapshot = self._plan.at(now_ns)
         mesh = self._meshes.get(id(snapshot))
         if mesh is None:
@@ -99,7 +107,7 @@ class PrivateLinks:
         return mesh
 
     def changes_ns(self, until_ns: int) -> list[int]:
-        """Return the times in (0, `until_ns`] at which the mesh may change, ascending."""
+        """Return the times in (0, `until_ns`] at which links or their delays may change, ascending."""
         return self._plan.changes_ns(until_ns)
 
     def _mesh(self, snapshot: Snapshot) -> Mesh:

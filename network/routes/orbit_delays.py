@@ -35,7 +35,11 @@ from quorbit.network.space.links import LinkRates, Links, Topology
 
 
 class OrbitDelays(DelayMap):
-    """A `DelayMap` computed from orbits. An interval of None freezes the links or delays as they are at the start."""
+    """The delays and routes between replicas and clients at any time, computed from satellite orbits.
+
+    If `reconfiguration_interval_ns` is None, links are not reconfigured regularly. If `update_interval_ns` is None,
+    delays are not refreshed between link changes.
+    """
 
     def __init__(
         self,
@@ -54,9 +58,10 @@ class OrbitDelays(DelayMap):
         outages: Sequence[Outage] = (),
         receivers: int | None = None,
     ) -> None:
-        """Raises ValueError for an endpoint that is not in the network, and for intervals that are not positive.
+        """Set up routing between `endpoints`, the locations of the replicas and clients, over the links of `topology`.
 
-        With `receivers`, routes are computed only to that many members at the start of `endpoints`.
+        If `receivers` is given, routes are computed only to the first `receivers` endpoints. Raises ValueError for an
+        endpoint that is not in the network, and for an interval that is not positive.
         """
         if any(
             interval is not None and interval <= 0 for interval in (update_interval_ns, reconfiguration_interval_ns)
@@ -104,7 +109,8 @@ class OrbitDelays(DelayMap):
         return not moves and not self.outages
 
     def at(self, now_ns: int) -> Snapshot:
-        """Return the snapshot of delays at `now_ns`. It is the same object throughout an update step."""
+        """Return the delays between all endpoints at `now_ns`. The same object is returned until delays are next
+        updated."""
         begin_ns, instant_ns = self._step(now_ns)
         snapshot = self._snapshots.get(instant_ns)
         if snapshot is None:
@@ -117,11 +123,15 @@ class OrbitDelays(DelayMap):
         return snapshot
 
     def measured(self, now_ns: int) -> Snapshot:
-        """Return a snapshot with the current routes and with delays computed for exactly `now_ns`."""
+        """Return the delays between all endpoints, computed for exactly `now_ns` instead of for the latest periodic
+        update.
+
+        The routes are those in use at `now_ns`.
+        """
         return self._snapshot(self._step(now_ns)[0], now_ns)
 
     def struck(self, begin_ns: int) -> IntArray | None:
-        """Count, per receiver, the senders that the outage starting at `begin_ns` cuts off or reroutes.
+        """Count, for each receiver, the senders that are cut off or rerouted by the outage that starts at `begin_ns`.
 
         Returns None if links also change at that time for another reason.
         """
@@ -135,7 +145,7 @@ class OrbitDelays(DelayMap):
         return self._struck[begin_ns]
 
     def mesh(self, now_ns: int) -> Mesh:
-        """Return the graph of links at `now_ns`. It is the same object throughout an update step."""
+        """Return the graph of links at `now_ns`. The same object is returned until links or delays are next updated."""
         begin_ns, instant_ns = self._step(now_ns)
         mesh = self._meshes.get(instant_ns)
         if mesh is None:
@@ -145,9 +155,9 @@ class OrbitDelays(DelayMap):
         return mesh
 
     def contacts(self, until_ns: int) -> ContactPlan:
-        """Return the contact plan up to `until_ns`, with links chosen at the regular reconfigurations.
+        """Return the schedule of when each link is up until `until_ns`, for store-and-forward routing.
 
-        Outages are ignored, because routers cannot predict them.
+        Links are chosen only at the regular reconfigurations. Outages are ignored, because routers cannot predict them.
         """
         if until_ns in self._contacts:
             return self._contacts[until_ns]
@@ -167,9 +177,10 @@ class OrbitDelays(DelayMap):
         return ContactFinder(self.topology, self._nodes, self._rates, foreseen, self.handover.acquisition_ns)
 
     def detour_ns(self) -> int | None:
-        """Return an upper bound on the delay between any two members at the start, or None if this check finds none.
+        """Return an upper bound on the delay between any two endpoints at time 0, by routing all pairs through one hub
+        node.
 
-        It is much cheaper than computing all routes; see `ShortestPaths.detour_ns`.
+        This is much cheaper than computing all routes. Returns None if some pair cannot be routed that way.
         """
         mesh = self.mesh(0)
         detour_ns = mesh.ways.detour_ns(self.senders, self.receivers)
@@ -196,7 +207,10 @@ class OrbitDelays(DelayMap):
         return self.handover.choices.until_ns(until_ns)
 
     def reuse_links(self, other: DelayMap, until_ns: int | None = None) -> None:
-        """Reuse the ISLs that `other` has computed for the same scenario: all of them, or those before `until_ns`."""
+        """Reuse the inter-satellite links that `other` has computed for the same scenario.
+
+        If `until_ns` is given, only the links chosen before that time are reused.
+        """
         if not isinstance(other, OrbitDelays):
             return
         if until_ns is None:
@@ -207,7 +221,8 @@ class OrbitDelays(DelayMap):
             self._contacts = other._contacts  # they do not depend on outages
 
     def _step(self, now_ns: int) -> tuple[int, int]:
-        """Return (start of the current interval, time of the latest delay update) for `now_ns`."""
+        """Return two times at or before `now_ns`: the latest change of the usable links, and the latest update of
+        delays."""
         # Called for every message, and nearly always for the same step as last time.
         begin_ns, instant_ns, until_ns = self._now
         if not instant_ns <= now_ns < until_ns:
@@ -219,21 +234,24 @@ class OrbitDelays(DelayMap):
         return begin_ns, instant_ns
 
     def _interval(self, begin_ns: int) -> OrbitInterval:
-        """Return the links and routes of the interval that starts at `begin_ns`, from the cache if possible."""
+        """Return the links and routes that apply from `begin_ns` until the next link change, from the cache if
+        possible."""
         interval = self._intervals.get(begin_ns)
         if interval is None:
             interval = self._intervals.put(begin_ns, self._build_interval(begin_ns))
         return interval
 
     def _delays_ns(self, interval: OrbitInterval, begin_ns: int, instant_ns: int) -> IntArray:
-        """Return the delay of each edge of `interval` at the update time `instant_ns`, int64[e]."""
+        """Return the delay at `instant_ns` of each usable link in `interval`, a period without link changes that starts
+        at `begin_ns`."""
         if instant_ns == begin_ns:
             return interval.delay_ns
         links = self.topology.measured_at(instant_ns / SECOND_NS, interval.links)
         return self._nodes.delays_ns(links)[interval.used]
 
     def _snapshot(self, begin_ns: int, instant_ns: int) -> Snapshot:
-        """Build the snapshot with the routes of the interval at `begin_ns` and the link delays at `instant_ns`."""
+        """Compute the delays between all endpoints, using the routes chosen at `begin_ns` and the link delays at
+        `instant_ns`."""
         interval = self._interval(begin_ns)
         routes = self._routes.get(begin_ns)
         if routes is None:
@@ -249,7 +267,10 @@ class OrbitDelays(DelayMap):
         )
 
     def _build_interval(self, begin_ns: int) -> OrbitInterval:
-        """Build the interval that starts at `begin_ns` from the chosen links that are acquired and not in an outage."""
+        """Build the graph of usable links for the period from `begin_ns` until the next link change.
+
+        A chosen link is usable if it has finished being set up and is not affected by an outage.
+        """
         active = [outage for outage in self.outages if outage.active(begin_ns)]
         down = self._nodes.down(name for outage in active for name in outage.endpoints)
         chosen_ns = self.handover.choices.last_ns(begin_ns)
@@ -292,7 +313,7 @@ class OrbitDelays(DelayMap):
         )
 
     def _classes(self, links: Links) -> IntArray:
-        """Return the `LinkClass` of each edge, int64[e] in the order of `RoutingNodes.edges`."""
+        """Return the kind (`LinkClass`) of each directed link, in the order of `RoutingNodes.edges`."""
         shell_of = self.topology.constellation.shell_of
         isl = np.where(
             shell_of[links.isl[:, 0]] != shell_of[links.isl[:, 1]],

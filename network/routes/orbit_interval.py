@@ -20,10 +20,10 @@ from quorbit.network.space.links import Links
 
 @dataclass(frozen=True, eq=False)
 class OrbitRoutes:
-    """The routes of one reconfiguration interval; see `Routes`.
+    """The routes between a satellite network's endpoints during one period in which the links do not change.
 
-    `find` returns the interval on demand. Holding it here would keep its large link arrays alive for as long as the
-    much smaller snapshot is cached.
+    `find` is a function that returns the period's `OrbitInterval`. A direct reference would keep the interval's large
+    link arrays in memory for as long as these routes are cached.
     """
 
     endpoints: tuple[str, ...]
@@ -31,7 +31,10 @@ class OrbitRoutes:
     find: Callable[[], OrbitInterval]
 
     def path(self, source: int, target: int) -> tuple[str, ...]:
-        """Return the endpoint names along the route, or () if there is none. Co-located members give a single name."""
+        """Return the endpoint names along the route from `source` to `target`, or () if there is no route.
+
+        If `source` and `target` are at the same endpoint, the result is that single name.
+        """
         interval = self.find()
         if interval.together[source, target]:
             return (self.endpoints[source],)
@@ -41,25 +44,31 @@ class OrbitRoutes:
 
     @property
     def links(self) -> IntArray:
-        """The directed links as node pairs, int64[links, 2]. Stations of a hybrid network are named gs/NAME."""
+        """The directed links, as rows of (from, to) indices into `names`.
+
+        A station that connects to both fibre and satellites is named gs/NAME.
+        """
         graph = self.find().graph
         return np.stack([graph.tail, graph.head], axis=1)
 
     def load(self, amount: FloatArray) -> FloatArray:
-        """Sum a per-pair `amount`, float64[source, target], over the routes that cross each link, float64[links]."""
+        """Return the load on each link: the sum of `amount[source, target]` over all routes that cross the link."""
         interval = self.find()
         return interval.trees.edge_loads(np.where(interval.together, 0.0, amount))
 
 
 @dataclass(eq=False)
 class OrbitInterval:
-    """The links and routes of one interval without link changes. Per-link arrays are in the order of the graph's edges.
+    """The links and routes of a satellite network during one period in which the usable links do not change.
 
-    `links`        the links that were chosen, including those that are not usable
-    `used`         int64[e], the index of each edge of the graph in `RoutingNodes.edges`
-    `delay_ns`     int64[e], the delays at the start of the interval
-    `within_ns`    int64[members], the delay between two members at one endpoint; `UNREACHABLE` while it is down
-    `senders`      int64[members], the node at which each member sends; `receivers` those at which members receive
+    Arrays with an entry per link are in the order of the edges of `graph`.
+
+    - `links`: the links that were chosen, including those that are not usable
+    - `used`: for each edge of `graph`, its index in the result of `RoutingNodes.edges`
+    - `delay_ns`: each link's delay at the start of the period
+    - `within_ns`: for each replica or client, the delay to others at the same endpoint; `UNREACHABLE` while that
+      endpoint is down
+    - `senders`, `receivers`: the graph nodes at which each replica or client sends and receives
     """
 
     links: Links
@@ -81,28 +90,31 @@ class OrbitInterval:
 
     @cached_property
     def trees(self) -> RouteTrees:
-        """The routes between all members. This is the most expensive part of an interval."""
+        """The routes between all replicas and clients. They are expensive to compute, so this happens on first use."""
         return find_routes(self.graph, self.delay_ns, self.senders, self.receivers)
 
     @cached_property
     def together(self) -> BoolArray:
-        """Mask of the member pairs at the same endpoint, which need no route, bool[source, target]."""
+        """A boolean matrix [source, target] that is true where both replicas or clients share an endpoint and need no
+        route."""
         return np.equal(self.senders[:, None], self.senders[None, : len(self.receivers)])
 
     @cached_property
     def hops(self) -> IntArray:
-        """Number of links on each route, int64[source, target]."""
+        """The number of links on each route, as a matrix indexed by [source, target]."""
         return np.where(self.together, 0, self.trees.hops())
 
     @cached_property
     def slowest(self) -> FloatArray:
-        """Time in ns that the slowest link of each route takes for a byte, float64[source, target]."""
+        """The time in ns to transmit one byte on each route's slowest link, as a matrix indexed by [source, target]."""
         return np.where(self.together, 0.0, self.trees.slowest(self.ns_per_byte))
 
     @cached_property
     def jitter(self) -> Jitter | None:
-        """The jitter of each route, or None if no link has any. Links with different jitter on one route all use their
-        mean."""
+        """The random extra delay (jitter) of each route, or None if no link has jitter.
+
+        If the jittery links of a route differ, each is treated as having their average jitter.
+        """
         if self.jitter_ns is None:
             return None
         draws, total_ns = (
@@ -113,14 +125,19 @@ class OrbitInterval:
 
     @cached_property
     def within(self) -> IntArray:
-        """The delay in ns that applies to a pair of members if they share an endpoint, int64[source, target]."""
+        """The delay in ns between two replicas or clients at the same endpoint, as a matrix indexed by [source,
+        target].
+
+        Entries for pairs at different endpoints have no meaning.
+        """
         delay_ns = np.repeat(self.within_ns[:, None], len(self.receivers), axis=1)
         np.fill_diagonal(delay_ns, 0)
         return delay_ns
 
 
 class LazyMesh(Mesh):
-    """A mesh whose delays are computed on first use, because thousands of updates can pass between two messages."""
+    """A graph of links whose delays are computed on first use, because thousands of delay updates can pass between two
+    messages."""
 
     def __init__(self, interval: OrbitInterval, measure: Callable[[], IntArray]) -> None:
         names = ("ways", "ns_per_byte", "link_class", "within_ns", "jitter_ns", "waits_ns")
@@ -128,6 +145,6 @@ class LazyMesh(Mesh):
 
     @cached_property
     def delay_ns(self) -> IntArray:
-        """The minimum delay of each link at this update step, int64[e]."""
+        """The minimum delay of each link, in the order of the graph's edges."""
         delay_ns: IntArray = vars(self)["_measure"]()
         return delay_ns

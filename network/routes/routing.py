@@ -1,8 +1,11 @@
-"""Least-delay routes, exact in integer nanoseconds.
+"""Least-delay routes, computed exactly in integer nanoseconds.
 
-Routes minimise (delay, hops, index of the next node), so they do not depend on the order of a priority queue. Dijkstra
-runs on `delay * 4096 + 1` per link, which orders by delay and then by hops and is exact in float64 below 2**53: routes
-of up to 2,199 s and 4,095 hops. Because costs are exact, every algorithm finds the same ones (see `bellman_ford`).
+Ties in delay go to the route with fewer hops, and then to the lowest-numbered next node. Routes therefore do not depend
+on the order of a priority queue.
+
+Each link costs `delay * 4096 + 1`, which orders routes by delay and then by hops. Costs are exact in float64 below
+2**53, which covers routes of up to 2,199 s and 4,095 hops. Because costs are exact, Dijkstra's algorithm and
+Bellman-Ford find the same routes.
 """
 
 from __future__ import annotations
@@ -35,17 +38,20 @@ _looked_at = 0
 
 
 def _compiled_search_pays(pairs: int) -> bool:
-    """Add `pairs` to this process's count of search work, and return whether importing scipy now pays off."""
+    """Return whether this process has searched enough routes for scipy's faster search to be worth its import time.
+
+    Each call first adds `pairs`, the number of (target, edge) pairs about to be searched, to the running total.
+    """
     global _looked_at
     _looked_at += pairs
     return _looked_at > SCIPY_THRESHOLD
 
 
 class Graph:
-    """A directed graph whose edges are sorted by (tail, head); it has no parallel edges.
+    """A directed graph without parallel edges. Edges are sorted by start node and then by end node.
 
-    `tail`, `head`  int64[e], node indices
-    `order`         int64[e], each edge's index in the constructor's arrays
+    - `tail`, `head`: the start node and the end node of each edge
+    - `order`: each edge's index in the unsorted arrays that were passed to the constructor
     """
 
     def __init__(self, nodes: int, tail: IntArray, head: IntArray) -> None:
@@ -58,20 +64,29 @@ class Graph:
 
     @cached_property
     def _back(self) -> tuple[IntArray, IntArray, IntArray]:
-        """The reversed graph in CSR form: edge indices sorted by head, their tails, and the offset of each head."""
+        """The reversed graph in compressed sparse row form, as three arrays.
+
+        They hold the edge indices sorted by end node, the start nodes of those edges, and the offset of each end node's
+        first edge. Edges from nodes that have no incoming edge are left out.
+        """
         inner = np.flatnonzero(self._entered[self.tail])
         edge = inner[np.argsort(self.head[inner], kind="stable")]
         return edge, self.tail[edge], _csr_offsets(self.head[edge], self.nodes)
 
     @cached_property
     def ranks(self) -> list[IntArray]:
-        """Edge indices grouped by rank: group r holds each node's r-th outgoing edge from the end, sorted by tail."""
+        """The edge indices, grouped so that no group has two edges from the same node.
+
+        The first group holds every node's last outgoing edge, the second group every node's last but one, and so on.
+        Each group is sorted by start node.
+        """
         from_end = self.first_edge[self.tail + 1] - np.arange(len(self.tail))
         order = np.argsort(from_end, kind="stable")
         return np.split(order, np.flatnonzero(np.diff(from_end[order])) + 1)
 
     def costs_from(self, source: int, cost: FloatArray) -> FloatArray:
-        """Return the least cost from `source` to each node, float64[node]; inf where there is no route."""
+        """Return the least total cost from `source` to each node, given each edge's `cost`; inf where there is no
+        route."""
         if not _compiled_search_pays(len(cost)):
             return bellman_ford(self.nodes, self.tail, self.head, cost, np.array([source])).ravel()
         from scipy.sparse import csr_array
@@ -82,7 +97,10 @@ class Graph:
         return np.asarray(dijkstra(forward, directed=True, indices=[source])).ravel()
 
     def costs_to(self, targets: IntArray, cost: FloatArray) -> FloatArray:
-        """Return the least cost from each node to each target, float64[target, node]; inf where there is no route."""
+        """Return the least total cost from each node to each of `targets`, given each edge's `cost`.
+
+        The result is indexed by [target, node], and is inf where there is no route.
+        """
         if not _compiled_search_pays(len(targets) * len(cost)):
             return bellman_ford(self.nodes, self.head, self.tail, cost, targets)
         from scipy.sparse import csr_array
@@ -104,9 +122,10 @@ class Graph:
 
 
 def bellman_ford(nodes: int, begin: IntArray, end: IntArray, cost: FloatArray, starts: IntArray) -> FloatArray:
-    """Return the least cost from each start to each node by Bellman-Ford, float64[start, node]; inf without a route.
+    """Return the least total cost from each of `starts` to each node, computed by the Bellman-Ford algorithm.
 
-    Edge i leads from `begin[i]` to `end[i]`.
+    Edge i leads from `begin[i]` to `end[i]` and costs `cost[i]`. The result is indexed by [start, node], and is inf
+    where there is no route.
     """
     order = np.argsort(end, kind="stable")
     begin, end, cost = begin[order], end[order], cost[order]
@@ -124,21 +143,25 @@ def bellman_ford(nodes: int, begin: IntArray, end: IntArray, cost: FloatArray, s
 
 
 def _csr_offsets(ascending: IntArray, nodes: int) -> IntArray:
-    """Return CSR offsets for a sorted array of nodes: each node's first index, then the length, int64[nodes + 1]."""
+    """Return the index at which each node's entries begin in the sorted array `ascending`, followed by the array's
+    length.
+
+    These are the row offsets of the compressed sparse row (CSR) format.
+    """
     return np.concatenate(([0], np.cumsum(np.bincount(ascending, minlength=nodes))))
 
 
 @dataclass(frozen=True, eq=False)
 class RouteTrees:
-    """A shortest-path tree for each target, pruned to the nodes on routes between members.
+    """The routes between all replicas and clients, stored as one shortest-path tree per target.
 
-    A *state* is a (node, target) pair. States are sorted by remaining hops, so that delays and loads can be accumulated
-    level by level.
+    The trees contain only nodes that lie on such routes. A *state* is a pair (current node, target). States are sorted
+    by the number of hops left, so that delays and loads can be summed one hop count at a time.
 
-    `edge`       int64[s], the edge taken from the state, `NOWHERE` at the target itself
-    `following`  int64[s], the state that edge leads to
-    `level`      int64[h + 2], where the states with 0, 1, … h hops to go begin, and the end
-    `state`      int64[source, target], the state a route begins in, `NOWHERE` without a route
+    - `edge`: for each state, the edge to take next; `NOWHERE` at the target itself
+    - `following`: for each state, the state that this edge leads to
+    - `level`: the index of the first state with 0, 1, 2, … hops left, followed by the number of states
+    - `state`: the first state of each route, indexed by [source, target]; `NOWHERE` if there is no route
     """
 
     graph: Graph
@@ -152,16 +175,20 @@ class RouteTrees:
         return np.where(self.state == NOWHERE, 0, np.searchsorted(self.level, self.state, side="right") - 1)
 
     def delays_ns(self, delay_ns: IntArray, unreachable: int) -> IntArray:
-        """Sum the edge delays `delay_ns` along each route, int64[source, target]. Pairs without a route get
-        `unreachable`."""
+        """Sum the per-edge delays `delay_ns` along each route, and return a matrix indexed by [source, target].
+
+        Pairs without a route get the value `unreachable`.
+        """
         total = np.zeros(len(self.edge), dtype=np.int64)
         for begin, end in self._levels():
             total[begin:end] = delay_ns[self.edge[begin:end]] + total[self.following[begin:end]]
         return np.where(self.state == NOWHERE, unreachable, total[self.state])
 
     def slowest(self, ns_per_byte: FloatArray) -> FloatArray:
-        """Return the maximum of the per-edge `ns_per_byte` along each route, float64[source, target]; 0 without a
-        route."""
+        """Return the largest per-edge `ns_per_byte` on each route, as a matrix indexed by [source, target].
+
+        Pairs without a route get 0.
+        """
         worst = np.zeros(len(self.edge))
         for begin, end in self._levels():
             here = ns_per_byte[self.edge[begin:end]]
@@ -178,7 +205,7 @@ class RouteTrees:
         return found
 
     def edge_loads(self, amount: FloatArray) -> FloatArray:
-        """Return each edge's load: the sum of `amount`, float64[source, target], over the routes that cross it."""
+        """Return the load on each edge: the sum of `amount[source, target]` over all routes that cross the edge."""
         routed = self.state != NOWHERE
         load = np.bincount(self.state[routed], weights=amount[routed], minlength=len(self.edge)).astype(np.float64)
         for begin, end in reversed(self._levels()):
@@ -189,7 +216,8 @@ class RouteTrees:
         return loads.astype(np.float64)
 
     def _levels(self) -> list[tuple[int, int]]:
-        """Return the index ranges of the states with 1, 2, … remaining hops."""
+        """Return the (begin, end) index ranges in `edge` and `following` of the entries that are 1, 2, … hops from
+        their target."""
         bounds: list[int] = self.level.tolist()
         return list(pairwise(bounds))[1:]
 
@@ -207,10 +235,11 @@ class ShortestPaths:
         self._trees: dict[int, IntArray] = {}
 
     def detour_ns(self, sources: IntArray, targets: IntArray) -> int | None:
-        """Return an upper bound on the delay from any source to any target, by routing all pairs through one hub node.
+        """Return an upper bound on the delay from any of `sources` to any of `targets`, by routing through one hub
+        node.
 
-        Returns None if some pair cannot be routed that way. It needs two searches instead of one per target, and gives
-        about twice the delay of the slowest route.
+        This needs two searches instead of one per target. The bound is about twice the delay of the slowest route.
+        Returns None if some pair cannot be routed through the hub.
         """
         first = self.graph.first_edge[sources[0]]
         if first == self.graph.first_edge[sources[0] + 1]:
@@ -221,8 +250,10 @@ class ShortestPaths:
         return int(there + onwards) // HOPS if np.isfinite(there + onwards) else None
 
     def towards(self, target: int) -> IntArray:
-        """Return each node's next edge towards `target`, int64[node]. It is `NOWHERE` at the target and without a
-        route."""
+        """Return, for each node, the next edge on the shortest path to `target`.
+
+        The entry is `NOWHERE` for `target` itself and for nodes without a route.
+        """
         found = self._towards.get(target)
         if found is None:
             best = self.graph.costs_to(np.array([target]), self._cost)
@@ -231,17 +262,20 @@ class ShortestPaths:
         return found
 
     def arrivals(self, source: int) -> tuple[IntArray, IntArray]:
-        """Return the delay and hop count from `source` to each node, int64[node] each. No route gives `UNREACHABLE`."""
+        """Return two arrays: the delay in ns and the hop count from `source` to each node.
+
+        The delay is `UNREACHABLE` for a node without a route.
+        """
         cost = self.graph.costs_from(source, self._cost)
         there = np.isfinite(cost)
         delay_ns, hops = np.divmod(np.where(there, cost, 0.0).astype(np.int64), HOPS)
         return np.where(there, delay_ns, UNREACHABLE), hops
 
     def tree(self, source: int) -> IntArray:
-        """Return each node's incoming edge in the shortest-path tree from `source`, int64[node]; `NOWHERE` if it has
-        none.
+        """Return, for each node, the edge by which the shortest path from `source` enters the node.
 
-        Ties go to the lowest-numbered predecessor.
+        The entry is `NOWHERE` for `source` itself and for nodes without a route. Ties go to the lowest-numbered
+        predecessor.
         """
         found = self._trees.get(source)
         if found is None:
@@ -255,9 +289,10 @@ class ShortestPaths:
         return found
 
     def cut_off(self, source: int, senders: Sequence[int], receivers: Sequence[int]) -> list[int]:
-        """Return the members that cannot be reached from the node `source`. Members at that node count as reachable.
+        """Return the indices of the replicas and clients that cannot be reached from the graph node `source`.
 
-        `senders` and `receivers` give each member's sending and receiving node.
+        `senders` and `receivers` give the sending and the receiving node of each replica or client. Those located at
+        `source` count as reachable.
         """
         entered_by = self.tree(source)
         return [
@@ -268,9 +303,10 @@ class ShortestPaths:
 
 
 def find_routes(graph: Graph, delay_ns: IntArray, sources: IntArray, targets: IntArray) -> RouteTrees:
-    """Compute least-delay routes between all members. Member i sends at node `sources[i]` and receives at `targets[i]`.
+    """Compute the least-delay route from each of the nodes `sources` to each of the nodes `targets`.
 
-    `delay_ns` is int64[edge]. Routes to the same node are computed once, even if several members share it.
+    `delay_ns` has the delay of each edge of `graph`. If a node occurs in `targets` several times, its routes are
+    computed only once.
     """
     cost = (delay_ns * HOPS + 1).astype(np.float64)
     ends, row_of_target = np.unique(targets, return_inverse=True)
@@ -303,9 +339,10 @@ def find_routes(graph: Graph, delay_ns: IntArray, sources: IntArray, targets: In
 
 @dataclass(frozen=True, eq=False)
 class _Block:
-    """The unsorted route states for a subset of the targets; arrays as in `RouteTrees`.
+    """The shortest-path trees for one batch of targets, before they are merged into `RouteTrees`.
 
-    `hops` is int16[s], the hops to go; `state` is int64[target, source].
+    A state is a pair (current node, target). For each state, `edge` is the next edge, `following` the next state, and
+    `hops` the number of hops left. `state` has the first state of each route, indexed by [target, source].
     """
 
     edge: IntArray
@@ -345,8 +382,11 @@ def _trace_paths(graph: Graph, cost: FloatArray, ends: IntArray, sources: IntArr
 
 
 def _number_new_states(codes: IntArray, state: IntArray, count: int) -> IntArray:
-    """Assign state numbers, starting at `count`, to the `codes` that have none yet. Returns those codes,
-    deduplicated."""
+    """Give consecutive numbers, starting at `count`, to the (node, target) pairs in `codes` that have no number yet.
+
+    Each code is an index into the array `state`, which stores the numbers and is updated in place. Returns the newly
+    numbered codes, without duplicates.
+    """
     new: IntArray = codes[state[codes] == NOWHERE]
     number = np.arange(count, count + len(new))
     state[new] = number  # where a code repeats, one of its numbers stays
@@ -356,10 +396,10 @@ def _number_new_states(codes: IntArray, state: IntArray, count: int) -> IntArray
 
 
 def _next_edges(graph: Graph, cost: FloatArray, best: FloatArray) -> IntArray:
-    """Return each node's edge to its lowest-numbered neighbour on a least-cost path, int64[node, target].
+    """Return the next edge on a least-cost path from each node to each target, as a matrix indexed by [node, target].
 
-    `best` is the least cost from each node to each target, float64[node, target]. At the target itself the edge is
-    `NOWHERE`; without a route it is undefined.
+    `best` has the least total costs, indexed in the same way. Ties go to the lowest-numbered neighbour. The entry is
+    `NOWHERE` at the target itself, and undefined if there is no route.
     """
     # This loop is memory-bound, so use int32 and reuse buffers.
     rank = np.zeros(best.shape, dtype=np.int32)

@@ -23,10 +23,11 @@ NS_PER_BYTE_AT_1_MBPS: Final = 8000.0
 
 @dataclass(frozen=True, eq=False)
 class Fibre:
-    """Fibre between all ground stations: int64[m, m] one-way delays, `UNREACHABLE` where there is none.
+    """The fibre connections between the sites of the ground stations.
 
-    Fibre connects sites net/NAME, which are separate from the ground stations gs/NAME. In a `hybrid` network both names
-    mean the same node, where traffic passes between fibre and satellites.
+    `delay_ns` is the matrix of one-way delays between sites, with `UNREACHABLE` where there is no fibre. Normally a
+    fibre site net/NAME is a separate node from the ground station gs/NAME. If `hybrid` is true, both names mean the
+    same node, and traffic can pass between fibre and satellites there.
     """
 
     delay_ns: IntArray
@@ -36,14 +37,15 @@ class Fibre:
 class RoutingNodes:
     """Numbers the nodes of the routing graph, and turns links into directed edges with delays and rates.
 
-    Satellites come first, then stations gs/NAME, then any separate fibre sites net/NAME.
+    Satellites are numbered first, then ground stations gs/NAME, then any separate fibre sites net/NAME.
 
-    An edge's delay is the minimum time to cross it: propagation, `processing_ns`, the station's access delay on ground
-    links, and `isl_wait_ns` (queueing behind background traffic) on ISLs. Routes minimise this sum, so no message is
-    faster than the delay map says. Random jitter is added per message on delivery (`delivery.channel.RouteJitter`,
-    `delivery.queued_links`).
+    An edge's delay is the minimum time to cross it: propagation plus `processing_ns`. A ground link adds the station's
+    access delay. An inter-satellite link adds `isl_wait_ns`, the queueing behind background traffic. Routes minimise
+    the sum of these delays, so no message is faster than its route's delay. Random jitter is added per message on
+    delivery (`delivery.channel.RouteJitter`, `delivery.queued_links`).
 
-    If ISL rates differ, `isl_wait_ns` is int64[satellites], and a link uses the longer wait of its two ends.
+    If link rates differ between satellites, `isl_wait_ns` has an entry per satellite, and a link uses the longer wait
+    of its two ends.
     """
 
     def __init__(
@@ -91,8 +93,10 @@ class RoutingNodes:
         return len(self._fibre)
 
     def senders(self, endpoints: Sequence[str]) -> IntArray:
-        """Return the sending node of each endpoint, int64[n]. Raises ValueError for a name that is not in the
-        network."""
+        """Return the index of the graph node from which each of `endpoints` sends.
+
+        Raises ValueError for a name that is not in the network.
+        """
         nodes = [self._node(name) for name in endpoints]
         for name, node in zip(endpoints, nodes, strict=True):
             if node is None:
@@ -106,14 +110,17 @@ class RoutingNodes:
         return self.names.find(endpoint)
 
     def receivers(self, senders: IntArray) -> IntArray:
-        """Return the receiving node that belongs to each sending node in `senders`, int64[n]."""
+        """Return the receiving graph node for each sending node in `senders`. The two differ only for endpoints that do
+        not relay."""
         place = np.maximum(senders - self._satellites, 0)
         on_ground = senders >= self._satellites
         return np.where(on_ground, self._receive[place], senders) if len(self._receive) else senders
 
     def edges(self, links: Links) -> tuple[IntArray, IntArray]:
-        """Return the tails and heads of all edges, int64[e] each: ISLs forward, ISLs back, uplinks,
-        downlinks, fibre."""
+        """Turn `links` into directed edges, and return two arrays: the start node and the end node of each edge.
+
+        The order is: inter-satellite links in one direction, the same links reversed, uplinks, downlinks, fibre.
+        """
         (one, other), (station, satellite), (begin, end) = links.isl.T, links.gsl.T, self._fibre.T
         return (
             np.concatenate((one, other, self._send[station], satellite, self._send[begin])),
@@ -121,13 +128,16 @@ class RoutingNodes:
         )
 
     def delays_ns(self, links: Links) -> IntArray:
-        """Return each edge's minimum delay, int64[e] in the order of `edges`. Each component is rounded separately."""
+        """Return the minimum delay of each directed edge, in the order of `edges`.
+
+        Propagation, access and processing delays are each rounded to whole nanoseconds before they are added.
+        """
         isl = propagation_ns(links.isl_km) + self._isl_waits_ns(links)
         gsl = propagation_ns(links.gsl_km) + self._access_ns[links.gsl[:, 0]]
         return np.concatenate((isl, isl, gsl, gsl, self._fibre_ns)) + self._processing_ns
 
     def waits_ns(self, links: Links) -> IntArray | None:
-        """Return the part of each edge's delay that background traffic causes, int64[e], or None without such
+        """Return the part of each edge's delay that is queueing behind background traffic, or None if there is no such
         traffic."""
         if not np.any(self._isl_wait_ns):
             return None
@@ -138,14 +148,15 @@ class RoutingNodes:
         return np.asarray(np.broadcast_to(self._isl_wait_ns, self._satellites)[links.isl].max(axis=1))
 
     def jitter_ns(self, links: Links) -> IntArray | None:
-        """Return each edge's mean jitter, int64[e] in the order of `edges`, or None if no station has jitter."""
+        """Return the mean random extra delay of each edge, in the order of `edges`, or None if no station has
+        jitter."""
         if not self._jitter_ns.any():
             return None
         isl, gsl = np.zeros(2 * len(links.isl), dtype=np.int64), self._jitter_ns[links.gsl[:, 0]]
         return np.concatenate((isl, gsl, gsl, np.zeros_like(self._fibre_ns)))
 
     def ns_per_byte(self, links: Links, rates: LinkRates) -> FloatArray:
-        """Return each edge's transmission time per byte, float64[e] in the order of `edges`."""
+        """Return each edge's transmission time per byte, in the order of `edges`."""
         isl = NS_PER_BYTE_AT_1_GBPS / np.broadcast_to(rates.isl_gbps, self._satellites)[links.isl].min(axis=1)
         up, down = (
             NS_PER_BYTE_AT_1_MBPS / np.broadcast_to(mbps, self._stations)[links.gsl[:, 0]]
@@ -159,7 +170,10 @@ class RoutingNodes:
         return self._within_site_ns.get(endpoint, 0)
 
     def down(self, endpoints: Iterable[str]) -> BoolArray:
-        """Return a mask of the sending and receiving nodes of `endpoints`, bool[nodes]. Unknown names are ignored."""
+        """Return a mask over all graph nodes that selects the sending and receiving nodes of `endpoints`.
+
+        Unknown names are ignored.
+        """
         mask = np.zeros(len(self), dtype=np.bool_)
         known = np.array([node for name in endpoints if (node := self._node(name)) is not None], dtype=np.int64)
         mask[known] = mask[self.receivers(known)] = True

@@ -18,11 +18,11 @@ EVERYBODY: Final = slice(None)
 
 @dataclass(frozen=True, eq=False)
 class Timetable(DelayMap):
-    """A precomputed `DelayMap` with the routes from one member, or from all members.
+    """The precomputed delays of a whole run, from one sender or from all senders to every replica and client.
 
-    `times_ns`, int64[steps], ascends from 0. From `times_ns[i]`, row i of `delay_ns`, `hops`, `ns_per_byte` and the
-    `jitter` arrays applies; each is [steps, n]. Snapshots repeat that row for every source. A timetable for all members
-    has arrays of [steps, source, n] instead.
+    `times_ns` lists the times at which delays change, ascending from 0. Row i of `delay_ns`, `hops`, `ns_per_byte` and
+    the `jitter` arrays applies from `times_ns[i]`. For one sender, these arrays are indexed by [time, receiver], and
+    `at` repeats the row for every sender. For all senders, they are indexed by [time, sender, receiver].
     """
 
     endpoints: tuple[str, ...]
@@ -42,7 +42,10 @@ class Timetable(DelayMap):
 
     @classmethod
     def of(cls, plan: DelayMap, source: int | slice, until_ns: int) -> Timetable:
-        """Tabulate the delays from member `source`, or from all members with `EVERYBODY`, between 0 and `until_ns`."""
+        """Precompute the delays in the delay map `plan` between time 0 and `until_ns`, for messages from `source`.
+
+        `source` is the index of one replica or client, or `EVERYBODY` for all senders.
+        """
         times_ns = [0, *plan.changes_ns(until_ns)]
         rows = [plan.at(time_ns) for time_ns in times_ns]
         return cls(
@@ -55,7 +58,10 @@ class Timetable(DelayMap):
         )
 
     def with_returns(self, plan: DelayMap, source: int) -> Timetable:
-        """Add the delays from all members back to `source`, whose timetable this is."""
+        """Return a copy that also has the mean delays from every replica and client back to `source`, read from `plan`.
+
+        Precondition: this timetable was computed for the sender `source`.
+        """
         back_ns = [plan.at(time_ns).mean_delay_ns[:, source] for time_ns in self._times_ns]
         return replace(self, returns=(source, np.rint(back_ns).astype(np.int64)))
 
@@ -76,7 +82,7 @@ class Timetable(DelayMap):
         return [time_ns for time_ns in self.times_ns.tolist() if 0 < time_ns <= until_ns]
 
     def at(self, now_ns: int) -> Snapshot:
-        """Return the snapshot of delays at `now_ns`. Only the latest one is cached."""
+        """Return the delays between all endpoints at `now_ns`. Only the most recent result is cached."""
         step = max(0, bisect_right(self._times_ns, now_ns) - 1)
         if step not in self._snapshots:
             self._snapshots.clear()
@@ -100,7 +106,11 @@ class Timetable(DelayMap):
 
 
 def _stacked(jitters: Sequence[Jitter | None], source: int | slice) -> Jitter | None:
-    """Stack the jitter rows of `source` over all steps. Returns None if the delay map has no jitter."""
+    """Combine the random delays (jitter) of several instants into arrays indexed by time, keeping the sender `source`
+    only.
+
+    `source` may be a slice of senders. Returns None if no instant has jitter.
+    """
     known = [jitter for jitter in jitters if jitter is not None]
     if not known:
         return None

@@ -1,1 +1,2 @@
-"""What `quorbit sky` computes from a network alone: coverage, reach, handovers and cuts."""
+"""Analyses of a network that run no protocol, for `quorbit sky`: station coverage, block propagation, link handovers
+and failure tolerance."""

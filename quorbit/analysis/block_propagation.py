@@ -25,10 +25,10 @@ LIGHT: Final = "light alone"
 
 @dataclass(frozen=True, eq=False)
 class Arrivals:
-    """Delays and hop counts of an empty block from one endpoint to each satellite, int64[n]. No route gives
-    `UNREACHABLE`.
+    """The delays and hop counts of an empty block from one endpoint to all satellites.
 
-    `light_ns` is the lower bound: the propagation delay on the shortest path that avoids the atmosphere.
+    Each array has one entry per satellite. The delay is `UNREACHABLE` if there is no route. `light_ns` is a lower bound
+    on the delay: the travel time of light on the shortest path that avoids the atmosphere.
     """
 
     delay_ns: IntArray
@@ -36,13 +36,15 @@ class Arrivals:
     light_ns: IntArray
 
     def among(self, satellites: IntArray) -> Arrivals:
-        """Return the arrivals at the given satellites only."""
+        """Return a copy that has only the delays and hop counts of the satellites with the indices `satellites`."""
         return Arrivals(self.delay_ns[satellites], self.hops[satellites], self.light_ns[satellites])
 
 
 def plan_from(world: World, names: Sequence[str]) -> OrbitDelays:
-    """Build the delay map for the endpoints `names`. Raises ValueError if one is unknown or is not served by
-    satellites."""
+    """Build the map of delays and routes through the satellites for the endpoints `names`.
+
+    Raises ValueError if an endpoint is unknown or is not served by satellites.
+    """
     plan = world.over(world.plan_between(names)).network.orbits
     if plan is None:
         raise ValueError("needs satellites, and an endpoint that connects through them")
@@ -50,9 +52,13 @@ def plan_from(world: World, names: Sequence[str]) -> OrbitDelays:
 
 
 def everywhere_ms(world: World, replica: int, at_ns: int) -> float | None:
-    """Return the zero-load delay in ms from `replica` to the farthest satellite.
+    """Return the delay in ms from `replica` to the farthest satellite at `at_ns`, on an idle network.
 
-    Returns None if all satellites or none are replicas, with store-and-forward, or if a satellite is unreachable.
+    Returns None in these cases:
+
+    - No satellite hosts a replica, or every satellite does.
+    - The network uses store-and-forward, in which messages wait for links.
+    - A satellite is unreachable.
     """
     plan, constellation = world.network.orbits, world.constellation
     in_orbit = sum(place_of(endpoint) == ORBIT for endpoint in set(world.plan.endpoints))
@@ -65,7 +71,7 @@ def everywhere_ms(world: World, replica: int, at_ns: int) -> float | None:
 
 
 def arrivals(plan: OrbitDelays, at_s: float) -> Iterator[Arrivals]:
-    """Yield, for each endpoint of `plan`, the delays to all satellites at `at_s`."""
+    """Yield the delays to all satellites at `at_s`, once for each endpoint of the delay map `plan`."""
     constellation = plan.topology.constellation
     mesh, satellites_km = plan.mesh(round(at_s * SECOND_NS)), constellation.positions_itrs_km(at_s)
     ground_km = positions_itrs_km(plan.topology.stations)
@@ -80,10 +86,11 @@ def arrivals(plan: OrbitDelays, at_s: float) -> Iterator[Arrivals]:
 
 
 def round_the_earth_km(here_km: FloatArray, there_km: FloatArray, lowest_km: float) -> FloatArray:
-    """Return the length of the shortest path from `here_km` to each of `there_km` outside the sphere of radius
-    `lowest_km`.
+    """Return the length of the shortest path around the Earth from the point `here_km` to each point in `there_km`.
 
-    If the sphere is in between, the path is two tangents and an arc. If `here_km` is inside, the sphere shrinks to it.
+    A path must stay outside the Earth-centred sphere of radius `lowest_km`. If the sphere blocks the straight line, the
+    path is two tangents and an arc. If `here_km` lies inside the sphere, the radius is reduced until that point is on
+    the surface.
     """
     radius_km, radii_km = float(np.linalg.norm(here_km)), np.linalg.norm(there_km, axis=1)
     lowest_km = min(lowest_km, radius_km)
@@ -109,9 +116,10 @@ def times_ms(delay_ns: IntArray) -> dict[str, float | None]:
 def arrival_rows(
     world: World, names: Sequence[str], at_s: Sequence[float], each: Steps = unwatched
 ) -> list[dict[str, object]]:
-    """Return two JSON rows per time and source: propagation times over the links, and at the speed of light.
+    """Return JSON rows with the times that a block takes to spread from the endpoints `names` to the satellites.
 
-    Raises ValueError as `plan_from` does.
+    Each endpoint gets two rows per time in `at_s`: one for the actual links, and one for the speed of light. Raises
+    ValueError if an endpoint is unknown or is not served by satellites.
     """
     plan = plan_from(world, names)
     rows: list[dict[str, object]] = []

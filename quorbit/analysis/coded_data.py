@@ -29,8 +29,10 @@ _GOLDEN_RATIO: Final = (5**0.5 - 1) / 2
 
 @dataclass(frozen=True)
 class Coding:
-    """An erasure code in which any `needed` of `columns` rebuild a block. Raises ValueError unless 0 < needed <=
-    columns."""
+    """An erasure code that turns a block into `columns` pieces, of which any `needed` can rebuild the block.
+
+    Raises ValueError unless 0 < needed <= columns.
+    """
 
     needed: int = 64
     columns: int = 128
@@ -41,19 +43,25 @@ class Coding:
 
     @property
     def samples(self) -> tuple[int, ...]:
-        """The sample sizes to report: `SAMPLES`, capped at the number of columns."""
+        """The numbers of columns that a client samples, for the report: each value of `SAMPLES`, capped at
+        `columns`."""
         return tuple(dict.fromkeys(min(samples, self.columns) for samples in SAMPLES))
 
     def tolerated_failures(self, held: IntArray, left: int) -> int:
-        """Return how many holders can fail, in the worst case, without losing the block.
+        """Return how many holders of coded columns can fail, in the worst case, while the block can still be rebuilt.
 
-        `held`, int64[holder], counts each holder's columns. `left` is the total number of remaining columns.
+        A holder is a group of satellites, such as an orbital plane. `held` has the number of columns of each holder.
+        `left` is the total number of columns that are still available.
         """
         lost = np.cumsum(np.sort(held)[::-1])
         return int(np.searchsorted(lost, left - self.needed, side="right"))
 
     def false_accept_probability(self, samples: int) -> float:
-        """Return the probability that all samples succeed although only `needed` - 1 columns are available."""
+        """Return the probability that a client takes an unrecoverable block for available after sampling `samples`
+        columns.
+
+        This assumes the worst case: `needed` - 1 columns are available, one too few to rebuild the block.
+        """
         return comb(self.needed - 1, samples) / comb(self.columns, samples)
 
     def column_bytes(self, block_bytes: int) -> int:
@@ -62,10 +70,10 @@ class Coding:
 
 
 def orbits_of(constellation: Constellation) -> tuple[IntArray, IntArray]:
-    """Number the planes of all shells. Returns their (shell, plane) pairs, int64[p, 2], and each satellite's row in
-    them.
+    """Number the orbital planes consecutively across all shells, and return two arrays.
 
-    A satellite that is in no plane gets `NOWHERE`.
+    The first array has a row (shell index, plane index within the shell) for each plane. The second has each
+    satellite's plane number, or `NOWHERE` for a satellite that is in no plane.
     """
     settled = constellation.plane_of != NO_PLANE
     orbits = np.column_stack((constellation.shell_of, constellation.plane_of))[settled]
@@ -76,9 +84,10 @@ def orbits_of(constellation: Constellation) -> tuple[IntArray, IntArray]:
 
 
 def column_holders(constellation: Constellation, columns: int) -> IntArray:
-    """Return the satellite that stores each column, int64[column], spread evenly over and within the planes.
+    """Return, for each erasure-coded column of a block, the index of the satellite that stores the column.
 
-    Satellites outside any plane are used only if there are no planes.
+    Columns are spread evenly over the orbital planes and within each plane. Satellites outside any plane are used only
+    if there are no planes.
     """
     orbit_of = orbits_of(constellation)[1]
     satellites = np.argsort(orbit_of, kind="stable")
@@ -91,7 +100,10 @@ def column_holders(constellation: Constellation, columns: int) -> IntArray:
 
 
 def columns_left(world: World, coding: Coding, at_s: float) -> IntArray:
-    """Return the holder of each column that is still available at `at_s`, omitting satellites in an outage."""
+    """Return the index of the storing satellite for each erasure-coded column that is available at `at_s`.
+
+    Columns on satellites that are in an outage are left out.
+    """
     assert world.constellation is not None, "satellites keep the data"
     found = column_holders(world.constellation, coding.columns)
     now_ns = round(at_s * SECOND_NS)
@@ -101,8 +113,11 @@ def columns_left(world: World, coding: Coding, at_s: float) -> IntArray:
 
 
 def data_in_orbit(world: World, coding: Coding, at_s: float) -> dict[str, object]:
-    """Compute the JSON data of `quorbit sky --data`: rows per client and per sample size, and the tolerated plane
-    failures."""
+    """Compute the JSON data of `quorbit sky --data`, which describes an erasure-coded block stored on satellites.
+
+    The data has a row per client, a row per sample size, and the number of orbital planes that can fail without losing
+    the block.
+    """
     assert world.constellation is not None, "satellites keep the data"
     orbits, orbit_of = orbits_of(world.constellation)
     left = columns_left(world, coding, at_s)
@@ -122,10 +137,11 @@ def data_in_orbit(world: World, coding: Coding, at_s: float) -> dict[str, object
 
 
 def client_rows(world: World, coding: Coding, at_s: float) -> Iterator[dict[str, object]]:
-    """Yield a row per ground station: its reachable columns, and the median time in ms to receive all samples.
+    """Yield a JSON row per ground station that samples the erasure-coded columns stored on satellites.
 
-    The median is over all choices of samples. It is None if at least half of them include an unreachable column.
-    Samples are requested in parallel and share the client's downlink.
+    A row has the number of columns that the station can reach. For each sample size, it also has the median time in ms
+    to receive all sampled columns. The median is over all possible choices of columns, and is None if at least half of
+    the choices include an unreachable column. Columns are requested in parallel and share the station's downlink.
     """
     assert world.constellation is not None, "columns are kept by satellites"
     places = [
@@ -149,8 +165,11 @@ def client_rows(world: World, coding: Coding, at_s: float) -> Iterator[dict[str,
 
 
 def _median_of_slowest_ms(taken_ns: FloatArray, samples: int) -> float | None:
-    """Return the median of the maximum of `samples` times drawn from `taken_ns` without replacement; None if
-    infinite."""
+    """Return the median time in ms that the slowest of `samples` randomly chosen downloads takes.
+
+    `taken_ns` has the duration of every possible download; they are drawn without replacement. Returns None if the
+    median is infinite.
+    """
     count = len(taken_ns)
     rank = next(rank for rank in range(samples, count + 1) if 2 * comb(rank, samples) >= comb(count, samples))
     median_ns = float(np.sort(taken_ns)[rank - 1])

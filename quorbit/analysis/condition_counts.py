@@ -22,9 +22,11 @@ MOST_MEMBER_TIMES: Final = 5_000
 
 
 def condition_rows(world: World, at_s: float, until_s: float) -> Sequence[dict[str, object]]:
-    """Return a JSON row per condition: the satellites and replicas in it at `at_s`, and their extremes up to `until_s`.
+    """Return a JSON row per orbital condition, such as eclipse, that counts the satellites and replicas in the
+    condition.
 
-    Returns no rows if the network has no satellites.
+    A row has the counts at `at_s`, and the lowest and highest counts up to `until_s`. Returns no rows if the network
+    has no satellites.
     """
     constellation = world.constellation
     if constellation is None:
@@ -43,13 +45,20 @@ def condition_rows(world: World, at_s: float, until_s: float) -> Sequence[dict[s
 
 
 def _times_s(until_s: float, most: int) -> list[float]:
-    """Spread the times of counts evenly from the start to `until_s`: `STEP_S` apart, unless that makes too many."""
+    """Return evenly spaced sampling times from 0 to `until_s`, about `STEP_S` apart.
+
+    The spacing grows if there would be more than max(`most`, `ENOUGH_TIMES`) times.
+    """
     count = min(max(ENOUGH_TIMES, most), 1 + round(until_s / STEP_S))
     return [float(time_s) for time_s in np.linspace(0.0, until_s, count)]
 
 
 def _count(flying: Propagator, members: IntArray, times_s: Sequence[float]) -> dict[str, list[tuple[int, int]]]:
-    """Count the satellites and the members that meet each condition, at each time."""
+    """Count the satellites and the replicas that are in each orbital condition, at each of `times_s`.
+
+    `flying` computes the satellites' positions, and `members` has the satellite index of each replica. The result maps
+    a condition's name to a pair (satellites, replicas) per time.
+    """
     satellites = np.arange(len(flying))
     counts: dict[str, list[tuple[int, int]]] = {name: [] for name in CONDITIONS}
     for time_s in times_s:

@@ -1,6 +1,7 @@
 """Minimum cuts: the fewest failure domains that must fail so that no quorum remains connected.
 
-A domain is a set of nodes that fail together, such as an orbital plane. This module sees only their numbers.
+A failure domain is a set of nodes that fail together, such as an orbital plane. Here, domains are identified only by
+index.
 """
 
 from __future__ import annotations
@@ -24,11 +25,11 @@ SOLVER_NODE_LIMIT: Final = 50
 
 @dataclass(frozen=True, eq=False)
 class VotingGraph:
-    """An undirected graph of network nodes with their votes, and the size of a quorum.
+    """An undirected graph of network nodes, with each node's votes and the number of votes in a quorum.
 
-    - `links`: int64[k, 2], pairs of nodes
-    - `relays`: bool[node], false for nodes that do not forward messages
-    - `votes`: int64[node]
+    - `links`: a row with two node indices for each link
+    - `relays`: for each node, whether it forwards the messages of other nodes
+    - `votes`: the number of votes of each node
     """
 
     links: IntArray
@@ -37,9 +38,11 @@ class VotingGraph:
     quorum: int
 
     def largest_group(self, down: BoolArray) -> BoolArray:
-        """Return a mask of the connected group with the most votes, after the nodes in the mask `down` have failed.
+        """Return a mask of the connected group of nodes that has the most votes, once the nodes in the mask `down` have
+        failed.
 
-        A non-relaying node that is linked to several components can collect the votes of all of them as their leader.
+        A node that does not forward messages may be linked to several separate parts of the graph. Such a node could
+        lead and collect votes from all those parts, so together they also count as a group.
         """
         from scipy.sparse import coo_array
         from scipy.sparse.csgraph import connected_components
@@ -71,10 +74,11 @@ class VotingGraph:
         return found & ~down
 
     def relevant_nodes(self) -> BoolArray:
-        """Return a mask of the nodes that matter for a cut: those joined to a quorum by any path, even through
-        non-relays.
+        """Return a mask of the nodes that have a path to a connected quorum. Only these nodes matter when searching for
+        a cut.
 
-        If no quorum is connected, return the connected group with the most votes.
+        The path may pass through nodes that do not forward messages. If no quorum is connected, the mask selects the
+        connected group with the most votes.
         """
         from scipy.sparse import coo_array
         from scipy.sparse.csgraph import connected_components
@@ -89,7 +93,10 @@ class VotingGraph:
         return found
 
     def ends(self) -> tuple[IntArray, IntArray]:
-        """Return the links that have a non-relaying end, as two arrays: those ends, and the nodes at the other ends."""
+        """Return the links that end at a node that does not forward messages.
+
+        The result is two arrays with one entry per link: the non-forwarding node, and the node at the other end.
+        """
         outer = self.links[~self.relays[self.links].all(axis=1)]
         turned: IntArray = np.where(self.relays[outer[:, :1]], outer[:, ::-1], outer)
         return turned[:, 0], turned[:, 1]
@@ -101,8 +108,10 @@ class VotingGraph:
         return VotingGraph(number[links], self.relays[places], self.votes[places], self.quorum)
 
     def merged(self, domain_of: IntArray) -> tuple[VotingGraph, IntArray]:
-        """Contract connected relays of the same domain into single nodes. Returns the new graph and each
-        node's domain."""
+        """Shrink the graph by merging linked forwarding nodes that belong to the same failure domain.
+
+        `domain_of` gives each node's domain. Returns the smaller graph and the domain of each node in that graph.
+        """
         from scipy.sparse import coo_array
         from scipy.sparse.csgraph import connected_components
 
@@ -119,9 +128,9 @@ class VotingGraph:
 
 @dataclass(frozen=True)
 class Cut:
-    """A set of domains whose failure disconnects every quorum, and a lower bound `at_least` on the size of such sets.
+    """A set of failure domains whose joint failure leaves no connected quorum.
 
-    The cut is minimal if its size equals the bound.
+    `at_least` is a lower bound on the size of any such set. If `domains` has that size, no smaller cut exists.
     """
 
     domains: tuple[int, ...]
@@ -129,8 +138,10 @@ class Cut:
 
 
 def fewest_with_votes(held: IntArray, wanted: int) -> tuple[int, ...] | None:
-    """Return the fewest domains whose votes, `held`, add up to at least `wanted`, or None if all together
-    have fewer."""
+    """Return the indices of the fewest failure domains that together hold at least `wanted` votes.
+
+    `held` has the votes of each domain. Returns None if all domains together hold too few.
+    """
     if wanted <= 0:
         return ()
     order = np.argsort(-held, kind="stable")
@@ -139,10 +150,11 @@ def fewest_with_votes(held: IntArray, wanted: int) -> tuple[int, ...] | None:
 
 
 def smallest_cut(graph: VotingGraph, domain_of: IntArray, count: int) -> Cut | None:
-    """Find the fewest of `count` domains whose failure leaves no connected quorum; None if a quorum survives them all.
+    """Find the fewest failure domains whose joint failure leaves no connected quorum in `graph`.
 
-    `domain_of` gives each node's domain, or `NOWHERE` for a node that never fails. Each cut is verified on the
-    remaining graph.
+    There are `count` domains. `domain_of` gives each node's domain, or `NOWHERE` for a node that never fails. Each
+    candidate is verified by removing its nodes from the graph. Returns None if a quorum survives the failure of all
+    domains.
     """
     graph, domain_of = graph.merged(domain_of)
     # Ignore nodes that are already disconnected.
@@ -183,7 +195,10 @@ def smallest_cut(graph: VotingGraph, domain_of: IntArray, count: int) -> Cut | N
 
 
 def _connectivity_bound(graph: VotingGraph, domain_of: IntArray) -> int:
-    """Return a lower bound on the domains in a cut that disconnects the voters, as opposed to removing their votes."""
+    """Return a lower bound on how many failure domains must fail to split the graph into disconnected parts.
+
+    The bound considers only connectivity, and ignores the votes that are lost with the failed nodes.
+    """
     import networkx as nx
 
     inner = graph.relays[graph.links].all(axis=1)
@@ -198,14 +213,16 @@ def _connectivity_bound(graph: VotingGraph, domain_of: IntArray) -> int:
 
 
 def _solve_cut_milp(graph: VotingGraph, domain_of: IntArray, count: int) -> tuple[tuple[int, ...] | None, int]:
-    """Solve the minimum cut as an integer programme. Returns the best cut found, or None, and a lower bound on its
-    size.
+    """Search for the fewest failure domains that disconnect every quorum, by solving an integer programme.
 
-    The surviving nodes must split into two sides with no link between them and no quorum on either. Binary variables
-    say whether each domain fails, and whether each node is on each side.
+    Returns the best set of domains found, or None, and a lower bound on the size of such a set.
 
-    A cut that removes no votes and leaves exactly a third in each of three parts is not found. The model also ignores
-    that a non-relaying node can collect votes from both sides, so a real cut may need more domains.
+    The surviving nodes must split into two sides, with no link between the sides and no quorum on either. Binary
+    variables say whether each domain fails, and whether each node is on each side.
+
+    The model has two limits. It misses a cut that removes no votes and leaves three parts with exactly a third of the
+    votes each. It also ignores that a non-forwarding node can collect votes from both sides, so a real cut may need
+    more domains.
     """
     from scipy.optimize import Bounds, LinearConstraint, milp
     from scipy.sparse import coo_array
@@ -216,7 +233,10 @@ def _solve_cut_milp(graph: VotingGraph, domain_of: IntArray, count: int) -> tupl
     sides = [count + 1 + side * places + np.arange(places) for side in (0, 1)]
 
     def rule(low: float, high: float, *terms: tuple[IntArray, float]) -> LinearConstraint:
-        """Build the constraints low <= sum <= high. Each term is (its variable in each sum, coefficient)."""
+        """Build a batch of linear constraints of the form `low` <= sum of terms <= `high`.
+
+        Each term is a pair: an array with one variable index per constraint, and the coefficient of those variables.
+        """
         rows = np.tile(np.arange(len(terms[0][0])), len(terms))
         columns = np.concatenate([column for column, _ in terms])
         values = np.repeat([value for _, value in terms], len(terms[0][0]))

@@ -1,6 +1,7 @@
-"""Failure domains: the parts of a network that fail together, and how few of them stop the chain or lose its data.
+"""Failure domains: the parts of a network that fail together, such as orbital planes or ground stations.
 
-To add a kind of domain, write a function that returns `Domains`, and add it to `DOMAINS`.
+This module finds how many domains must fail to stop the blockchain, or to lose erasure-coded data stored in orbit. To
+add a kind of domain, write a function that returns `Domains`, and add the function to `DOMAINS`.
 """
 
 from __future__ import annotations
@@ -42,11 +43,11 @@ MAX_CHANGES_CHECKED: Final = 200
 
 @dataclass(frozen=True, eq=False)
 class Domains:
-    """A division of a network into numbered failure domains.
+    """A division of a network into numbered failure domains, which are groups of nodes that fail together.
 
-    - `targets`: for each domain, the fault targets that select it
-    - `satellites`: int64[satellite], each satellite's domain, or `NOWHERE`
-    - `stations`: the domain of each ground station by name; stations without an entry are in none
+    - `targets`: for each domain, the names that select it as the target of a fault, such as plane/s1/4
+    - `satellites`: the domain number of each satellite, or `NOWHERE`
+    - `stations`: the domain number of each ground station, by name; a station without an entry is in no domain
     """
 
     targets: Sequence[tuple[str, ...]]
@@ -54,11 +55,12 @@ class Domains:
     stations: Mapping[str, int] = field(default_factory=dict)
 
     def named(self, domains: Sequence[int]) -> list[str]:
-        """Return the fault targets that select the given domains."""
+        """Return the names that select the numbered `domains` as the target of a fault, such as plane/s1/4."""
         return [name for domain in domains for name in self.targets[domain]]
 
     def of_nodes(self, plan: OrbitDelays) -> IntArray:
-        """Return the domain of each routing node of `plan`, int64[node]."""
+        """Return the failure domain of each node in the routing graph of the delay map `plan`: satellites first, then
+        stations."""
         on_ground = islice(plan.node_names, len(self.satellites), None)
         stations = [self.stations.get(name.partition("/")[2], NOWHERE) for name in on_ground]
         return np.concatenate((self.satellites, np.array(stations, dtype=np.int64)))
@@ -87,7 +89,7 @@ def _altitudes(plan: OrbitDelays, scenario: Scenario) -> Domains:
 
 
 def _altitudes_km(constellation: Constellation) -> FloatArray:
-    """Return the mean altitude of each satellite, float64[n]."""
+    """Return an array with the mean altitude of each satellite."""
     found: list[FloatArray] = []
     for shell, planes in zip(constellation.shells, constellation.planes, strict=True):
         if isinstance(shell, WalkerShell):
@@ -98,8 +100,11 @@ def _altitudes_km(constellation: Constellation) -> FloatArray:
 
 
 def _plane_targets(constellation: Constellation, orbits: IntArray, chosen: BoolArray) -> tuple[str, ...]:
-    """Return fault targets for the `chosen` planes. A shell whose planes are all chosen gets the single target
-    shell/NAME."""
+    """Return the names, such as plane/s1/4, that select the chosen orbital planes as the target of a fault.
+
+    `orbits` has a row (shell, plane) for each plane, and `chosen` is a mask of those rows. If all planes of a shell are
+    chosen, the single name shell/NAME replaces their names.
+    """
     names: list[str] = []
     for number, shell in enumerate(constellation.shells):
         own = orbits[:, 0] == number
@@ -116,7 +121,10 @@ def _shells(plan: OrbitDelays, scenario: Scenario) -> Domains:
 
 
 def _operators(plan: OrbitDelays, scenario: Scenario) -> Domains:
-    """Group shells and stations into one domain per operator. Those without an operator share one domain."""
+    """Group shells and ground stations into one failure domain per operator.
+
+    All shells and stations that name no operator form one more domain.
+    """
     stations = _active_stations(plan, scenario)
     names = {f"shell/{table.name}": table.operator for table in scenario.shell}
     names |= {f"gs/{table.name}": table.operator for table in stations}
@@ -152,18 +160,21 @@ DOMAINS: Final[dict[str, Callable[[OrbitDelays, Scenario], Domains]]] = {
 
 
 def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatched) -> list[dict[str, object]]:
-    """Return a JSON row for each kind of failure domain that the network has, with these keys:
+    """Return a JSON row for each kind of failure domain in the network, such as orbital planes or operators.
 
-    - `hold_a_third`: the fewest domains whose votes are needed for any quorum; None if all together hold too few
-    - `cut_at_least`, `cut_at_most`: bounds on the fewest domains whose failure leaves no connected quorum; None if a
-      quorum survives them all
-    - `cut`: the fault targets of a cut of size `cut_at_most`
+    A domain is a group of nodes that fail together. A cut is a set of domains whose failure leaves no connected quorum.
+    The keys are:
+
+    - `hold_a_third`: the fewest domains without whose votes no quorum is possible; None if all domains together hold
+      too few votes
+    - `cut_at_least`, `cut_at_most`: bounds on the size of the smallest cut; None if there is no cut
+    - `cut`: the names of the domains in a cut of size `cut_at_most`, written as fault targets
     - `cut_until_s`: when a quorum is connected again, as satellites move or replicas restart; None if not during the
       run
-    - `data_survives`: how many domains can fail, in the worst case, without losing coded data
+    - `data_survives`: how many domains can fail, in the worst case, without losing erasure-coded data
 
-    Mining protocols have no quorum, so their quorum values are None. With store-and-forward, the links are those of the
-    following day (see `NetworkModel.connectivity`). Raises ValueError if the replicas do not communicate through
+    Mining protocols have no quorum, so the values about quorums are None. With store-and-forward, all links of the
+    following day count (see `NetworkModel.connectivity`). Raises ValueError if the replicas do not communicate through
     satellites.
     """
     # The world's own delay map includes clients, which have no votes.
@@ -209,7 +220,11 @@ def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatch
 
 
 def _votes(world: World, committee: Committee, at_s: float) -> IntArray:
-    """Return the votes of each replica, int64[replica]; 0 if a fault stops it for as long as messages can wait."""
+    """Return an array with the votes of each replica at `at_s`. A replica that a fault has stopped has 0 votes.
+
+    With store-and-forward, a replica counts as stopped only if the fault lasts for as long as messages can wait for a
+    link.
+    """
     votes, at_ns = _stakes(committee), round(at_s * SECOND_NS)
     last_ns = max(at_ns, at_ns + world.network.connectivity_span_ns - 1)
     for episode in chain.from_iterable(_stops(world)):
@@ -223,17 +238,18 @@ def _stakes(committee: Committee) -> IntArray:
 
 
 def _stops(world: World) -> Iterator[Episodes]:
-    """Yield the episodes of each fault that stops replicas."""
+    """Yield, for each fault that stops replicas, the periods in which the fault is active and the replicas that it
+    affects."""
     for fault, episodes in zip(world.scenario.fault, world.episodes, strict=True):
         if FAULTS[fault.kind].stops_nodes:
             yield episodes
 
 
 def _halted_until_s(world: World, committee: Committee, down: BoolArray, at_s: float) -> float | None:
-    """Return when a quorum is first connected after the nodes in the mask `down` fail at `at_s` and links are
-    reconfigured.
+    """Return the first time at which a quorum is connected, if the nodes in the mask `down` fail for good at `at_s`.
 
-    Returns `at_s` if the failure does not stop the chain, and None if no recovery is found before the end of the run.
+    Links are reconfigured around the failed nodes. Returns `at_s` if a quorum stays connected. Returns None if no
+    recovery is found before the end of the run.
     """
     scenario, at_ns = world.scenario, round(at_s * SECOND_NS)
     mesh = world.network.mesh()
@@ -257,14 +273,18 @@ def _halted_until_s(world: World, committee: Committee, down: BoolArray, at_s: f
 
 
 def _sum_by_domain(domain_of: IntArray, count: int, amount: IntArray | int = 1) -> IntArray:
-    """Sum a per-item `amount` by domain, int64[count]. Items in no domain are ignored."""
+    """Return an array with the sum of `amount` over the items of each of the `count` failure domains.
+
+    `domain_of` gives each item's domain. Items in no domain are ignored.
+    """
     held = np.zeros(count + 1, dtype=np.int64)
     np.add.at(held, domain_of, amount)  # those in no domain come last
     return held[:count]
 
 
 def voting_graph(network: NetworkModel, votes: IntArray, quorum: int, at_s: float) -> VotingGraph:
-    """Build the graph of the links usable at `at_s`, with each replica's `votes` assigned to its node."""
+    """Build the graph of the links that are usable at `at_s`, and give each node the `votes` of the replicas that it
+    hosts."""
     mesh = network.mesh()
     held = np.zeros(len(mesh.node_names), dtype=np.int64)
     np.add.at(held, mesh.senders, votes)

@@ -1,4 +1,5 @@
-"""Count ground-link handovers and ISL acquisitions over a network's reconfigurations."""
+"""Count how often ground stations switch satellites (handovers) and new inter-satellite links are set up
+(acquisitions)."""
 
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
@@ -13,9 +14,10 @@ MOST_UNSEEN: Final = 2000
 
 
 def turns_until(network: NetworkModel, until_ns: int) -> dict[int, ReconfigurationCounts] | None:
-    """Return the handovers and acquisitions of each reconfiguration up to `until_ns`, keyed by time.
+    """Count the ground-station handovers and new inter-satellite links at each link reconfiguration up to `until_ns`.
 
-    Returns None without satellites, or if more than `MOST_UNSEEN` reconfigurations would still have to be computed.
+    The result is keyed by the time of the reconfiguration. Returns None if there are no satellites, or if more than
+    `MOST_UNSEEN` reconfigurations would still have to be computed.
     """
     plan = network.orbits
     if plan is None or plan.handover.unseen(until_ns) > MOST_UNSEEN:
@@ -36,8 +38,9 @@ def handover_rows(
 ) -> list[dict[str, float | None]]:
     """Return the single row of handover statistics for `quorbit sky`, or no row if links are never reconfigured.
 
-    An acquisition counts for the satellites at both ends. `mean_hold_s` is the total ISL time divided by the number of
-    acquisitions. `each` wraps the loop over reconfigurations, and may report progress.
+    An acquisition is the setting up of a new inter-satellite link (ISL), and counts for the satellites at both ends.
+    `mean_hold_s` is the summed lifetime of all ISLs divided by the number of acquisitions. `each` wraps the loop over
+    reconfigurations, and may report progress.
     """
     if topology is None or network.orbits is None:
         return []

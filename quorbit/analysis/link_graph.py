@@ -81,5 +81,5 @@ def _place(longitude_deg: float, latitude_deg: float, altitude_km: float) -> dic
 
 
 def write_graph(file: Path | BinaryIO, graph: nx.Graph) -> None:
-    """Write GraphML, which networkx, Gephi and Cytoscape read. Raises OSError."""
+    """Write `graph` to `file` as GraphML, which networkx, Gephi and Cytoscape read. Raises OSError if writing fails."""
     nx.write_graphml_xml(graph, file)

@@ -16,7 +16,8 @@ MOVING: Final = 14
 
 
 def watched_s(at_s: Sequence[float]) -> float:
-    """Return the span over which passes are counted: one day, or up to the latest of `at_s` if that is longer."""
+    """Return the duration over which satellite passes are counted: one day, or the latest time in `at_s` if that is
+    longer."""
     return max(DAY_S, *at_s)
 
 
@@ -35,9 +36,10 @@ def why_uncounted(world: World, until_s: float) -> str | None:
 
 
 def station_rows(world: World, until_s: float) -> list[dict[str, object]]:
-    """Return a JSON row per ground station, with the values of `network.space.passes.Coverage`.
+    """Return a JSON row per ground station that describes the station's satellite coverage up to `until_s`.
 
-    Returns no rows without satellites, or if there are too many.
+    A row has the share of time with a satellite in view, the longest gap and the passes per day. Returns no rows if
+    there are no satellites, or too many to count their passes.
     """
     if world.topology is None or why_uncounted(world, until_s) is not None:
         return []

@@ -40,9 +40,9 @@ def unwatched(steps: Sequence[_Step], doing: str) -> Iterable[_Step]:
 
 
 def span_s(scenario: Scenario, at_s: Sequence[float]) -> float:
-    """Return the span over which changes are counted: from the start to the latest of `at_s`.
+    """Return the duration over which link and route changes are counted: from the start to the latest time in `at_s`.
 
-    If that is 0, use the scenario's duration, capped at `LOOKED_AHEAD_S`.
+    If that time is 0, return the scenario's duration, capped at `LOOKED_AHEAD_S`.
     """
     return max(at_s, default=0.0) or min(scenario.duration_s, LOOKED_AHEAD_S)
 
@@ -54,9 +54,12 @@ def survey(
     between: DelayMap | None = None,
     each: Steps = unwatched,
 ) -> dict[str, Any]:
-    """Collect the JSON data of `quorbit sky` for the times `at_s`. Routes are between replicas, or those of `between`.
+    """Collect the network statistics that `quorbit sky` reports for the times `at_s`, as JSON data.
 
-    - `planes`: a row per group of recognised planes with equal altitude and inclination
+    Routes are measured between the replicas, or between the endpoints of the delay map `between` if it is given. The
+    keys include:
+
+    - `planes`: a row per group of recognised orbital planes with equal altitude and inclination
     - `conditions`: a row per orbital condition, such as eclipse
     - `stations`: a row per ground station
     - `links`: a row per time and kind of link, with lengths in km
@@ -100,8 +103,11 @@ def _shell_rows(world: World) -> Iterator[dict[str, object]]:
 
 
 def _plane_rows(world: World) -> Iterator[dict[str, object]]:
-    """Yield a row per group of planes recognised in element sets, with the fault targets of its first and
-    last plane."""
+    """Yield a JSON row per group of orbital planes with equal altitude and inclination.
+
+    Only planes that were recognised in orbital element sets are covered. A row names the group's first and last plane,
+    in the form plane/SHELL/NUMBER.
+    """
     constellation = world.constellation
     for shell, found in zip(constellation.shells, constellation.planes, strict=True) if constellation else ():
         if found is None:
@@ -184,7 +190,10 @@ class RouteHistory:
 def route_histories(
     plan: DelayMap, pairs: Sequence[tuple[int, int]], until_ns: int, each: Steps = unwatched
 ) -> list[RouteHistory]:
-    """Compute the route statistics up to `until_ns` for each pair of indices into `plan.endpoints`."""
+    """Compute statistics of the route between each pair of endpoints, from the start to `until_ns`.
+
+    Each of `pairs` holds two indices into the endpoints of the delay map `plan`.
+    """
     times_ns = [0, *_sample_times_ns(plan, until_ns)]
     sources, targets = np.array(pairs, dtype=np.int64).T
     delays_ns = np.empty((len(times_ns), len(pairs)), dtype=np.int64)
@@ -237,7 +246,9 @@ def _handovers(paths: Sequence[tuple[str, ...]]) -> int:
 
 
 def _serving(path: tuple[str, ...]) -> str | None:
-    """Return the satellite that serves the station at the start of `path`, or None if the first hop is not an
-    uplink."""
+    """Return the satellite that the ground station at the start of `path` sends to.
+
+    Returns None if the path does not begin with a hop from the ground to a satellite.
+    """
     stands = len(path) > 1 and not path[0].startswith("sat/") and path[1].startswith("sat/")
     return path[1] if stands else None
