@@ -42,13 +42,13 @@ class Condition(ABC):
 
     @abstractmethod
     def excess(self, constellation: Propagator, satellites: IntArray, at_s: float) -> FloatArray:
-        """Return the margin by which each satellite meets the condition, float64[n].
+        """Return, for each of `satellites`, a signed measure of how far it is inside the condition at `at_s`.
 
-        The margin is positive where the condition holds, and continuous in time. It is NaN where SGP4 fails.
+        The value is positive where the condition holds, and changes continuously with time. It is NaN where SGP4 fails.
         """
 
     def holds(self, constellation: Propagator, satellites: IntArray, at_s: float) -> BoolArray:
-        """Return whether the condition holds for each satellite `at_s` seconds after the start, bool[n]."""
+        """Return a mask of the `satellites` for which the condition holds `at_s` seconds after the start."""
         return np.greater(self.excess(constellation, satellites, at_s), 0)
 
 
@@ -60,7 +60,8 @@ class Shadow(Condition):
     does = "the Earth hides at least half of the Sun from it"
 
     def excess(self, constellation: Propagator, satellites: IntArray, at_s: float) -> FloatArray:
-        """Return how far the Sun's centre is behind the Earth's limb, in radians."""
+        """Return the angle in radians by which the Sun's centre is behind the Earth's edge, as seen from each
+        satellite."""
         from quorbit.network.space.sunlight import shadow_depth_rad, sun_itrs_km
 
         position_km = constellation.positions_itrs_km(at_s)[satellites]
@@ -78,7 +79,10 @@ class Belt(Condition):
     """Flux of trapped protons over 30 MeV, per cm² and second, above which radiation counts as strong."""
 
     def excess(self, constellation: Propagator, satellites: IntArray, at_s: float) -> FloatArray:
-        """Return sqrt(flux) - sqrt(threshold). The square root is smoother than the flux itself."""
+        """Return sqrt(proton flux) - sqrt(threshold) for each satellite, which is positive in strong radiation.
+
+        The square root is used because it varies more smoothly than the flux.
+        """
         from quorbit.network.space.radiation import trapped_protons
 
         flux = trapped_protons(constellation.positions_itrs_km(at_s)[satellites])
@@ -96,11 +100,12 @@ def windows(
     end_ns: int,
     looked_back_s: float = LOOKED_BACK_S,
 ) -> list[list[tuple[int, int]]]:
-    """Return, for each satellite, the windows [begin, end) in ns in which `condition` holds.
+    """Return, for each satellite, the time windows [begin, end) in ns in which `condition` holds.
 
-    Only windows that overlap [`begin_ns`, `end_ns`) are returned. One that is open at `begin_ns` keeps its true start,
-    up to `looked_back_s` earlier. One that is open at `end_ns` is cut there. Edges are rounded to milliseconds, so that
-    floating-point differences do not move them. They are accurate to 5 ms for eclipses, and to 1 s for radiation.
+    Only windows that overlap [`begin_ns`, `end_ns`) are returned. A window that is open at `begin_ns` keeps its true
+    start, up to `looked_back_s` earlier. A window that is open at `end_ns` is cut there. Times are rounded to
+    milliseconds, so that floating-point differences do not move them. They are accurate to 5 ms for eclipses, and to 1
+    s for radiation.
     """
     flying, indices = constellation.subset(satellites), np.arange(len(satellites))
     first, last = begin_ns // (SAMPLE_S * SECOND_NS) - 1, -(-end_ns // (SAMPLE_S * SECOND_NS)) + 1
@@ -125,10 +130,10 @@ def windows(
 
 
 def _find_sign_changes(excess: FloatArray) -> tuple[IntArray, FloatArray]:
-    """Find the sign changes in each column of `excess`, float64[samples, satellites].
+    """Find where each satellite's sampled values change sign. `excess` has a row per sample and a column per satellite.
 
-    Returns their satellite indices and fractional sample indices, sorted by satellite. A positive first or last sample
-    also counts as an edge, so edges come in pairs.
+    Returns two arrays with an entry per change, sorted by satellite: the satellite's index and the interpolated sample
+    index. A positive first or last sample also counts as a change, so every positive stretch has a start and an end.
     """
     held = excess > 0
     changes = np.diff(held, axis=0, prepend=False, append=False)

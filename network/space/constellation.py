@@ -42,8 +42,10 @@ BATCH_SIZE: Final = 20_000
 
 @dataclass(frozen=True, eq=False)
 class _Fleet:
-    """The satellites of one shell, before `Constellation` concatenates all shells. Its docstring explains the
-    fields."""
+    """The satellites of one shell: their names, SGP4 models, orbital planes and indices within the plane.
+
+    `Constellation` concatenates these records for all shells, and documents the fields.
+    """
 
     names: WalkerNames | tuple[str, ...]
     models: Iterable[SatrecArray]
@@ -63,8 +65,10 @@ class Propagator:
     """A set of satellites whose positions SGP4 computes for any time after an epoch."""
 
     def __init__(self, epoch: Epoch, models: Iterable[SatrecArray], count: int) -> None:
-        """Store the `models` of `count` satellites. They are consumed lazily, because building a million
-        takes seconds."""
+        """Store the SGP4 `models` of `count` satellites, given in batches.
+
+        `models` is not iterated until a position is needed, because building a million models takes seconds.
+        """
         self.epoch = epoch
         self._batches = models
         self._count = count
@@ -79,7 +83,11 @@ class Propagator:
         return list(self._batches)
 
     def positions_teme_km(self, at_s: float) -> FloatArray:
-        """Return positions in SGP4's inertial frame, float64[n, 3], read-only. NaN where SGP4 fails, as after decay."""
+        """Return the satellites' positions at `at_s` in TEME, SGP4's inertial frame, as a read-only array of (x, y, z)
+        rows.
+
+        A row is NaN where SGP4 fails, for example after a satellite has decayed.
+        """
         position_km = self._teme_km.get(at_s)
         if position_km is None:
             position_km = self._propagate_km(at_s)
@@ -99,10 +107,11 @@ class Propagator:
         return position_km
 
     def positions_itrs_km(self, at_s: float, axes_s: float | None = None) -> FloatArray:
-        """Return Earth-fixed positions `at_s` seconds after the start, float64[n, 3], read-only. NaN where SGP4 fails.
+        """Return the satellites' Earth-fixed positions `at_s` seconds after the start, as a read-only array of (x, y,
+        z) rows.
 
-        `axes_s` uses the Earth's orientation at that time instead, so that positions at different times can be compared
-        in one non-rotating frame.
+        A row is NaN where SGP4 fails. If `axes_s` is given, the axes are those of the Earth at that time. Positions at
+        different times can then be compared in one non-rotating frame.
         """
         times_s = at_s, at_s if axes_s is None else axes_s
         # Cached, because ISLs and GSLs need the same positions in succession.
@@ -113,9 +122,10 @@ class Propagator:
         return position_km
 
     def state_batches_itrs(self, at_s: Sequence[float] | FloatArray) -> Iterator[tuple[slice, FloatArray, FloatArray]]:
-        """Yield (satellite slice, positions in km, velocities in km/s) for each batch of satellites.
+        """Yield the Earth-fixed positions and velocities at the times `at_s`, one batch of satellites at a time.
 
-        Both arrays are Earth-fixed and float64[k, times, 3]. Positions are NaN where SGP4 fails.
+        Each item is (slice of satellite indices, positions in km, velocities in km/s). Both arrays are indexed by
+        [satellite, time, axis]. Positions are NaN where SGP4 fails.
         """
         times_s = np.array(at_s, dtype=np.float64)
         day, fraction = self.epoch.all_utc_days(times_s)
@@ -131,23 +141,30 @@ class Propagator:
             begin += len(errors)
 
     def tracks_itrs_km(self, times_s: FloatArray) -> FloatArray:
-        """Return Earth-fixed positions at many times, float64[n, times, 3]. NaN where SGP4 fails."""
+        """Return the satellites' Earth-fixed positions at `times_s`, indexed by [satellite, time, axis]; NaN where SGP4
+        fails."""
         return np.concatenate(
             [np.empty((0, len(times_s), 3)), *(place for _, place, _ in self.state_batches_itrs(times_s))]
         )
 
 
 class Constellation(Propagator):
-    """All satellites of a scenario, shell after shell; a Walker shell is in plane-major order.
+    """All satellites of a scenario, numbered shell by shell, and plane by plane within a Walker shell.
 
-    There is no object for a satellite. Arrays are indexed by satellite:
-    `endpoints`       sat/SHELL/PLANE/INDEX with two digits at least, or sat/SHELL/NORAD
-    `shell_of`        int64[n], index into `shells`
-    `plane_of`        int64[n]; for element sets the plane that was recognised, or `NO_PLANE`
-    `index_in_plane`  int64[n]; for element sets the index in the file, counting dropped satellites
-    `planes`          by shell: the planes recognised in element sets, None for a Walker shell
-    `left_out`        by shell: the endpoints and file indices of dropped satellites
-    `warnings`        messages about dropped satellites and stale epochs
+    Satellites are not objects. These sequences have one entry per satellite:
+
+    - `endpoints`: the name, either sat/SHELL/PLANE/INDEX with at least two digits per number, or sat/SHELL/NORAD
+    - `shell_of`: the index of the satellite's shell in `shells`
+    - `plane_of`: the orbital plane; for element sets (TLE or OMM), the recognised plane or `NO_PLANE`
+    - `index_in_plane`: the position in the plane; for element sets, the position in the file, counting dropped
+      satellites
+
+    These have one entry per shell:
+
+    - `planes`: the planes recognised in element sets, or None for a Walker shell
+    - `left_out`: the names and file positions of satellites that were dropped as unusable
+
+    `warnings` holds messages about dropped satellites and outdated element sets.
     """
 
     def __init__(self, shells: Sequence[Shell], start: datetime | None = None) -> None:
@@ -199,7 +216,8 @@ class Constellation(Propagator):
         return np.arange(self._first[number], self._first[number + 1])
 
     def subset(self, satellites: IntArray) -> Propagator:
-        """Return only these satellites, in this order, so that they can be propagated without the others."""
+        """Return a propagator for only the given `satellites`, in that order, to avoid computing the other satellites'
+        positions."""
         return Propagator(self.epoch, _batch_models(self._models_of(satellites)), len(satellites))
 
     def _models_of(self, satellites: IntArray) -> Iterator[Satrec]:
@@ -220,7 +238,11 @@ def _batch_models(models: Iterable[Satrec]) -> Iterator[SatrecArray]:
 
 
 def _at_epoch(shell: WalkerShell, start: Epoch) -> WalkerShell:
-    """Fill in a shell's epoch and age, and convert a mean local time of its first node to a right ascension."""
+    """Return a copy of `shell` with its epoch, and its age at the run's `start`, filled in.
+
+    If the shell gives its first plane's ascending node as a mean local time, that time is converted to a right
+    ascension.
+    """
     epoch = start if shell.epoch is None else Epoch(shell.epoch)
     shell = replace(shell, epoch=epoch.start, age_s=(start.start - epoch.start).total_seconds())
     if shell.node_local_time_h is None:

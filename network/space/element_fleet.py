@@ -31,14 +31,14 @@ MAX_NAMES_SHOWN: Final = 3
 
 @dataclass(frozen=True, eq=False)
 class ElementFleet:
-    """The satellites of one element file that are usable at the start, in file order.
+    """The satellites of one TLE or OMM file that are usable at the start of the run, in file order.
 
-    `names`     the last part of each endpoint: a catalogue number
-    `models`    the element set of each that is nearest to the start
-    `place`     the index of that set in the file
-    `planes`    the orbital planes that were recognised
-    `left_out`  names of the dropped satellites
-    `unused`    file indices of the unused element sets
+    - `names`: each satellite's catalogue number, which is the last part of its endpoint name
+    - `models`: each satellite's element set whose epoch is nearest to the start
+    - `place`: the position of each of those element sets in the file
+    - `planes`: the orbital planes that were recognised
+    - `left_out`: the names of the satellites that were dropped as unusable
+    - `unused`: the positions in the file of the element sets that are not used
     """
 
     names: tuple[str, ...]

@@ -1,4 +1,4 @@
-"""Validation and epoch of a single element set, shared by the TLE and OMM readers."""
+"""Validate a single orbital element set and read its epoch. The TLE and OMM readers share these functions."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ OTHER_THEORIES: Final = 4
 
 @dataclass(frozen=True)
 class ParsedElements:
-    """The result of parsing element sets. Mistakes and warnings are (line or record number, message) pairs."""
+    """The SGP4 models parsed from a file of element sets, with any errors (`mistakes`) and warnings.
+
+    Each error or warning is a pair: (line or record number, message).
+    """
 
     models: list[Satrec] = field(default_factory=list)
     mistakes: list[tuple[str, str]] = field(default_factory=list)

@@ -39,10 +39,10 @@ _TABLE: Final = re.compile(r"^(?=.*\bMEAN.?MOTION\b)(?=.*\bINCLINATION\b)", re.M
 
 @dataclass(frozen=True, eq=False)
 class ElementSets:
-    """The element sets of a file, in file order.
+    """The orbital element sets of one TLE or OMM file, in file order.
 
-    `names` gives the satellite of each set: its catalogue number. Uncatalogued satellites often share 0 or 99999; the
-    second is then called 99999-2, and the third 99999-3.
+    `names` has the catalogue number of each set's satellite. Uncatalogued satellites often share the number 0 or 99999.
+    The second such satellite is then called 99999-2, and the third 99999-3.
     """
 
     models: tuple[Satrec, ...]
@@ -74,7 +74,10 @@ def read_elements(file: Path) -> ElementSets:
 
 
 def median_epoch(files: Iterable[Path]) -> datetime:
-    """Return the median, over all satellites, of their newest epoch, rounded to seconds. This is the default start."""
+    """Return the default start time of a run that uses the element sets in `files`.
+
+    It is the median of the satellites' epochs, taking each satellite's newest set, rounded to seconds.
+    """
     epochs: list[float] = []
     for file in files:
         found, newest = read_elements(file), dict[str, float]()
@@ -85,8 +88,9 @@ def median_epoch(files: Iterable[Path]) -> datetime:
 
 
 def _parse_file(file: Path) -> tuple[ParsedElements, Sequence[str]]:
-    """Detect the format of an element file and parse it. Returns the result and warnings about guesses made in reading.
+    """Detect the format of a TLE or OMM file and parse the file.
 
+    Returns the parsed element sets, and warnings about anything that had to be guessed, such as the text encoding.
     Raises ValueError if the file as a whole is unreadable.
     """
     content = read_text(file)

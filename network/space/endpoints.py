@@ -11,7 +11,8 @@ from typing import overload
 
 @dataclass(frozen=True)
 class WalkerNames:
-    """The endpoint names sat/SHELL/PLANE/INDEX of a Walker shell, in plane-major order, padded to two digits."""
+    """The names sat/SHELL/PLANE/INDEX of a Walker shell's satellites, plane by plane. Numbers are padded to
+    two digits."""
 
     shell: str
     planes: int
@@ -30,8 +31,8 @@ class WalkerNames:
             yield from (f"{before}{index:02d}" for index in range(self.satellites_per_plane))
 
     def find(self, plane: str, index: str) -> int | None:
-        """Return a satellite's index in the shell, given the last two parts of its name, or None if it does
-        not exist."""
+        """Return the index within the shell of the satellite named sat/SHELL/`plane`/`index`, or None if
+        there is none."""
         if not (plane.isdecimal() and index.isdecimal()) or int(index) >= self.satellites_per_plane:
             return None
         place = int(plane) * self.satellites_per_plane + int(index)

@@ -1,8 +1,9 @@
-"""Time scales and reference frames.
+"""Time scales and reference frames for satellite positions.
 
-SGP4 uses TEME and UTC days; ground positions are in ITRS. TEME is turned into ITRS by the sidereal angle
-GMST1982 of UT1 (AIAA 2006-6753, appendix C). Polar motion, under 15 m, is left out as in Skyfield's default.
-Leap seconds and the length of days come from `earth_rotation.npz`: nothing is downloaded.
+SGP4 uses UTC days and the inertial frame TEME. Ground positions are in the Earth-fixed frame ITRS. TEME is rotated into
+ITRS by the sidereal angle GMST1982 of UT1 (AIAA 2006-6753, appendix C). Polar motion, under 15 m, is left out as in
+Skyfield's default. Leap seconds and the length of days come from the bundled `earth_rotation.npz`, so nothing is
+downloaded.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ class Epoch:
     """The start time of a scenario. Converts SI seconds after the start to Julian dates and sidereal angles."""
 
     def __init__(self, start: datetime) -> None:
-        """Raises ValueError if `start` has no time zone."""
+        """Store `start`, converted to UTC. Raises ValueError if `start` has no time zone."""
         if start.tzinfo is None:
             raise ValueError(f"the start {start.isoformat()} must carry a time zone, such as Z for UTC")
         self.start = start.astimezone(UTC)
@@ -58,17 +59,21 @@ class Epoch:
         return float(time.whole), float(time.tai_fraction - time._leap_seconds() / DAY_S)
 
     def all_utc_days(self, times_s: FloatArray) -> tuple[FloatArray, FloatArray]:
-        """Return UTC Julian days and fractions for many times, float64[t] each. Vectorised `utc_days`."""
+        """Convert `times_s`, in seconds after the start, to two arrays: the UTC Julian days and the day fractions."""
         time = self.skyfield_time(times_s)
         fraction = time.tai_fraction - time._leap_seconds() / DAY_S
         return np.broadcast_to(time.whole, fraction.shape).astype(np.float64), np.asarray(fraction)
 
     def sidereal_angle_rad(self, at_s: float) -> float:
-        """Return Greenwich mean sidereal time of UT1, which is the rotation angle from TEME to ITRS."""
+        """Return the Earth's rotation angle `at_s` seconds after the start: Greenwich mean sidereal time, based on UT1.
+
+        This angle rotates SGP4's inertial frame (TEME) into the Earth-fixed frame (ITRS).
+        """
         return float(self._turned_rad(at_s))
 
     def sidereal_angles_rad(self, times_s: FloatArray) -> FloatArray:
-        """Return the rotation angle from TEME to ITRS for many times, float64[t]."""
+        """Return the Earth's rotation angle (Greenwich mean sidereal time) at each of `times_s`, in seconds after the
+        start."""
         return np.asarray(self._turned_rad(times_s))
 
     def _turned_rad(self, at_s: float | FloatArray) -> float | FloatArray:
@@ -80,8 +85,11 @@ class Epoch:
 
 
 def itrs_from_teme(position_teme_km: FloatArray, sidereal_angle_rad: float | FloatArray) -> FloatArray:
-    """Turn positions in km from TEME to ITRS: float64[n, 3] at one time, or float64[n, times, 3] with an angle for each
-    time."""
+    """Rotate positions from SGP4's inertial frame (TEME) into the Earth-fixed frame (ITRS).
+
+    For one time, pass (x, y, z) rows and a single angle. For several times, pass an array indexed by [satellite, time,
+    axis] and one angle per time.
+    """
     cosine, sine = np.cos(sidereal_angle_rad), np.sin(sidereal_angle_rad)
     x, y, z = np.moveaxis(position_teme_km, -1, 0)
     return np.stack((cosine * x + sine * y, cosine * y - sine * x, z), axis=-1)

@@ -52,7 +52,8 @@ class GroundStation:
 
 
 def positions_itrs_km(stations: Sequence[GroundStation]) -> FloatArray:
-    """Convert the stations' geodetic coordinates to Earth-fixed positions, float64[m, 3] (Bowring; exact)."""
+    """Convert the stations' latitudes, longitudes and altitudes to Earth-fixed (x, y, z) rows, by Bowring's exact
+    formula."""
     latitude, longitude, altitude_km = _geodetic_coordinates(stations)
     e2 = EARTH_FLATTENING * (2 - EARTH_FLATTENING)
     normal_km = EARTH_EQUATORIAL_RADIUS_KM / np.sqrt(1 - e2 * np.sin(latitude) ** 2)
@@ -62,7 +63,7 @@ def positions_itrs_km(stations: Sequence[GroundStation]) -> FloatArray:
 
 
 def up_vectors(stations: Sequence[GroundStation]) -> FloatArray:
-    """Return each station's Earth-fixed unit vector normal to the ellipsoid, float64[m, 3]."""
+    """Return each station's vertical direction (the normal to the WGS84 ellipsoid) as an Earth-fixed unit vector."""
     latitude, longitude, _ = _geodetic_coordinates(stations)
     across = np.cos(latitude)
     return np.column_stack((across * np.cos(longitude), across * np.sin(longitude), np.sin(latitude)))
@@ -71,23 +72,27 @@ def up_vectors(stations: Sequence[GroundStation]) -> FloatArray:
 def range_and_sine(
     station_itrs_km: FloatArray, up: FloatArray, satellite_itrs_km: FloatArray
 ) -> tuple[FloatArray, FloatArray]:
-    """Return the slant range in km and the sine of the elevation for k station-satellite pairs, float64[k] each."""
+    """Return two arrays with an entry per station-satellite pair: the distance in km, and the sine of the elevation.
+
+    The arguments have a row per pair. `up` is the station's vertical unit vector.
+    """
     line_km = satellite_itrs_km - station_itrs_km
     range_km = np.sqrt(dots(line_km, line_km))
     return range_km, dots(up, line_km) / range_km
 
 
 def above_horizon(station_itrs_km: FloatArray, up: FloatArray, satellite_itrs_km: FloatArray) -> IntArray:
-    """Return the (station, satellite) pairs with the satellite above the horizon, to within 1 m, int64[k, 2].
+    """Return the (station, satellite) index pairs in which the satellite is above the station's horizon, to within 1 m.
 
-    This is a cheap prefilter over all pairs. Use `range_and_sine` for the exact range and elevation.
+    `up` has each station's vertical unit vector. This is a cheap prefilter over all pairs. Use `range_and_sine` for the
+    exact range and elevation.
     """
     horizon_km = dots(up, station_itrs_km) - 0.001
     return np.argwhere(up @ satellite_itrs_km.T > horizon_km[:, None])
 
 
 def elevation_deg(station: GroundStation, satellite_itrs_km: FloatArray) -> FloatArray:
-    """Return the elevation of each satellite above a station's horizon, float64[n]."""
+    """Return the elevation above the horizon of `station` for each of the Earth-fixed satellite positions."""
     _, sine = range_and_sine(positions_itrs_km([station]), up_vectors([station]), satellite_itrs_km)
     return np.asarray(np.degrees(np.arcsin(np.clip(sine, -1.0, 1.0))))
 

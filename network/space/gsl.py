@@ -29,13 +29,16 @@ LONGEST_PASS_S: Final = 1200.0
 
 @dataclass(frozen=True)
 class GslPolicy:
-    """The rule by which a ground station chooses among the visible satellites.
+    """The rule by which a ground station chooses which of the visible satellites to link to.
 
-    `kind` is a key of `GSL_RULES`: link to all of them, or to the `best` ones by some cost. Ties go to the nearer
-    satellite, then to the lower index. With `max_range_km`, a satellite is visible within that slant range and above
-    the horizon; otherwise it must be above the station's elevation mask. `terminals` limits the stations per satellite:
-    links are granted in order of cost (for `all`, of length), and a refused station tries its next choice. `shells`
-    names the shells that serve the ground; None means all.
+    - `kind`: a key of `GSL_RULES`. A station links either to all visible satellites, or to those that rank best by some
+      cost. Ties go to the nearer satellite, then to the lower index.
+    - `best`: the number of satellites that a station links to, if it ranks them.
+    - `max_range_km`: if set, a satellite is visible when it is within this distance and above the horizon. Otherwise it
+      must be above the station's elevation mask.
+    - `terminals`: the maximum number of stations per satellite. Links are granted in order of cost (for `all`, of
+      length), and a refused station tries its next choice.
+    - `shells`: the names of the shells that link to the ground; None means all.
     """
 
     kind: str = "all"
@@ -82,15 +85,20 @@ class GroundSegment:
         return self._rule.everything and self._policy.terminals is None
 
     def in_sight(self, station: int, track_km: FloatArray) -> tuple[BoolArray, FloatArray]:
-        """Return a satellite's visibility, bool[t], and range, float64[t], from `station` along its track, float64[t,
-        3]."""
+        """Return two arrays with an entry per position in `track_km`: whether `station` sees a satellite there, and the
+        distance.
+
+        `track_km` has Earth-fixed (x, y, z) rows.
+        """
         range_km, sine = range_and_sine(self.position_km[station], self.up[station], track_km)
         seen: BoolArray = self._margin(range_km, sine, np.array(station)) >= 0.0
         return seen, range_km
 
     def links(self, at_s: float, satellite_km: FloatArray) -> IntArray:
-        """Choose the ground links, given satellite positions, float64[n, 3]. Returns sorted (station,
-        satellite) pairs."""
+        """Choose the ground links at `at_s`, and return them as sorted (station, satellite) index pairs.
+
+        `satellite_km` has the Earth-fixed position of every satellite.
+        """
         sight = self._sight(satellite_km)
         if self.all_in_sight:
             return sight.pairs
@@ -110,7 +118,11 @@ class GroundSegment:
         return np.asarray(sight.pairs[np.sort(order)])
 
     def remaining_s(self, at_s: float, pairs: IntArray) -> FloatArray:
-        """Return how long each pair that is visible at `at_s` stays visible, float64[k], capped at `LONGEST_PASS_S`."""
+        """Return, for each (station, satellite) pair, how long after `at_s` the satellite stays visible from the
+        station.
+
+        The satellites must be visible at `at_s`. Times are capped at `LONGEST_PASS_S`.
+        """
         left_s = np.full(len(pairs), LONGEST_PASS_S)
         still = np.arange(len(pairs))
         before = self._margin(*self._range_and_sine_at(pairs, at_s), pairs[:, 0])
@@ -126,14 +138,16 @@ class GroundSegment:
         return left_s
 
     def serving(self, satellites: int) -> BoolArray:
-        """Return a mask of the satellites that may link to ground stations, bool[satellites]."""
+        """Return a mask of the satellites that may link to ground stations. `satellites` is the total number of
+        satellites."""
         found = np.full(satellites, self._chosen is None)
         if self._chosen is not None:
             found[self._chosen] = True
         return found
 
     def least_height_km(self, station: int, radius_km: FloatArray) -> FloatArray:
-        """Return the minimum height above a station's horizontal plane at which a satellite can be visible, float64[n].
+        """Return, for each satellite, a lower bound on its height above the horizontal plane of `station` while it is
+        visible.
 
         `radius_km` is each satellite's distance from the Earth's centre.
         """
@@ -146,8 +160,10 @@ class GroundSegment:
         return np.maximum(0.0, range_km * sine)
 
     def margin(self, satellite_km: FloatArray, station: int) -> FloatArray:
-        """Return the visibility margin from `station` for satellite positions, float64[k, 3]. Negative means out of
-        view."""
+        """Return, for each satellite position, a signed measure of how far it is inside the field of view of `station`.
+
+        A negative value means that the satellite is out of view.
+        """
         range_km, sine = range_and_sine(self.position_km[station], self.up[station], satellite_km)
         return self._margin(range_km, sine, np.full(len(satellite_km), station))
 
@@ -157,8 +173,11 @@ class GroundSegment:
         return range_and_sine(self.position_km[station], self.up[station], position_km)
 
     def _margin(self, range_km: FloatArray, sine: FloatArray, station: IntArray) -> FloatArray:
-        """Return a unitless visibility margin for each station-satellite pair, float64[k]. Negative means out
-        of view."""
+        """Return, for each station-satellite pair, a signed measure of how far the satellite is inside the station's
+        view.
+
+        `sine` is the sine of the satellite's elevation. A negative result means that the satellite is out of view.
+        """
         if self._policy.max_range_km is None:
             return sine - self._lowest_sine[station]
         return np.minimum(1.0 - range_km / self._policy.max_range_km, sine)
@@ -180,8 +199,10 @@ class GroundSegment:
         return _VisiblePairs(pairs, range_km, sine)
 
     def _visible(self, block: IntArray, satellite_km: FloatArray) -> tuple[IntArray, FloatArray, FloatArray]:
-        """Return the visible (station, satellite) pairs for the stations in `block`, with range and sine of
-        elevation."""
+        """Find the satellites that are visible from the stations whose indices are in `block`.
+
+        Returns the (station, satellite) pairs, their distances in km, and the sines of their elevations.
+        """
         pairs = above_horizon(self.position_km[block], self.up[block], satellite_km)
         pairs[:, 0] = block[pairs[:, 0]]
         station, satellite = pairs.T

@@ -30,7 +30,10 @@ INCLINED_RAD: Final = radians(5)
 
 
 def satellite_names(models: Sequence[Satrec]) -> tuple[str, ...]:
-    """Name the satellite of each element set by catalogue number. A second satellite numbered 99999 is 99999-2."""
+    """Return a satellite name for each element set in `models`: normally the catalogue number.
+
+    If different satellites share a number such as 99999, the second is named 99999-2, the third 99999-3, and so on.
+    """
     places: dict[int, list[int]] = {}
     for place, model in enumerate(models):
         places.setdefault(model.satnum, []).append(place)
@@ -45,10 +48,12 @@ def satellite_names(models: Sequence[Satrec]) -> tuple[str, ...]:
 
 
 def _assign_to_satellites(models: Sequence[Satrec]) -> IntArray:
-    """Assign element sets that share a catalogue number to satellites, int64[n], numbered by first appearance.
+    """Work out which satellite each element set describes, for sets that all have the same catalogue number.
 
-    In epoch order, each set joins the satellite with the same designator or, without one, the satellite whose previous
-    set predicts it best. Sets with the same epoch and different orbits are different satellites.
+    Returns a satellite index for each set; satellites are numbered in order of first appearance. Sets are processed in
+    epoch order. A set joins the satellite with the same international designator. Without a designator, it joins the
+    satellite whose previous set predicts its orbit best. Sets with the same epoch and different orbits belong to
+    different satellites.
     """
     orbits = _orbits(models)
     _, designators = np.unique(["", *(model.intldesg.strip() for model in models)], return_inverse=True)
@@ -68,8 +73,11 @@ def _assign_to_satellites(models: Sequence[Satrec]) -> IntArray:
 
 
 def _orbits(models: Sequence[Satrec]) -> FloatArray:
-    """Return one row per set, float64[n, 6]: epoch in days, inclination, RAAN, argument of latitude, and the rates per
-    day of the last two. Angles are in radians."""
+    """Return a row of six orbital values for each element set in `models`, with angles in radians.
+
+    The columns are: epoch in days, inclination, right ascension of the ascending node (RAAN), argument of latitude,
+    change of RAAN per day, and change of the argument of latitude per day.
+    """
     return np.array([
         (
             model.jdsatepoch + model.jdsatepochF,
@@ -84,7 +92,10 @@ def _orbits(models: Sequence[Satrec]) -> FloatArray:
 
 
 def _prediction_error(before: FloatArray, after: FloatArray) -> FloatArray:
-    """Return each earlier set's normalised error in predicting `after`, float64[n]. Above 1 means another satellite."""
+    """Return how badly each of the earlier orbits in `before` predicts the later orbit `after`.
+
+    Orbits are rows as built by `_orbits`. The error is scaled so that a value above 1 means a different satellite.
+    """
     days = after[0] - before[:, 0]
     node_rad, phase_rad = (before[:, 2:4] + before[:, 4:] * days[:, None]).T
     here, pole = _directions(before[:, 1], node_rad, phase_rad)
@@ -96,7 +107,7 @@ def _prediction_error(before: FloatArray, after: FloatArray) -> FloatArray:
 
 
 def _angles_rad(one: FloatArray, other: FloatArray) -> FloatArray:
-    """Return the angle between each unit vector in `one`, float64[n, 3], and the unit vector `other`."""
+    """Return the angle between each of the unit vectors in `one` and the single unit vector `other`."""
     return np.asarray(np.arccos(np.clip(one @ other, -1, 1)))
 
 

@@ -32,18 +32,22 @@ NO_PAIRS: Final[IntArray] = np.empty((0, 2), dtype=np.int64)
 
 @dataclass(frozen=True)
 class IslPolicy:
-    """Rule by which satellites of a shell are linked with each other, and with other shells.
+    """The rule by which the satellites of a shell are linked with each other, and with other shells.
 
-    `kind` is a name from `ISL_RULES`, or `pairs` for those of `pairs_file`. Under `plus_grid` a satellite's neighbour
-    in an adjacent plane is `cross_plane_shift` slots ahead. From the last plane of a delta to the first it is `phasing`
-    slots more, which continues the same pattern; with `seam` "open" those two planes are not adjacent. In a star they
-    fly in opposite directions. Under `nearest` a link exists if either end picked it, so a satellite may have more than
-    `isl_per_satellite` links. Under `planes`, for element sets, see `plane_links`.
-
-    `in_plane_stride`, `cross_plane_strides` and `altitude_strides` are for `strides`: see `Strides`.
-
-    `polar_cutoff_deg` turns cross-plane links off while either end is beyond that geocentric latitude, north
-    or south. `links_to` names shells: each satellite is linked to the nearest one there within the limits.
+    - `kind`: a name from `ISL_RULES`, or `pairs` to read the links from `pairs_file`. The kind `planes` is for element
+      sets, and is described in the module `plane_links`.
+    - `cross_plane_shift`: for the kind `plus_grid`, how many positions ahead a satellite's partner in the next plane
+      is. From the last plane of a Walker delta to the first, the shell's `phasing` is added, which continues the
+      pattern.
+    - `seam`: "open" means that the last and the first plane are not linked. In a Walker star, they fly in opposite
+      directions.
+    - `isl_per_satellite`: for the kind `nearest`, how many neighbours each satellite picks. A link exists if either end
+      picked it, so a satellite may have more links.
+    - `in_plane_stride`, `cross_plane_strides`, `altitude_strides`: for the kind `strides`, the offsets to a satellite's
+      partners (see `Strides`).
+    - `polar_cutoff_deg`: links between planes are off while either end is beyond this geocentric latitude, north or
+      south.
+    - `links_to`: the names of other shells. Each satellite is linked to the nearest reachable satellite in each.
     """
 
     kind: str = "plus_grid"
@@ -65,7 +69,8 @@ class IslPolicy:
 
     @property
     def strides(self) -> bool:
-        """True for the `strides` policy, which computes link partners from plane and slot offsets."""
+        """True for the link policy `strides`, in which each satellite's partners are at fixed offsets in plane and
+        position."""
         return self.kind == STRIDES
 
     @property
@@ -75,7 +80,7 @@ class IslPolicy:
 
     @property
     def recognises(self) -> bool:
-        """True if links follow the planes that are recognised in element sets."""
+        """True if links follow orbital planes that must first be detected in a file of element sets (TLE or OMM)."""
         return self.kind in ISL_RULES and ISL_RULES[self.kind].recognises
 
 
@@ -87,15 +92,21 @@ class IslLimits:
     grazing_altitude_km: float = 80.0
 
     def allow(self, one_km: FloatArray, other_km: FloatArray) -> BoolArray:
-        """Return whether each pair of positions, float64[n, 3] in one frame, can be linked, bool[n]. NaN
-        gives False."""
+        """Return a mask of the satellite pairs that can be linked, given the positions of the first and second
+        satellite of each.
+
+        Both arrays have (x, y, z) rows in the same frame. A pair with a NaN position gives False.
+        """
         lengths = lengths_km(one_km, other_km)
         lowest_km = EARTH_EQUATORIAL_RADIUS_KM + self.grazing_altitude_km
         allowed: BoolArray = (lengths <= self.max_range_km) & (closest_approach_km(one_km, other_km) >= lowest_km)
         return allowed
 
     def widest_rad(self, one_km: FloatArray, other_km: FloatArray) -> FloatArray:
-        """Return the largest geocentric angle at which satellites with these orbit radii can be linked, float64[n]."""
+        """Return the largest angle, seen from the Earth's centre, across which each pair of satellites can be linked.
+
+        `one_km` and `other_km` are the orbit radii of the two satellites of each pair.
+        """
         lowest_km = EARTH_EQUATORIAL_RADIUS_KM + self.grazing_altitude_km
         horizon_rad = sum(np.arccos(np.minimum(lowest_km / km, 1.0)) for km in (one_km, other_km))
         cosine = (one_km**2 + other_km**2 - self.max_range_km**2) / (2 * one_km * other_km)
@@ -103,13 +114,14 @@ class IslLimits:
 
 
 def lengths_km(one_km: FloatArray, other_km: FloatArray) -> FloatArray:
-    """Return the distance between corresponding rows of two position arrays, float64[n, 3], in the same frame."""
+    """Return the distance between corresponding (x, y, z) rows of two arrays of positions in the same frame."""
     apart = one_km - other_km
     return np.asarray(np.sqrt(apart[:, 0] ** 2 + apart[:, 1] ** 2 + apart[:, 2] ** 2))
 
 
 def closest_approach_km(one_km: FloatArray, other_km: FloatArray) -> FloatArray:
-    """Return the minimum distance from the Earth's centre to the segment between each pair of positions, float64[n]."""
+    """Return, for each pair of positions, how close the straight line segment between them comes to the
+    Earth's centre."""
     along = other_km - one_km
     share = np.clip(-dots(one_km, along) / np.maximum(dots(along, along), 1e-12), 0.0, 1.0)
     closest_km = one_km + share[:, None] * along
@@ -117,10 +129,10 @@ def closest_approach_km(one_km: FloatArray, other_km: FloatArray) -> FloatArray:
 
 
 def permanent_pairs(constellation: Constellation, shell: int, policy: IslPolicy) -> IntArray:
-    """Return the satellite pairs that a policy fixes for the whole run, int64[k, 2].
+    """Return the pairs of satellite indices that the link `policy` of the numbered `shell` fixes for the whole run.
 
-    `nearest` has none, and `planes` has only those within a plane. Raises ValueError if the policy does not apply to
-    the shell, or if a file of pairs has errors.
+    The policy `nearest` fixes no pairs. The policy `planes` fixes only pairs within an orbital plane. Raises ValueError
+    if the policy does not apply to the shell, or if its file of pairs has errors.
     """
     definition = constellation.shells[shell]
     if policy.kind == "pairs" and policy.pairs_file is not None:
@@ -160,7 +172,8 @@ def _strided_pairs(shell: WalkerShell, policy: IslPolicy) -> IntArray:
 
 
 def strides_of(shell: WalkerShell, policy: IslPolicy) -> Strides:
-    """Build the `Strides` link pattern of a shell from its policy."""
+    """Build the link pattern in which each satellite's partners are at the fixed offsets (strides) that
+    `policy` gives."""
     return Strides(shell, policy.in_plane_stride, policy.cross_plane_strides, policy.altitude_strides, policy.links_to)
 
 
@@ -254,10 +267,10 @@ def pairs_in(pairs: IntArray, others: IntArray) -> BoolArray:
 
 
 def nearest_pairs(position_km: FloatArray, here: IntArray, there: IntArray, count: int, limits: IslLimits) -> IntArray:
-    """Pair each satellite in `here` with the `count` nearest in `there` that `limits` allow, int64[k, 2].
+    """Pair each satellite in `here` with its `count` nearest satellites in `there`, among those that `limits` allow.
 
-    Ties go to the lower index. The k-d tree query doubles in size until each satellite has `count` partners or no
-    candidates are left.
+    `here` and `there` are indices into `position_km`, and the result has a row of two indices per pair. Ties go to the
+    lower index. The k-d tree query doubles in size until each satellite has `count` partners or no candidates are left.
     """
     here, there = (side[~np.isnan(position_km[side]).any(axis=1)] for side in (here, there))
     if not len(here) or not len(there):
@@ -278,9 +291,14 @@ def nearest_pairs(position_km: FloatArray, here: IntArray, there: IntArray, coun
 def _candidates(
     tree: cKDTree, position_km: FloatArray, here: IntArray, there: IntArray, asked: int, limits: IslLimits
 ) -> tuple[IntArray, IntArray, BoolArray]:
-    """Query the `asked` nearest neighbours of each satellite in `here`, and keep those within `limits`.
+    """Look up the `asked` nearest neighbours of each satellite in `here`, and keep those that `limits` allow to be
+    linked.
 
-    Returns the row in `here` of each pair, the pairs (nearest first), and a mask of rows without further candidates.
+    `tree` is a k-d tree of the satellites in `there`. Returns three arrays:
+
+    - for each pair found, the position in `here` of its first satellite
+    - the pairs of satellite indices, with each satellite's nearest neighbour first
+    - a mask of the satellites in `here` for which a larger query would find nothing more
     """
     reach_km = limits.max_range_km * (1 + 1e-9)  # the tree's bound is exclusive
     answer = tree.query(position_km[here], k=np.arange(1, asked + 1), distance_upper_bound=reach_km)
@@ -295,11 +313,11 @@ def _candidates(
 
 
 def read_pairs(file: Path, constellation: Constellation, shell: int) -> IntArray:
-    """Read inter-satellite links from a file with two endpoints, or two satellite indices, per line.
+    """Read a shell's inter-satellite links from a file in which each line has two satellite names or two indices.
 
-    See `read_pair_rows` for the syntax. Indices are in plane-major order for a Walker shell, and in file order for
-    element sets. Links of dropped satellites are skipped. Raises ValueError with the first errors, each naming file and
-    line.
+    Indices count plane by plane in a Walker shell, and in file order for element sets. Links of satellites that were
+    dropped as unusable are skipped. Raises ValueError with the first few errors, each naming the file and line.
+    `read_pair_rows` documents the syntax.
     """
     own = constellation.satellites_of(constellation.shells[shell].name)
     walker = isinstance(constellation.shells[shell], WalkerShell)

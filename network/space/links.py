@@ -1,4 +1,4 @@
-"""Links that exist at a time: ISLs by policy and limits, GSLs by elevation mask or range."""
+"""Compute which inter-satellite links (ISLs) and ground-satellite links (GSLs) exist at a given time."""
 
 from __future__ import annotations
 
@@ -35,10 +35,10 @@ from quorbit.network.space.walker import WalkerShell
 
 @dataclass(frozen=True)
 class LinkRules:
-    """All link policies of a network. `isl` is keyed by shell name; a shell without an entry has no ISLs.
+    """The rules that decide a network's inter-satellite links (ISLs) and ground links.
 
-    `isl_terminals` is the number of ISL terminals per satellite. None means unlimited, except under the policy
-    `planes`, where it means `LASERS`.
+    `isl` maps a shell's name to its link policy; a shell without an entry has no ISLs. `isl_terminals` is the maximum
+    number of ISLs per satellite. None means no limit, except that the policy `planes` then uses `LASERS`.
     """
 
     isl: Mapping[str, IslPolicy] = field(default_factory=dict)
@@ -49,10 +49,10 @@ class LinkRules:
 
 @dataclass(frozen=True, eq=False)
 class LinkRates:
-    """Bit rates of the links, which may be infinite.
+    """The bit rates of a network's links. A rate may be infinite.
 
-    If terminals differ, `isl_gbps` is float64[satellites] and an ISL has the lower rate of its two ends. Likewise, the
-    rates of ground links may be float64[stations].
+    `isl_gbps` may be an array with a rate per satellite; an inter-satellite link then has the lower rate of its two
+    ends. The rates of ground links may be arrays with a rate per station.
     """
 
     isl_gbps: float | FloatArray = inf
@@ -65,10 +65,10 @@ class LinkRates:
 class Links:
     """The links that exist at one instant.
 
-    `isl`     int64[k, 2], pairs of satellite indices, the smaller first, ascending
-    `isl_km`  float64[k], their lengths
-    `gsl`     int64[m, 2], pairs of station and satellite indices, ascending
-    `gsl_km`  float64[m], their lengths
+    - `isl`: the inter-satellite links, as sorted rows of two satellite indices, the smaller first
+    - `isl_km`: the length of each inter-satellite link
+    - `gsl`: the ground links, as sorted rows of (station, satellite) indices
+    - `gsl_km`: the length of each ground link
     """
 
     isl: IntArray
@@ -80,9 +80,9 @@ class Links:
 class Topology:
     """A constellation, its ground stations, and the rules by which they are linked.
 
-    `ground`     the stations and their choice of satellites
-    `permanent`  int64[k, 2], the permanent links within planes
-    `warnings`   messages about shells that could not use the requested policy
+    - `ground`: the stations, and how they choose satellites
+    - `permanent`: the permanent links within orbital planes, as rows of two satellite indices
+    - `warnings`: messages about shells that could not use the requested link policy
     """
 
     def __init__(
@@ -91,8 +91,12 @@ class Topology:
         stations: Sequence[GroundStation] = (),
         rules: LinkRules | None = None,
     ) -> None:
-        """Raises ValueError for a policy that does not apply to its shell, an invalid file of pairs or an unknown shell
-        name. Raises OSError if a file cannot be read."""
+        """Apply the link `rules` to `constellation` and `stations`, and compute the links that are fixed for the whole
+        run.
+
+        Raises ValueError for a link policy that does not apply to its shell, an invalid file of satellite pairs, or an
+        unknown shell name. Raises OSError if a file cannot be read.
+        """
         self.constellation = constellation
         self.stations = tuple(stations)
         self.rules = LinkRules() if rules is None else rules
@@ -114,23 +118,26 @@ class Topology:
         return other
 
     def links_at(self, at_s: float, without: BoolArray | None = None, isl: IntArray | None = None) -> Links:
-        """Return all links `at_s` seconds after the start. Satellites masked by `without`, bool[n], get none.
+        """Return all links `at_s` seconds after the start. Satellites in the mask `without` get no links.
 
-        Pass `isl` if `isl_at` has already chosen the ISLs for the same arguments.
+        To avoid choosing the inter-satellite links again, pass the result of `isl_at` for the same arguments as `isl`.
         """
         position_km = self._positions_km(at_s, without)
         isl = self._isl(at_s, position_km, NO_PAIRS) if isl is None else isl
         return self._measured(isl, self.ground.links(at_s, position_km), position_km)
 
     def isl_at(self, at_s: float, without: BoolArray | None = None, existing: IntArray = NO_PAIRS) -> IntArray:
-        """Return the ISLs at `at_s`, int64[k, 2]. If terminals are scarce, `existing` links take priority over new
-        ones."""
+        """Return the inter-satellite links at `at_s`, as rows of two satellite indices.
+
+        Satellites in the mask `without` get no links. If terminals are scarce, the `existing` links take priority over
+        new ones.
+        """
         return self._isl(at_s, self._positions_km(at_s, without), existing)
 
     def lasers_within_limits(self) -> IntArray | None:
-        """Return the sorted satellite pairs that are linked whenever the geometric limits allow it, int64[k, 2].
+        """Return the sorted pairs of satellites that are linked whenever range and line of sight allow it.
 
-        Returns None if the links depend on more than those limits, as when partners are chosen again over time.
+        Returns None if anything else decides the links, for example if satellites choose new partners over time.
         """
         chosen = self.keeps_lasers or self._strides or self._gateway_links
         if chosen or any(policy.polar_cutoff_deg is not None for policy in self.rules.isl.values()):
@@ -155,8 +162,10 @@ class Topology:
         return coverages(self.constellation, self.ground, until_s)
 
     def _permanent(self) -> IntArray:
-        """Return the permanent links within planes, int64[k, 2], or none if any satellite has too few terminals for
-        them."""
+        """Return the permanent links within orbital planes, as rows of two satellite indices.
+
+        The result is empty if any satellite has too few terminals for those links.
+        """
         pairs, lasers = self._pairs[within_plane(self.constellation, self._pairs)], self.rules.isl_terminals
         return pairs if lasers is None or np.bincount(pairs.ravel()).max(initial=0) <= lasers else NO_PAIRS
 
@@ -186,7 +195,10 @@ class Topology:
         )
 
     def _add_policy(self, name: str, policy: IslPolicy) -> IntArray:
-        """Register the time-dependent links of a shell's policy, and return its permanent pairs, int64[k, 2]."""
+        """Set up the link `policy` of the shell `name`, and return the satellite pairs that it fixes for the whole run.
+
+        The parts of the policy that choose partners over time are stored for later queries.
+        """
         own, shell = self.constellation.satellites_of(name), self.constellation.number_of(name)
         planes = self.constellation.planes[shell]
         if policy.recognises and planes is not None:
@@ -207,7 +219,10 @@ class Topology:
         return permanent_pairs(self.constellation, shell, policy)
 
     def _add_strides(self, own: IntArray, name: str, policy: IslPolicy) -> None:
-        """Register a shell under `strides`, whose partners at other altitudes and in other shells change over time."""
+        """Set up the changing links of the shell `name`, which uses the link policy `strides`.
+
+        These are the links to other altitudes and to other shells. `own` has the indices of the shell's satellites.
+        """
         shell = self.constellation.shells[self.constellation.number_of(name)]
         if not isinstance(shell, WalkerShell):
             raise ValueError(f"shell {name}: {policy.kind} needs the planes of a Walker shell")
@@ -217,8 +232,11 @@ class Topology:
                 self._gateway_links.append((np.array([there, first]), GatewayLinks(known, strides)))
 
     def _drifting_links(self, at_s: float) -> Iterator[IntArray]:
-        """Yield the `strides` links at `at_s` between altitudes and between shells, whose ends drift past
-        each other."""
+        """Yield arrays of the satellite pairs that the link policy `strides` joins across altitudes and shells at
+        `at_s`.
+
+        Such satellites drift past each other, so the pairs change over time.
+        """
         for first, strides in self._strides.values():
             yield from (first + pairs for pairs in strides.between_altitudes(at_s))
         for firsts, meetings in self._gateway_links:
@@ -235,7 +253,7 @@ class Topology:
         return self._allocate_terminals(pairs[allowed], position_km, existing)
 
     def _in_planes(self, at_s: float, position_km: FloatArray, existing: IntArray) -> Iterator[IntArray]:
-        """Yield the ISLs at `at_s` of each shell that uses the policy `planes`."""
+        """Yield an array of linked satellite pairs at `at_s` for each shell that uses the link policy `planes`."""
         if self._planes:
             soon_km = self.constellation.positions_itrs_km(at_s + SOON_S, axes_s=at_s)
         for own, links in self._planes:
@@ -245,8 +263,11 @@ class Topology:
             yield first + links.choose(sight, ours - first)
 
     def _allocate_terminals(self, pairs: IntArray, position_km: FloatArray, existing: IntArray) -> IntArray:
-        """Keep the pairs that get a terminal at both ends: permanent links first, then existing ones, then the
-        shortest."""
+        """Return the satellite `pairs` that get a link terminal at both ends, when terminals are limited.
+
+        Permanent links are served first, then the `existing` links, then new links. Within each group, shorter links
+        come first.
+        """
         if self.rules.isl_terminals is None:
             return pairs
         newcomer = 2 - 2 * pairs_in(pairs, self.permanent)
@@ -257,7 +278,10 @@ class Topology:
         return pairs[np.sort(order[grant_terminals(pairs[order], room)])]
 
     def _beyond_polar_cutoff(self, position_km: FloatArray, pairs: IntArray) -> BoolArray:
-        """Return a mask of the cross-plane pairs that have an end beyond their shell's polar cut-off, bool[k]."""
+        """Return a mask of the `pairs` whose link is off because it joins two planes and an end is too close to a pole.
+
+        The latitude limit is the `polar_cutoff_deg` of the pair's shell.
+        """
         cut = np.zeros(len(pairs), dtype=np.bool_)
         for name, policy in self.rules.isl.items():
             if policy.polar_cutoff_deg is None:
@@ -271,7 +295,10 @@ class Topology:
 
 
 def _make_symmetric(isl: Mapping[str, IslPolicy]) -> dict[str, IslPolicy]:
-    """Make `links_to` symmetric among the shells under `strides`, because a link needs a terminal at both ends."""
+    """Return the shells' link policies, changed so that if shell A lists shell B in `links_to`, then B also lists A.
+
+    This applies only to the policy `strides`, in which both shells must set terminals aside for such links.
+    """
     linked = {(name, other) for name, policy in isl.items() if policy.strides for other in policy.links_to}
     return {
         name: replace(policy, links_to=tuple(other for other in isl if {(name, other), (other, name)} & linked))

@@ -152,9 +152,10 @@ def _parse_integer(key: str, value: object) -> int:
 
 
 def _normalise_epoch(text: str, microseconds: object) -> str:
-    """Return an epoch in the one spelling that sgp4 reads: in UTC, with a fraction of a second, and without a zone.
+    """Convert the epoch `text` to the only format that sgp4 reads: UTC, with a fraction of a second, and without a
+    zone.
 
-    `microseconds` is that fraction if the text has none.
+    If `text` has no fraction of a second, `microseconds` supplies it.
     """
     found = _EPOCH.fullmatch(text.strip())
     fraction = "" if found is None else (found["fraction"] or "")[:6]

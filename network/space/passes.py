@@ -1,7 +1,7 @@
 """Find the passes of satellites over ground stations for a whole time span.
 
-SGP4 gives positions and velocities every few minutes, and cubic interpolation joins them. Only arcs that come near a
-station's horizon are sampled finely.
+SGP4 gives positions and velocities every few minutes, and cubic interpolation fills in between. Only the parts of an
+orbit that come near a station's horizon are sampled finely.
 """
 
 from __future__ import annotations
@@ -73,9 +73,10 @@ def coverages(constellation: Constellation, ground: GroundSegment, until_s: floa
 
 
 def _blocks(constellation: Constellation, times_s: FloatArray) -> Iterator[tuple[slice, slice, FloatArray, FloatArray]]:
-    """Yield (time slice, satellite slice, positions, velocities) in blocks that fit into memory.
+    """Yield the satellites' Earth-fixed positions and velocities at `times_s`, in chunks that fit into memory.
 
-    Consecutive time slices overlap by one sample.
+    Each item is (slice of times, slice of satellites, positions, velocities). Consecutive time slices overlap by one
+    sample.
     """
     at_once = max(1, POSITIONS_PER_BLOCK // min(len(constellation), BATCH_SIZE))
     for begin in range(0, len(times_s) - 1, at_once):
@@ -85,7 +86,10 @@ def _blocks(constellation: Constellation, times_s: FloatArray) -> Iterator[tuple
 
 
 class _Arcs:
-    """Satellite trajectories, interpolated between sampled positions and velocities, float64[satellites, times, 3]."""
+    """Satellite trajectories, interpolated between sampled positions and velocities.
+
+    Both sample arrays are indexed by [satellite, time, axis].
+    """
 
     def __init__(self, times_s: FloatArray, position_km: FloatArray, velocity_km_s: FloatArray) -> None:
         self._times_s = times_s
@@ -129,9 +133,11 @@ def _interpolate(
     end_km: FloatArray,
     arrive: FloatArray,
 ) -> FloatArray:
-    """Interpolate positions at the fraction `share` of a step with a cubic Hermite spline.
+    """Interpolate positions between `begin_km` and `end_km`, which are `step_s` seconds apart, with a cubic Hermite
+    spline.
 
-    `leave` and `arrive` are the velocities in km/s at its two ends.
+    `share` is the elapsed fraction of that time. `leave` and `arrive` are the velocities in km/s at the beginning and
+    at the end.
     """
     back = 1 - share
     return (
@@ -142,7 +148,10 @@ def _interpolate(
 
 
 def _coverage(until_s: float, first: int, rises_s: FloatArray, sets_s: FloatArray) -> Coverage:
-    """Compute a station's coverage from rise and set times, given `first` satellites in view at the start."""
+    """Compute a station's coverage statistics from the times at which satellites rise and set.
+
+    `first` is the number of satellites in view at the start.
+    """
     at_s = np.concatenate((rises_s, sets_s))
     change = np.repeat([1, -1], [len(rises_s), len(sets_s)])
     order = np.lexsort((-change, at_s))  # rises first: a simultaneous rise and set leave no gap

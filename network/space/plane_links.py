@@ -49,10 +49,12 @@ APART: Final = 100.0
 
 @dataclass(frozen=True, eq=False)
 class LinkGeometry:
-    """The geometry that link selection needs: satellite positions now and `SOON_S` later, and the link limits.
+    """The satellite geometry from which inter-satellite links are chosen at one instant.
 
-    `now_km`, `soon_km`  float64[n, 3] in one non-rotating frame; NaN for unavailable satellites
-    `course`             float64[n, 6], unit vectors of position and heading
+    - `now_km`, `soon_km`: each satellite's position now and `SOON_S` seconds later, in one non-rotating frame; NaN for
+      an unavailable satellite
+    - `limits`: the maximum range and the minimum altitude of a link
+    - `course`: six numbers per satellite, the unit vectors of its position and of its heading
     """
 
     now_km: FloatArray
@@ -77,7 +79,10 @@ class LinkGeometry:
         return self.sees(pairs) & self.limits.allow(self.soon_km[pairs[:, 0]], self.soon_km[pairs[:, 1]])
 
     def angles_rad(self, pairs: IntArray) -> tuple[FloatArray, FloatArray]:
-        """Return the minimum and maximum geocentric angle of each pair during one revolution, float64[k] each."""
+        """Return two arrays: the smallest and the largest separation of each satellite pair during one orbit.
+
+        The separation is the angle between the two satellites as seen from the Earth's centre.
+        """
         one, other = self.course[pairs[:, 0]], self.course[pairs[:, 1]]
         places, headings, crossed, back = (
             dots(one[:, a : a + 3], other[:, b : b + 3]) for a, b in ((0, 0), (3, 3), (0, 3), (3, 0))
@@ -86,12 +91,17 @@ class LinkGeometry:
         return np.arccos(np.clip(middle + swing, -1, 1)), np.arccos(np.clip(middle - swing, -1, 1))
 
     def companions(self, here: IntArray, there: IntArray) -> IntArray:
-        """Pair each satellite in `here` with those in `there` that are closest in position and heading, int64[k, 2]."""
+        """Pair each satellite in `here` with the few satellites in `there` that are closest to it in position and
+        heading."""
         return _nearest(self.course, here, self.course, there)
 
 
 class PlaneLinks:
-    """Chooses the ISLs of the policy `planes` for one element file. Satellite indices are local to that file."""
+    """Chooses inter-satellite links under the policy `planes`, which follows the orbital planes found in a TLE or OMM
+    file.
+
+    Satellite indices count only the satellites of that file.
+    """
 
     def __init__(self, planes: OrbitalPlanes, lasers: int = LASERS) -> None:
         """Prepare link selection for satellites that have `lasers` terminals each."""
@@ -108,8 +118,11 @@ class PlaneLinks:
         """Cache: the links for which connected components were last computed, and each satellite's component."""
 
     def choose(self, sight: LinkGeometry, existing: IntArray) -> IntArray:
-        """Choose the ISLs for one instant, as normalised pairs, int64[k, 2]. `existing` links are kept where
-        possible."""
+        """Choose the inter-satellite links for the satellite positions in `sight`, keeping `existing` links where
+        possible.
+
+        Returns sorted pairs of satellite indices, the smaller index first.
+        """
         selection = _Selection(self, sight, self._kept(sight, existing))
         for search in (
             self._link_to_shells,
@@ -127,8 +140,10 @@ class PlaneLinks:
         return unique_pairs(pairs[grant_terminals(pairs, np.full(len(self._plane), self._lasers))])
 
     def _link_to_shells(self, selection: _Selection) -> IntArray:
-        """Return new links, even short-lived ones, for planes with fewer than `LASERS_TO_SHELLS` links to
-        other shells."""
+        """Return new links to other shells for the orbital planes that have fewer than `LASERS_TO_SHELLS` such links.
+
+        Links that will last only a short time are accepted too.
+        """
         lasting = selection.lasting
         ends = lasting[(self._shell[lasting[:, 0]] != self._shell[lasting[:, 1]]) & self._flying[lasting].all(axis=1)]
         planes = int(self._plane.max()) + 1
@@ -160,8 +175,11 @@ class PlaneLinks:
         return asked[grant_terminals(asked, free)]
 
     def _reconnect_components(self, selection: _Selection) -> IntArray:
-        """Return one new link to the largest connected component for each component that is, or will soon be,
-        cut off."""
+        """Return new links that join isolated groups of satellites to the largest connected group, at most one link per
+        group.
+
+        A group also counts as isolated if its links to the rest will break within `SOON_S` seconds.
+        """
         free, sight = selection.free, selection.sight
         if not np.array_equal(self._grouped[0], selection.lasting):  # usually unchanged since the last call
             self._grouped = selection.lasting, _connected_components(selection.lasting, len(free))
@@ -185,26 +203,31 @@ class PlaneLinks:
         return asked[grant_terminals(asked, selection.free_sides)]
 
     def free(self, lasers: IntArray) -> IntArray:
-        """Return the number of free terminals of each satellite, given the links `lasers`, int64[n]."""
+        """Return each satellite's number of unused link terminals, given the linked satellite pairs `lasers`."""
         return self._lasers - np.bincount(lasers.ravel(), minlength=len(self._plane))
 
     def free_sides(self, lasers: IntArray) -> IntArray:
-        """Return each satellite's free terminals, excluding the two reserved for its own plane, int64[n].
+        """Return each satellite's number of terminals that are free for links to other planes, given the linked pairs
+        `lasers`.
 
-        A satellite that is in no plane gets 0.
+        Two terminals are reserved for links within the satellite's own plane. A satellite that is in no plane gets 0.
         """
         sideways = lasers[self._plane[lasers[:, 0]] != self._plane[lasers[:, 1]]]
         return np.where(self._flying, np.minimum(self.free(lasers), self.free(sideways) - IN_PLANE), 0)
 
     def _eastward(self, pairs: IntArray) -> tuple[IntArray, IntArray]:
-        """Return the western and the eastern ends of the pairs that join adjacent planes."""
+        """Select the satellite `pairs` that join adjacent planes, and return two arrays: their western and their
+        eastern satellites."""
         one, other = pairs[:, 0], pairs[:, 1]
         onward, back = self._plane[other] == self._east[one], self._plane[one] == self._east[other]
         joins = onward | back
         return np.where(onward, one, other)[joins], np.where(onward, other, one)[joins]
 
     def between_shells(self, sight: LinkGeometry, free: BoolArray) -> IntArray:
-        """Pair each satellite in the mask `free` with its free companions in other shells, int64[k, 2]."""
+        """Return candidate links between shells, among the satellites in the mask `free`.
+
+        Each satellite is paired with the satellites of other shells that are closest to it in position and heading.
+        """
         found = [NO_PAIRS]
         for shell in np.unique(self._shell[free]):
             here, there = free & (self._shell == shell), free & (self._shell != shell)
@@ -212,9 +235,10 @@ class PlaneLinks:
         return np.concatenate(found)
 
     def _rank_candidates(self, selection: _Selection, pairs: IntArray, *, lasting: bool = False) -> IntArray:
-        """Return the `pairs` that are unlinked and could be linked, int64[k, 2], sorted by their maximum separation.
+        """Return the satellite `pairs` that could be linked but are not linked yet, best first.
 
-        With `lasting`, keep only pairs that stay visible for `LASTING_S` and never come within `CLOSEST_KM`.
+        A pair ranks higher if its greatest predicted separation is smaller. With `lasting`, keep only pairs that stay
+        in sight for `LASTING_S` seconds and never come closer than `CLOSEST_KM`.
         """
         if not len(pairs):
             return NO_PAIRS
@@ -263,7 +287,8 @@ class _Selection:
 
 
 def _first_of(group: IntArray, wanted: IntArray) -> BoolArray:
-    """Return a mask, bool[k], that selects the first `wanted[g]` elements of each group g."""
+    """Return a mask that selects the first `wanted[g]` elements of each group g. `group` has each element's group
+    number."""
     order = np.argsort(group, kind="stable")
     ordered = group[order]
     first = np.empty(len(group), dtype=np.bool_)
@@ -272,7 +297,7 @@ def _first_of(group: IntArray, wanted: IntArray) -> BoolArray:
 
 
 def _connected_components(pairs: IntArray, count: int) -> IntArray:
-    """Return the connected component of each of `count` satellites in the graph with the edges `pairs`, int64[n]."""
+    """Return the number of the connected component of each of `count` satellites, given the linked `pairs`."""
     from scipy.sparse import coo_array  # imported lazily: it is slow, and few policies need it
     from scipy.sparse.csgraph import connected_components
 
@@ -281,9 +306,11 @@ def _connected_components(pairs: IntArray, count: int) -> IntArray:
 
 
 def _nearest(asked: FloatArray, here: IntArray, points: FloatArray, there: IntArray, reach: float = inf) -> IntArray:
-    """Pair each satellite in `here` with its `CANDIDATES` nearest satellites in `there` within `reach`, int64[k, 2].
+    """Pair each satellite in `here` with up to `CANDIDATES` nearest satellites in `there`, no farther away than
+    `reach`.
 
-    Coordinates come from `asked` for `here`, and from `points` for `there`.
+    `here` has row indices into the coordinates `asked`, and `there` has row indices into the coordinates `points`. The
+    result has a row of two indices per pair.
     """
     # Skip unavailable satellites, whose rows are NaN. Usually there are none.
     here, there = (

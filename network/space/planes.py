@@ -37,9 +37,9 @@ SHELL_GAP_KM: Final = 5.0
 
 @dataclass(frozen=True, eq=False)
 class MeanElements:
-    """Mean elements of satellites at one time, float64[n] each.
+    """The mean orbital elements of satellites at one time, as arrays with one entry per satellite.
 
-    `phase_rad` is the angle from the ascending node along the orbit.
+    `phase_rad` is the angle along the orbit from the ascending node.
     """
 
     altitude_km: FloatArray
@@ -59,12 +59,13 @@ class MeanElements:
 
 @dataclass(frozen=True, eq=False)
 class OrbitalPlanes:
-    """The planes of one file, and the shells that they make up.
+    """The orbital planes recognised in one TLE or OMM file, and their grouping into shells.
 
-    `plane_of`    int64[n], the plane of each satellite, or `NO_PLANE`
-    `neighbours`  int64[k, 2], each satellite in a plane with the next one ahead in that plane
-    `shell_of`    int64[p], the shell of each plane
-    `east_of`     int64[p], the next plane east in the same shell, less than 180 degrees away; or `NO_PLANE`
+    - `plane_of`: for each satellite, its plane, or `NO_PLANE`
+    - `neighbours`: pairs of a satellite and the next satellite ahead in the same plane
+    - `shell_of`: for each plane, its shell
+    - `east_of`: for each plane, the next plane to the east in the same shell, or `NO_PLANE` if there is none less than
+      180 degrees away
     """
 
     elements: MeanElements
@@ -97,16 +98,17 @@ def recognise_planes(elements: MeanElements) -> OrbitalPlanes:
 
 
 def _deviation_from_mean_rad(group: IntArray, angle_rad: FloatArray) -> FloatArray:
-    """Return each angle's absolute deviation from the circular mean of its group, float64[n]."""
+    """Return each angle's absolute deviation from the circular mean of its group. `group` has each angle's group
+    number."""
     east, north = (np.bincount(group, weights=part) for part in (np.cos(angle_rad), np.sin(angle_rad)))
     return np.abs((angle_rad - np.arctan2(north, east)[group] + pi) % tau - pi)
 
 
 def _next_east(shell_of: IntArray, node_rad: FloatArray) -> IntArray:
-    """Return each plane's eastern neighbour in its shell, int64[p].
+    """Return, for each orbital plane, the index of the next plane to the east in the same shell.
 
-    A gap of 180 degrees or more is the seam of a star, where satellites fly in opposite directions. It gives
-    `NO_PLANE`.
+    `node_rad` has each plane's ascending node. The entry is `NO_PLANE` if the next plane is 180 degrees or more away.
+    Such a gap is the seam of a Walker star, where satellites fly in opposite directions.
     """
     order, following, step_rad = _cyclic_order(shell_of, node_rad)
     east_of = np.full(len(order), NO_PLANE)
@@ -115,8 +117,11 @@ def _next_east(shell_of: IntArray, node_rad: FloatArray) -> IntArray:
 
 
 def _cyclic_order(group: IntArray, angle_rad: FloatArray) -> tuple[IntArray, IntArray, FloatArray]:
-    """Sort elements by group and angle. Returns their order, each one's cyclic successor, and the angle to that
-    successor."""
+    """Sort items by `group` and then by angle, and find each item's successor around the circle within its group.
+
+    Returns three arrays in the sorted order: the items' indices, their successors' indices, and the angles to the
+    successors.
+    """
     order = np.lexsort((angle_rad, group))
     size = np.bincount(group)
     last = np.cumsum(size) - 1
@@ -128,8 +133,11 @@ def _cyclic_order(group: IntArray, angle_rad: FloatArray) -> tuple[IntArray, Int
 
 
 def _cluster_by_gaps(*columns: FloatArray) -> IntArray:
-    """Cluster the rows by splitting at every gap greater than 1 in any column. Returns cluster numbers from 0,
-    int64[n]."""
+    """Cluster items by their values in `columns`, and return each item's cluster number, counted from 0.
+
+    Each column has one value per item. A cluster is split wherever its sorted values in any column have a gap greater
+    than 1.
+    """
     group, count = np.zeros(len(columns[0]), dtype=np.int64), 0
     while (found := 1 + int(group.max(initial=-1))) > count:
         count = found

@@ -28,12 +28,11 @@ are fitted to the model, whose peak flux is 19 at 200 km, 9 at 13,000 km and 0 f
 
 
 def trapped_protons(position_itrs_km: FloatArray) -> FloatArray:
-    """Return the flux of trapped protons over 30 MeV at Earth-fixed positions, per cm² and second, float64[n] for
-    float64[n, 3].
+    """Return the flux of trapped protons over 30 MeV, per cm² and second, at each Earth-fixed (x, y, z) position.
 
-    Between the points of the table its square root follows quadratic splines. Means over all positions at one height
-    are within 2 % of the model's from 550 to 4,500 km, and within 5 % from 450 to 7,500 km. Beyond the table's heights
-    the flux falls to 0.
+    The flux comes from a table of NASA's AP8 model; its square root is interpolated with quadratic splines. The mean
+    flux at a given height is within 2 % of the model's from 550 to 4,500 km, and within 5 % from 450 to 7,500 km.
+    Outside the table's range of heights, the flux falls to 0.
     """
     from scipy.ndimage import map_coordinates  # imported lazily: it is slow, and few scenarios need it
 

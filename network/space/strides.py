@@ -1,12 +1,12 @@
-"""The ISL policy `strides`: link partners are computed from plane and slot offsets, without any search.
+"""The inter-satellite link policy `strides`: partners are at fixed offsets (strides), so no search is needed.
 
-Every satellite has four terminals. Two link within its plane, a fixed number of slots ahead and behind. The use of the
-other two cycles with the slot: one satellite links to the next plane, its successor to the third, the next to the
-ninth, and so on. Others link to other altitudes, or are gateways to other shells. A message therefore finds short and
-long hops in every direction nearby.
+Every satellite has four terminals. Two link within its orbital plane, a fixed number of positions (slots) ahead and
+behind. The use of the other two depends on the satellite's slot. For example, one satellite links to the next plane,
+the following satellite to the third plane away, and the one after that to the ninth. Further satellites link to other
+altitudes, or act as gateways to other shells. A message therefore finds short and long hops in every direction nearby.
 
-Links between planes at one altitude are permanent. Other altitudes and other shells drift past, so those partners
-change over time, as a function of the time alone.
+Links between planes at one altitude are permanent. Satellites at other altitudes and in other shells drift past, so
+those partners change. They depend only on the time.
 """
 
 from __future__ import annotations
@@ -33,11 +33,16 @@ GATEWAY_RANGE_KM: Final = 3_000.0
 
 @dataclass(frozen=True, eq=False)
 class Strides:
-    """The `strides` link pattern of one shell. Satellite indices are local to the shell.
+    """The link pattern of one Walker shell in which partners are at fixed offsets (strides).
 
-    `in_plane_stride` is the slot offset of the in-plane links. Consecutive satellites of a plane cycle through roles
-    for their other two terminals: each plane offset in `cross_plane_strides`, each altitude offset in
-    `altitude_strides`, and then gateway to the shells in `links_to`.
+    Each satellite links to the satellites `in_plane_stride` positions ahead and behind in its plane. Its other two
+    terminals have a role, and consecutive satellites of a plane take the roles in turn:
+
+    - one role for each plane offset in `cross_plane_strides`
+    - one role for each altitude offset in `altitude_strides`
+    - gateway roles, which link to the shells in `links_to`
+
+    Satellite indices count only the satellites of this shell.
     """
 
     shell: WalkerShell
@@ -48,18 +53,26 @@ class Strides:
 
     @cached_property
     def role_count(self) -> int:
-        """Number of roles that consecutive satellites cycle through for their two out-of-plane terminals."""
+        """The number of different uses (roles) of a satellite's two out-of-plane terminals.
+
+        A role is linking to a given plane offset, to a given altitude offset, or to other shells. Consecutive
+        satellites take the roles in turn.
+        """
         return len(self.cross_plane_strides) + len(self.altitude_strides) + (len(self.links_to) + 1) // 2
 
     @cached_property
     def slots_with_role(self) -> int:
-        """Number of satellites per plane that fill complete cycles of roles. The rest have no out-of-plane links."""
+        """The number of satellites per plane that have links out of the plane.
+
+        It is the plane's size rounded down to a multiple of `role_count`, so that each kind of link gets equally many
+        satellites.
+        """
         return self.shell.satellites_per_plane // self.role_count * self.role_count
 
     @cached_property
     def _rates_rad_s(self) -> FloatArray:
-        """Angular rates of the ascending node and of the argument of latitude at each altitude, float64[2,
-        altitudes]."""
+        """The angular rates at each altitude of the shell: row 0 for the ascending node, row 1 for the position along
+        the orbit."""
         shell = self.shell
         orbits = [
             mean_orbit(altitude_km, inclination_at(shell.inclination_deg, altitude_km))
@@ -68,11 +81,16 @@ class Strides:
         return np.asarray(np.array([[orbit.nodedot, orbit.argpdot + orbit.mdot] for orbit in orbits]).T / 60)
 
     def _turned_rad(self, at_s: float) -> FloatArray:
-        """Compute how far nodes and satellites have moved since the shell's epoch, float64[2, altitudes]."""
+        """Return the angles by which the orbits have advanced between the shell's epoch and `at_s`, with a column per
+        altitude.
+
+        Row 0 is the drift of the ascending node, and row 1 is the satellites' motion along the orbit.
+        """
         return self._rates_rad_s * (self.shell.age_s + at_s)
 
     def standing(self) -> IntArray:
-        """Return the permanent links, int64[k, 2]: those within planes, and those between planes at one altitude."""
+        """Return the permanent links as pairs of satellite indices: those within planes, and those between planes at
+        one altitude."""
         shell, places = self.shell, self.shell.satellites_per_plane
         plane, index = np.divmod(np.arange(shell.planes * places), places)
         ahead = plane * places + (index + self.in_plane_stride) % places
@@ -86,7 +104,8 @@ class Strides:
         return np.asarray((first[:, None, None] + layer).reshape(-1, 2))
 
     def between_altitudes(self, at_s: float) -> Iterator[IntArray]:
-        """Yield the links between different altitudes at `at_s`, one int64[k, 2] array per altitude stride."""
+        """Yield the satellite pairs linked across altitudes at `at_s`, as one array per offset in
+        `altitude_strides`."""
         shell, levels = self.shell, len(self.shell.altitudes_km)
         node_rad, phase_rad = self._turned_rad(at_s)
         lead = phase_rad / tau * shell.satellites_per_plane + np.arange(levels) / levels
@@ -100,10 +119,11 @@ class Strides:
             yield self._link_planes(role, low * shell.planes + plane, (low + stride) * shell.planes + above, lag)
 
     def _link_planes(self, role: int, one: IntArray, other: IntArray, lag: FloatArray) -> IntArray:
-        """Link the planes `one` to the planes `other`, using the satellites with the role `role`, int64[k, 2].
+        """Return the satellite pairs that link each plane in `one` to the corresponding plane in `other`.
 
-        Each satellite gets the partner with the same role that is most nearly abreast of it. `lag` is the number of
-        slots by which the other plane trails.
+        Only every `role_count`-th satellite of a plane takes part, starting at position `role`. Each gets the
+        participating satellite of the other plane that is most nearly abreast of it. `lag` is the number of positions
+        by which the other plane trails.
         """
         places = self.shell.satellites_per_plane
         index = np.arange(role, self.slots_with_role, self.role_count)
@@ -112,9 +132,10 @@ class Strides:
         return np.column_stack(((one[:, None] * places + index).ravel(), (other[:, None] * places + there).ravel()))
 
     def gateways(self, shell: str, half: int) -> IntArray:
-        """Return one `half` (0 or 1) of the gateway satellites that link to `shell`, int64[k].
+        """Return the indices of half of the gateways, the satellites set aside for links to the shell named `shell`.
 
-        The two terminals of a gateway serve two consecutive shells of `links_to`.
+        `half` is 0 or 1; the two halves change partners at different times. A gateway's two out-of-plane terminals
+        serve two consecutive shells of `links_to`.
         """
         before = len(self.cross_plane_strides) + len(self.altitude_strides)
         role = before + self.links_to.index(shell) // 2
@@ -122,8 +143,8 @@ class Strides:
         return (np.arange(self.shell.all_planes)[:, None] * self.shell.satellites_per_plane + index).ravel()
 
     def phases_rad(self, satellites: IntArray, at_s: float) -> FloatArray:
-        """Return each satellite's argument of latitude (its angle from the ascending node) from mean elements,
-        float64[k]."""
+        """Return each satellite's angle along its orbit from the ascending node at `at_s`, computed from mean
+        elements."""
         shell = self.shell
         planes, index = np.divmod(satellites, shell.satellites_per_plane)
         level, plane = np.divmod(planes, shell.planes)
@@ -131,8 +152,10 @@ class Strides:
         return np.asarray(tau * place / shell.satellites_per_plane + self._turned_rad(at_s)[1, level])
 
     def places_km(self, satellites: IntArray, at_s: float) -> FloatArray:
-        """Return satellite positions in a non-rotating frame from mean elements, float64[k, 3], accurate to about 10
-        km."""
+        """Return the (x, y, z) positions of `satellites` at `at_s` in a non-rotating frame.
+
+        They are computed from mean elements, and are accurate to about 10 km.
+        """
         shell = self.shell
         level, plane = np.divmod(satellites // shell.satellites_per_plane, shell.planes)
         node = radians(shell.first_raan_deg) + plane * radians(shell.spacing_deg) + self._turned_rad(at_s)[0, level]
@@ -145,9 +168,10 @@ class Strides:
 
 
 class GatewayLinks:
-    """The links between the gateways of two shells, or between the northbound and southbound gateways of one shell.
+    """The changing links between two shells, made by the satellites set aside for that purpose (gateways).
 
-    Without the latter, a message between those two groups must follow a plane to its highest latitude.
+    If both shells are the same, northbound gateways are linked to southbound ones. Without such links, a message
+    between those two groups would have to follow a plane to its highest latitude.
     """
 
     def __init__(self, one: Strides, other: Strides) -> None:
@@ -155,7 +179,10 @@ class GatewayLinks:
         self._known: dict[int, tuple[int, IntArray]] = {}
 
     def pairs(self, at_s: float) -> Sequence[IntArray]:
-        """Return the gateway links at `at_s`: one int64[k, 2] array for each half of the gateways."""
+        """Return the satellite pairs that link the two shells at `at_s`, as two arrays.
+
+        Each array covers half of the linking satellites. The two halves change partners at different times.
+        """
         found = []
         for half in (0, 1):
             meeting = int(at_s / GATEWAY_PERIOD_S + half / 2)
@@ -165,7 +192,10 @@ class GatewayLinks:
         return found
 
     def _match_gateways(self, half: int, middle_s: float) -> IntArray:
-        """Pair the gateways of one `half` that are mutual nearest neighbours at `middle_s`, int64[k, 2]."""
+        """Pair up satellites of the two shells that are each other's nearest candidate at the time `middle_s`.
+
+        The candidates are one `half` (0 or 1) of the gateways, the satellites set aside for links between these shells.
+        """
         from scipy.spatial import cKDTree  # imported lazily: it takes 0.3 s, and few policies need it
 
         one, other = self._sides

@@ -18,10 +18,10 @@ _J2000_TT: Final = 2_451_545.0
 
 
 def sun_itrs_km(epoch: Epoch, at_s: float) -> FloatArray:
-    """Return the Earth-fixed position of the Sun, float64[3], to 0.01 degrees between 1950 and 2050.
+    """Return the Earth-fixed (x, y, z) position of the Sun, accurate to 0.01 degrees between 1950 and 2050.
 
-    Uses the short series of the Astronomical Almanac (section C, "low precision formulas for the Sun"). Its equinox is
-    that of date, from which TEME is never further than 0.005 degrees.
+    Uses the short series of the Astronomical Almanac (section C, "low precision formulas for the Sun"). That series
+    refers to the equinox of date, which differs from SGP4's frame TEME by at most 0.005 degrees.
     """
     days = epoch.skyfield_time(at_s).tt - _J2000_TT
     anomaly = np.radians(357.528 + 0.9856003 * days)
@@ -35,10 +35,10 @@ def sun_itrs_km(epoch: Epoch, at_s: float) -> FloatArray:
 
 
 def shadow_depth_rad(position_itrs_km: FloatArray, sun_km: FloatArray) -> FloatArray:
-    """Return the angle by which the Sun's centre is behind the Earth's limb, seen from each position, float64[n].
+    """Return the angle by which the Sun's centre is behind the Earth's edge, as seen from each satellite position.
 
-    Above `SUN_RADIUS_RAD` a satellite is in the umbra, below `-SUN_RADIUS_RAD` in full light, and between them in the
-    penumbra; at 0 half of the Sun is hidden. The Earth is a sphere without air, as in Skyfield's `is_sunlit`.
+    At 0, half of the Sun is hidden. Above `SUN_RADIUS_RAD` a satellite is in full shadow, and below `-SUN_RADIUS_RAD`
+    in full light. The Earth is treated as a sphere without an atmosphere, as in Skyfield's `is_sunlit`.
     """
     x, y, z = position_itrs_km.T
     radius_km = np.sqrt(x * x + y * y + z * z)

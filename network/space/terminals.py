@@ -8,9 +8,10 @@ from quorbit.network.arrays import BoolArray, IntArray
 
 
 def grant_terminals(pairs: IntArray, terminals: IntArray) -> BoolArray:
-    """Grant terminals to node pairs, int64[k, 2], in the order given. Returns a mask of the pairs that were granted.
+    """Grant links to the node `pairs` in the order given, and return a mask of the pairs that were granted.
 
-    `terminals`, int64[nodes], is the number of terminals of each node. A pair is refused if either end has none left.
+    `terminals` has each node's number of link terminals. A link uses one at each end, and is refused if either end has
+    none left.
     """
     found = np.ones(len(pairs), dtype=np.bool_)
     if not len(pairs):

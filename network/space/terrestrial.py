@@ -21,7 +21,7 @@ MILLISECOND_NS: Final = 1_000_000
 
 
 def great_circle_km(stations: Sequence[GroundStation]) -> FloatArray:
-    """Return great-circle distances between stations, float64[m, m], by the haversine formula on the mean sphere."""
+    """Return the matrix of great-circle distances between `stations`, on a sphere with the Earth's mean radius."""
     latitude = np.radians([station.latitude_deg for station in stations])
     longitude = np.radians([station.longitude_deg for station in stations])
     north = np.sin((latitude[:, None] - latitude[None, :]) / 2) ** 2
@@ -31,7 +31,8 @@ def great_circle_km(stations: Sequence[GroundStation]) -> FloatArray:
 
 
 def fibre_delays_ns(stations: Sequence[GroundStation]) -> IntArray:
-    """Return one-way fibre delays between stations, int64[m, m]: half the modelled round trip.
+    """Return the matrix of one-way fibre delays between `stations`: half of a round-trip time that grows linearly with
+    distance.
 
     The diagonal is the delay between two hosts at the same location, 2.625 ms.
     """

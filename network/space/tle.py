@@ -1,7 +1,7 @@
 """Parse two-line element sets (TLE), with or without a name line.
 
-Element lines are checked strictly, including their checksums, because SGP4 silently accepts nonsense. Their
-surroundings are tolerated: blanks, empty lines, quotes, and table separators. A table row may hold both lines.
+Element lines are checked strictly, including their checksums, because SGP4 silently accepts nonsense. Blanks, empty
+lines, quotes and table separators around the lines are ignored. A table row may hold both lines.
 """
 
 from __future__ import annotations
@@ -55,8 +55,11 @@ def read_tle(text: str) -> ParsedElements:
 
 
 def element_set(first: str, second: str) -> tuple[Satrec | None, list[tuple[int, str]]]:
-    """Parse two TLE lines into an SGP4 model. Returns (model, []) or (None, errors); an error is (line 0 or 1,
-    message)."""
+    """Parse the two lines of a TLE into an SGP4 model.
+
+    Returns (model, []) on success, otherwise (None, errors). Each error is a pair: the line's index (0 or 1) and a
+    message.
+    """
     wrong = [(0, _line_mistake(first)), (1, _line_mistake(second))]
     if first[_SATELLITE] != second[_SATELLITE]:
         above = first[_SATELLITE].strip()

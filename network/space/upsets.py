@@ -23,22 +23,26 @@ _MS_NS: Final = 1_000_000
 
 @dataclass(frozen=True, eq=False)
 class Hazard:
-    """The cumulative hazard of one computer: `expected[i]` crashes up to `times_s[i]`, if reboots took no time.
+    """The cumulative crash hazard of one computer over time.
 
-    Both arrays are float64[t].
+    `expected[i]` is the expected number of crashes up to `times_s[i]`, if reboots took no time.
     """
 
     times_s: FloatArray
     expected: FloatArray
 
     def mean_crashes(self, reboot_ns: int) -> float:
-        """Estimate the number of crashes, given that a computer that is down cannot crash."""
+        """Estimate the computer's number of crashes over the whole time span, if each reboot takes `reboot_ns`.
+
+        The computer cannot crash while it reboots.
+        """
         step_s, crashes = np.diff(self.times_s), np.diff(self.expected)
         down_s = crashes * reboot_ns / SECOND_NS
         return float((crashes * step_s / np.maximum(step_s + down_s, 1 / SECOND_NS)).sum())
 
     def draw(self, reboot_ns: int, rng: Random) -> list[tuple[int, int]]:
-        """Draw the times [begin, end) in ns at which the computer is down."""
+        """Draw random crashes, and return the intervals [begin, end) in ns in which the computer is down for
+        a reboot."""
         # Rounding to milliseconds hides floating-point differences. With a shorter reboot it could reverse time.
         unit_ns = _MS_NS if reboot_ns >= _MS_NS else 1
         found: list[tuple[int, int]] = []
@@ -61,7 +65,11 @@ def constant_hazard(begin_ns: int, end_ns: int, per_day: float) -> Hazard:
 def radiation_hazards(
     constellation: Constellation, satellites: IntArray, begin_ns: int, end_ns: int, per_day: float
 ) -> list[Hazard]:
-    """Compute the hazard of each satellite's computer, which crashes `per_day` times at the flux `ALSAT_PER_CM2_S`."""
+    """Compute the cumulative crash hazard of each satellite's computer between `begin_ns` and `end_ns`.
+
+    The crash rate is proportional to the proton flux along the orbit. `per_day` is the rate at the reference flux
+    `ALSAT_PER_CM2_S`.
+    """
     times_s = np.append(np.arange(begin_ns / SECOND_NS, end_ns / SECOND_NS, STEP_S), end_ns / SECOND_NS)
     flying = constellation.subset(satellites)
     flux = np.array([trapped_protons(flying.positions_itrs_km(at_s)) for at_s in times_s.tolist()])

@@ -1,9 +1,11 @@
-"""Walker shells as mean elements for SGP4.
+"""Generate the SGP4 orbits of Walker shells, which are regular patterns of satellites on circular orbits.
 
-A shell i:T/P/F has P evenly spaced planes of S = T/P satellites, evenly spaced in mean anomaly; the phasing F
-says how far each plane is ahead of the one before it, in units of 360/T degrees. A `walker_delta` spreads its
-planes over 360 degrees of right ascension, a `walker_star` over 180, so that in a star the last plane and the
-first fly past each other: the seam.
+In Walker notation i:T/P/F, a shell has T satellites at inclination i, in P evenly spaced planes. Each plane has T/P
+evenly spaced satellites. The phasing F says how far each plane's satellites are ahead of those of the previous plane,
+in units of 360/T degrees.
+
+A `walker_delta` spreads its planes over 360 degrees of right ascension, and a `walker_star` over 180. In a star, the
+satellites of the last and the first plane fly in opposite directions; that boundary is called the seam.
 """
 
 from __future__ import annotations
@@ -37,15 +39,20 @@ NODE_RAD_MIN: Final = tau / (365.2422 * 1440)
 
 @dataclass(frozen=True)
 class WalkerShell:
-    """A Walker delta or star shell of circular orbits, or the same shell at several altitudes.
+    """A Walker delta or star shell of circular orbits, optionally repeated at several altitudes.
 
-    `altitude_km` is the mean semi-major axis above the equatorial radius, after SGP4's conversion of the mean motion
-    from Kozai to Brouwer. With several altitudes, each has `planes` planes, numbered consecutively, and leads the
-    previous altitude by a fraction of a slot. `inclination_deg` may be `SUN_SYNCHRONOUS`. `plane_spacing_deg` is the
-    angle between nodes if the planes do not span the full circle; `node_local_time_h` is the mean local time at which
-    plane 0 crosses the equator northwards, in place of `first_raan_deg`. Nodes and anomalies are those at `epoch` or,
-    without one, at the start of the run, which is `age_s` seconds after it: a `Constellation` fills in both. Raises
-    ValueError for a shell that cannot exist.
+    - `altitude_km`: the mean semi-major axis (Brouwer's, as SGP4 computes it) minus the Earth's equatorial radius. With
+      several altitudes, each has `planes` planes, numbered consecutively. Each altitude's satellites lead those of the
+      previous altitude by a fraction of their spacing.
+    - `inclination_deg`: a number, or `SUN_SYNCHRONOUS`.
+    - `plane_spacing_deg`: the angle between the ascending nodes of neighbouring planes, if the planes do not span the
+      full circle.
+    - `node_local_time_h`: the mean local time at which plane 0 crosses the equator northwards. It replaces
+      `first_raan_deg`.
+    - `epoch`: the time at which the planes and satellites have the given angles; by default the start of the run.
+    - `age_s`: the time from `epoch` to the start of the run. `Constellation` fills in this field and a missing `epoch`.
+
+    Raises ValueError for a shell that cannot exist.
     """
 
     name: str
@@ -87,12 +94,12 @@ class WalkerShell:
 
     @property
     def count(self) -> int:
-        """Number of satellites: T in Walker notation, times the altitudes."""
+        """The total number of satellites in the shell, at all altitudes together."""
         return self.all_planes * self.satellites_per_plane
 
     @property
     def spacing_deg(self) -> float:
-        """Angle between the nodes of neighbouring planes."""
+        """The angle between the ascending nodes of neighbouring orbital planes."""
         whole_deg = 360.0 if self.pattern == "walker_delta" else 180.0
         return whole_deg / self.planes if self.plane_spacing_deg is None else self.plane_spacing_deg
 
@@ -115,8 +122,10 @@ def walker_models(shell: WalkerShell, start: datetime, some: Iterable[int] | Non
 
     @cache
     def orbit(level: int) -> tuple[float, float, float]:
-        """Return inclination, mean motion and phase lead (in units of 360/T degrees) at the altitude with
-        this index."""
+        """Return the inclination, mean motion and phase lead of the satellites at the shell's altitude number `level`.
+
+        The phase lead is in units of 360/T degrees, where T is the number of satellites per altitude.
+        """
         altitude_km = shell.altitudes_km[level]
         inclination_deg = inclination_at(shell.inclination_deg, altitude_km)
         ahead = level * shell.planes / len(shell.altitudes_km)
@@ -142,8 +151,11 @@ def walker_models(shell: WalkerShell, start: datetime, some: Iterable[int] | Non
 
 @cache
 def inclination_at(inclination_deg: float | str, altitude_km: float) -> float:
-    """Return the inclination in degrees of a circular orbit. A sun-synchronous one is inclined so that SGP4 moves its
-    node with the mean Sun."""
+    """Return the inclination in degrees of a circular orbit at `altitude_km`.
+
+    A numeric `inclination_deg` is returned unchanged. For `SUN_SYNCHRONOUS`, compute the inclination at which SGP4
+    turns the orbital plane once per year, in step with the Sun.
+    """
     if not isinstance(inclination_deg, str):
         return inclination_deg
     cosine = -0.1
@@ -154,15 +166,16 @@ def inclination_at(inclination_deg: float | str, altitude_km: float) -> float:
 
 
 def mean_orbit(altitude_km: float, inclination_deg: float) -> Satrec:
-    """Build the SGP4 model of a circular orbit, from which the rates of node, perigee and anomaly can be read."""
+    """Build the SGP4 model of a circular orbit, so that callers can read the rates of change of its orbital angles."""
     return _circular(0.0, radians(inclination_deg), 0.0, 0.0, kozai_mean_motion_rad_min(altitude_km, inclination_deg))
 
 
 def kozai_mean_motion_rad_min(altitude_km: float, inclination_deg: float) -> float:
-    """Return the Kozai mean motion for which SGP4's Brouwer mean semi-major axis gives a circular orbit this altitude.
+    """Return the mean motion to give SGP4 so that a circular orbit has the mean altitude `altitude_km`.
 
-    Inverts `initl` of Vallado et al., "Revisiting Spacetrack Report #3" (AIAA 2006-6753), by iteration: the
-    correction is of the order of J2, so each round gains about three digits.
+    SGP4 takes the mean motion in Kozai's convention, and converts it to Brouwer's to get the semi-major axis. This
+    function inverts that conversion, which is `initl` in Vallado et al., "Revisiting Spacetrack Report #3" (AIAA
+    2006-6753). It iterates, and each round gains about three digits.
     """
     gravity = _circular(0.0, 0.0, 0.0, 0.0, 0.05)  # any orbit: it carries the constants of WGS72
     axis = (EARTH_EQUATORIAL_RADIUS_KM + altitude_km) / gravity.radiusearthkm
