@@ -1,4 +1,4 @@
-"""The README's picture, made from the demo: `make pictures`."""
+"""The README's picture, made from `starlink_shell1_hotstuff`: `make pictures`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ MOMENT: Final = "#block=138&ms=52&from=2.2,-0.3,4.1"
 
 
 def main() -> int:
-    """Save a screenshot of the demo's globe for the README. Return 1 if no browser is installed."""
+    """Save a screenshot of the globe for the README. Return 1 if no browser is installed."""
     page = globe_page(simulate(load_scenario(DEMO, ["duration_s=25"])))
     with sync_playwright() as playwright, TemporaryDirectory() as folder:
         browser = start_chromium(playwright)

@@ -129,7 +129,7 @@ def is_draining(row: Row) -> bool:
     offered = row.numbers.get("workload.submitted_per_s")
     if not offered:
         return False
-    noise = (offered * row.numbers["engine.virtual_s"]) ** -0.5
+    noise: float = (offered * row.numbers["engine.virtual_s"]) ** -0.5
     return row.numbers.get(THROUGHPUT, 0.0) > offered * (1 + _EXCESS + 3 * noise)
 
 

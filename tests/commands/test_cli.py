@@ -373,7 +373,9 @@ def test_a_run_prints_a_table_and_leaves_its_artefacts(capsys, tiny, tmp_path, m
     out, err = capsys.readouterr()
     assert "hotstuff" in out
     (folder,) = (tmp_path / "runs").glob("tiny-seed5-*")
-    assert err == f"artefacts in runs/{folder.name}\n"
+    warning, last = err.splitlines()
+    assert warning.startswith("warning: this run has no transport")
+    assert last == f"artefacts in runs/{folder.name}"
     written = sorted(path.name for path in folder.iterdir())
     assert written == [
         "arrivals.parquet",

@@ -96,6 +96,7 @@ SECOND = NodeCounters(
 
 def test_a_total_adds_everything_up_and_takes_the_most_memory() -> None:
     assert total([FIRST, SECOND]) == NodeCounters(
+        transport=FIRST.transport,
         verifications=11,
         refused={"replayed": 3, "malformed": 1},
         affected={0: 5, 2: 4},
