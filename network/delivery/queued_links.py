@@ -196,12 +196,8 @@ class Fabric:
             self._cross(flight.copy(), link, now_ns)
 
     def _cross(self, flight: MessageInFlight, link: Link, now_ns: int) -> None:
-        """Queue a message copy on `link` and schedule its arrival at the far end, or drop the copy if the buffer is
-        full.
-
-        At an intermediate node, the arrival is that of the first packet. At the destination, it is that of the last
-        packet.
-        """
+        """Queue a message copy on `link` and schedule its arrival at the far end. A relay waits only for the message's
+        first packet, and the destination for the last."""
         # This is one function with plain numbers, because every copy comes through here at every hop.
         if not link.present:
             # The link has disappeared since the multicast tree was built, or since this packet began to wait.

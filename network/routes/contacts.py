@@ -95,7 +95,7 @@ class ContactFinder:
 def _find_links_vectorised(
     topology: Topology, standing: IntArray, acquisition_ns: int, times_ns: IntArray
 ) -> tuple[_LinkSteps, _LinkSteps]:
-    """Find the inter-satellite links and the ground links that exist at each of `times_ns`, in one vectorised pass.
+    """Find the inter-satellite and ground links of every interval between `times_ns`, in one vectorised pass.
 
     `standing` lists the satellite pairs that are linked whenever the geometry allows. Precondition: links depend only
     on geometric limits, not on a selection among candidates.
