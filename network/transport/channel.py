@@ -1,7 +1,8 @@
-"""Connections as a channel, for networks in which the arrival of a message can be computed when it is sent.
+"""TCP or QUIC for network models in which a message's arrival time can be computed when it is sent.
 
-This channel takes the place of those for transmission, loss and faults. A loss, a partition or an outage delays a
-message. It is dropped only if its connection gives up, is reset by a crash, or is still down when the run ends.
+`TransportChannel` replaces the channels that model transmission time, loss and faults. With connections, a loss, a
+partition or an outage only delays a message. A message is dropped only if its connection gives up, is reset by a crash,
+or is still down when the run ends.
 """
 
 from __future__ import annotations
@@ -20,14 +21,15 @@ from quorbit.network.transport.sparse import SparseRow
 from quorbit.network.transport.uplinks import Rates, Uplinks
 
 ARRAYS_FROM: Final = 16
-"""Number of receivers from which a small message is faster to send with arrays."""
+"""The least number of receivers for which a small message is faster to send with array operations."""
 
 
 class TransportChannel(Channel):
-    """Computes when a message is delivered over its connection; see `Channel`."""
+    """Computes the time at which each message is delivered over its TCP or QUIC connection."""
 
     def __init__(self, latency: Channel, rates: Rates, connections: Connections, rng: np.random.Generator) -> None:
-        """`latency` gives the one-way delay of each message, whatever its size."""
+        """Create the channel. `latency` gives each message's one-way delay regardless of size; `rates` gives link
+        speeds."""
         self._latency = latency
         self._paths = paths = connections.paths
         self._rates = rates
@@ -40,26 +42,27 @@ class TransportChannel(Channel):
         self._never_crashes = ~np.isin(np.arange(self._members), list(connections.crashes_ns))
 
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
-        """See `Channel.carry`."""
         due_ns = self._latency.carry(source, targets, size_bytes, now_ns)
         if size_bytes <= self._segment_bytes and len(targets) >= ARRAYS_FROM and self._never_crashes[source]:
             return self._send_small(source, targets, due_ns, size_bytes, now_ns)
         return np.array(self._send_each(source, targets.tolist(), due_ns.tolist(), size_bytes, now_ns), np.int64)
 
     def carry_few(self, source: int, targets: Sequence[int], size_bytes: int, now_ns: int) -> list[int]:
-        """See `Channel.carry_few`."""
         due_ns = self._latency.carry_few(source, targets, size_bytes, now_ns)
         return self._send_each(source, targets, due_ns, size_bytes, now_ns)
 
     def carry_one(self, source: int, target: int, size_bytes: int, now_ns: int) -> int:
-        """See `Channel.carry_one`."""
         due_ns = self._latency.carry_one(source, target, size_bytes, now_ns)
         return self._send_each(source, (target,), (due_ns,), size_bytes, now_ns)[0]
 
     def _send_each(
         self, source: int, targets: Sequence[int], ideal_ns: Sequence[int], size_bytes: int, now_ns: int
     ) -> list[int]:
-        """Send a copy to each target. Small copies leave one after another; large ones share the link equally."""
+        """Send a copy of a message to each target, and return the arrival times, or `Drop` codes for lost copies.
+
+        `ideal_ns` are the arrival times from latency alone. Copies that fit in one packet leave one after another;
+        larger ones share the sender's link equally.
+        """
         own_ns_per_byte, ns_per_byte = self._rates.of(source, now_ns)
         between, small = self._paths.between, size_bytes <= self._segment_bytes
         if self._paths.phase(now_ns).impairments:
@@ -89,8 +92,11 @@ class TransportChannel(Channel):
         *,
         lost: bool = False,
     ) -> int:
-        """Send one copy that waits `wait_ns` for the sender's link and then gets a share of it. Return its due time, or
-        why it is dropped."""
+        """Send one copy of a message over its connection. Return the arrival time, or a `Drop` code if it is lost.
+
+        The copy first waits `wait_ns` for the sender's link. `shared_ns_per_byte` is its transmission time per byte
+        while other copies share that link. `lost` means that its first packet is already known to be lost.
+        """
         connections = self._connections
         crashes = source in connections.crashes_ns or target in connections.crashes_ns
         if crashes and connections.is_down(target, now_ns):
@@ -124,13 +130,18 @@ class TransportChannel(Channel):
         return now_ns + round(delay_ns)
 
     def _is_reset(self, source: int, target: int, now_ns: int, arrival_ns: float, path: Path) -> bool:
-        """Return whether the sender crashes before a message has left, or the receiver restarts before it arrives."""
+        """Return True if a crash loses a message: the sender crashes before it has left, or the receiver restarts
+        before it arrives."""
         connections, left_ns = self._connections, arrival_ns - path.delay_ns
         crash_ns = connections.next_crash_ns(source, now_ns)
         return crash_ns < min(left_ns, path.end_ns) or connections.restarts_between(target, now_ns, arrival_ns)
 
     def _send_small(self, source: int, targets: IntArray, ideal_ns: IntArray, size_bytes: int, now_ns: int) -> IntArray:
-        """Do what `_send_each` does for a message of one segment, with arrays wherever it is a sparse one."""
+        """Send a one-packet message to many targets. Return the arrival times, or `Drop` codes for lost copies.
+
+        `ideal_ns` are the arrival times from latency alone. Lightly used connections are handled together with array
+        operations, and all others one by one.
+        """
         paths, row = self._paths, self._row(source)
         own_ns_per_byte, ns_per_byte = self._rates.of(source, now_ns)
         ns_per_byte = ns_per_byte.take(targets)

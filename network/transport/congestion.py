@@ -1,6 +1,7 @@
-"""Congestion control: how the window of a connection follows acknowledgements, losses and idle times.
+"""Congestion control (Reno, CUBIC, BBR): how a connection's window reacts to acknowledgements, losses and idle time.
 
-Windows are counted in segments, and change once for each flight instead of once for each packet.
+Windows are counted in segments. A window is updated once per flight (a group of segments sent together), not once per
+packet.
 """
 
 from __future__ import annotations
@@ -11,11 +12,11 @@ from typing import ClassVar, Final
 from quorbit.network.transport.rules import Control, TransportRules
 
 LONG_AGO_NS: Final = -1e18
-"""The time of something that has not happened yet."""
+"""A time far in the past, used as the time of the last occurrence of an event that has never occurred."""
 
 
 class Flight:
-    """Segments of one message that leave together, because the window has room for them."""
+    """A group of segments (packets) of one message that are sent together, as the congestion window allows."""
 
     __slots__ = (
         "app_limited",
@@ -47,11 +48,15 @@ class Flight:
         self.app_limited = True
         """True if the flight left less than a round trip after the sender had run out of data."""
         self.delivery_rate = self.repair_rate = 0.0
-        """Segments per ns that the acknowledgements of its last segment, and of its first retransmission, measure."""
+        """Delivery rates in segments per ns, as measured by the ACKs of the last segment and the first
+        retransmission."""
 
 
 class Reno:
-    """Slow start, one more segment for each round trip, and half the window after a loss (RFC 5681, 3.1)."""
+    """Reno congestion control (RFC 5681, 3.1), and the base class of the other algorithms.
+
+    After slow start, the window grows by one segment per round trip. A loss halves it.
+    """
 
     __slots__ = ("_limited", "_peak", "_peak_until_ns", "_reduced_ns", "rules", "threshold", "window")
 
@@ -72,13 +77,16 @@ class Reno:
 
     @property
     def sparse_window(self) -> float:
-        """The window, had sparse messages been counted against it."""
+        """The congestion window, including any growth that occasional one-packet messages would have caused.
+
+        The model sends such messages without updating the window. Only BBR corrects for that.
+        """
         return self.window
 
     def pace(self, segments: int, round_trip_ns: float, waited: bool) -> tuple[int, float]:
-        """Return how many of these segments form a flight, and the time over which pacing spreads them.
+        """Return how many of the waiting `segments` to send as one group, and the time in ns over which to spread them.
 
-        `waited` is true if they follow an earlier flight without a pause.
+        `waited` is True if they follow earlier segments without a pause.
         """
         if not self.rules.quic:
             return segments, 0.0
@@ -86,16 +94,19 @@ class Reno:
         return segments, max(segments - self.rules.initial_window, 0) * round_trip_ns / (1.25 * self.window)
 
     def on_sent(self, flight: Flight, in_flight: int) -> None:
-        """Note a flight that leaves; `in_flight` includes its segments."""
+        """Record that the group of segments `flight` is sent. `in_flight` counts all unacknowledged segments, these
+        included."""
         if flight.start_ns >= self._peak_until_ns or (in_flight > self._peak and not self._limited):
             self._limited, self._peak, self._peak_until_ns = False, in_flight, flight.last_ack_ns
 
     def on_window_full(self, until_ns: float) -> None:
-        """Note that data waits for the window, and that what is sent next is acknowledged at `until_ns`."""
+        """Record that the congestion window is holding data back. The next data sent will be acknowledged at
+        `until_ns`."""
         self._limited, self._peak_until_ns = True, until_ns
 
     def on_ack(self, flight: Flight, round_trip_ns: float) -> None:
-        """Grow the window for an acknowledged flight, or reduce it if the flight lost a segment."""
+        """Update the congestion window when the group of segments `flight` is acknowledged: grow it, or shrink it on a
+        loss."""
         if flight.start_ns < self._reduced_ns:  # one reduction answers all losses of a round trip
             return
         if flight.first_lost:
@@ -107,17 +118,25 @@ class Reno:
             self._avoid_congestion(flight, round_trip_ns)
 
     def on_loss(self, sent_ns: float, now_ns: float) -> None:
-        """Reduce the window for a loss that was not known when its flight was acknowledged."""
+        """Shrink the congestion window because a segment sent at `sent_ns` was lost, unless it has shrunk since then.
+
+        This is for losses that `on_ack` does not see, such as a drop at a full queue.
+        """
         if sent_ns >= self._reduced_ns:
             self._reduce(now_ns)
 
     def on_timeout(self, now_ns: float) -> None:
-        """Start again from the least window (RFC 5681, 3.1; RFC 9002, 7.6.2)."""
+        """Reset the congestion window to its minimum after a retransmission timeout (RFC 5681, 3.1; RFC 9002,
+        7.6.2)."""
         self._reduce(now_ns)
         self.window = 2.0 if self.rules.quic else 1.0
 
     def on_idle(self, idle_ns: float, timeouts: float) -> None:
-        """Halve the window for each timeout of silence, down to the initial one (Linux, tcp_cwnd_restart)."""
+        """Shrink the congestion window after an idle period that lasted `timeouts` retransmission timeouts.
+
+        Each timeout halves the window, but not below its initial size (Linux, tcp_cwnd_restart). Does nothing unless
+        `rules.restarts` is set.
+        """
         if timeouts and self.rules.restarts:
             self.threshold = max(self.threshold, 0.75 * self.window)
             self.window = max(self.window / 2 ** min(timeouts, 60), min(self.window, self.rules.initial_window))
@@ -136,20 +155,21 @@ class Reno:
 
 
 class Cubic(Reno):
-    """After a loss the window returns to its former size along a cubic curve (RFC 9438, 4)."""
+    """CUBIC congestion control: after a loss, the window regains its former size along a cubic curve (RFC 9438, 4)."""
 
     __slots__ = ("_plateau", "_plateau_ns", "_reno_window")
 
     beta = 0.7
     _C: ClassVar[float] = 0.4
-    """Segments for each cubed second."""
+    """The constant C of the cubic curve, in segments per second cubed."""
 
     def __init__(self, rules: TransportRules) -> None:
         super().__init__(rules)
         self._plateau = self._plateau_ns = self._reno_window = 0.0
 
     def on_idle(self, idle_ns: float, timeouts: float) -> None:
-        """See `Reno.on_idle`. The curve does not advance while the connection is idle."""
+        """Shrink the congestion window after an idle period as Reno does, and pause the cubic growth curve for
+        `idle_ns`."""
         if self._plateau:
             self._plateau_ns += idle_ns
         super().on_idle(idle_ns, timeouts)
@@ -169,10 +189,11 @@ class Cubic(Reno):
 
 
 class Bbr(Reno):
-    """BBR version 1, as in Linux's tcp_bbr.c, without PROBE_RTT and the detection of policers.
+    """BBR congestion control, version 1, as in Linux's tcp_bbr.c, but without PROBE_RTT and policer detection.
 
-    It paces at a multiple of the best delivery rate of the last ten rounds. A sender that keeps running out of data
-    stays in STARTUP, with a multiple of 2.885. Long messages and retransmissions take it to PROBE_BW, with 1.
+    The sending rate is a gain times the best delivery rate of the last ten round trips. A sender that keeps running out
+    of data stays in the STARTUP state, with a gain of 2.885. Long messages and retransmissions move it to PROBE_BW,
+    with a gain of 1.
     """
 
     __slots__ = ("_full_rate", "_phase", "_prior_window", "_rates", "_round", "_round_ns", "_stalled_rounds")
@@ -197,11 +218,18 @@ class Bbr(Reno):
 
     @property
     def sparse_window(self) -> float:
-        """See `Reno.sparse_window`. In STARTUP the acknowledgements of the first window always double it."""
+        """The congestion window, but at least twice the initial window during BBR's STARTUP state.
+
+        This corrects for occasional one-packet messages, which the model sends without updating the window.
+        """
         return max(self.window, 2 * self.rules.initial_window) if self._phase is None else self.window
 
     def pace(self, segments: int, round_trip_ns: float, waited: bool) -> tuple[int, float]:
-        """See `Reno.pace`. A flight lasts a round trip at most, because the rate may change then."""
+        """Return how many of the waiting `segments` to send as one group, and the time in ns over which to spread them.
+
+        A group lasts at most one round trip, because the pacing rate may change after that. `waited` is True if the
+        segments follow earlier ones without a pause.
+        """
         rate = self._rates[0][1]
         if self._phase is None:
             if not self._round:  # Linux does not pace the first window
@@ -217,7 +245,8 @@ class Bbr(Reno):
         return segments, max(segments - at_once, 0) / rate
 
     def on_ack(self, flight: Flight, round_trip_ns: float) -> None:
-        """Take the flight's delivery rates, and move the window towards what the best rate needs."""
+        """Update the bandwidth estimate from the acknowledged segments in `flight`, and adjust the congestion window to
+        it."""
         self._measure(flight.delivery_rate, flight.start_ns, flight.first_ack_ns, flight.app_limited)
         if flight.first_lost:  # the first delivered segment of a message ends the application-limited time
             app_limited = flight.app_limited and flight.segments == 1
@@ -232,16 +261,22 @@ class Bbr(Reno):
             self._phase = (self._phase + 1) % self._PHASES
 
     def on_timeout(self, now_ns: float) -> None:
-        """See `Reno.on_timeout`. The former window returns with the first acknowledgement."""
+        """Reset the congestion window to its minimum after a retransmission timeout. The next acknowledgement restores
+        it."""
         self._prior_window, self._full_rate = max(self.window, self._prior_window), 0.0
         super().on_timeout(now_ns)
 
     def _probed(self, flight: Flight, round_trip_ns: float) -> bool:
-        """Return whether a flight of the probing phase was as large as that phase aims for."""
+        """Return True if the segments in `flight` completed a bandwidth probe: they filled a whole round trip with
+        data."""
         return not flight.app_limited and flight.end_ns - flight.start_ns >= round_trip_ns
 
     def _measure(self, rate: float, sent_ns: float, acked_ns: float, app_limited: bool) -> None:
-        """Count rounds, filter a delivery rate, and end STARTUP (bbr_update_bw, bbr_check_full_bw_reached)."""
+        """Add the delivery-rate sample `rate` to the bandwidth estimate, which is the maximum over recent round trips.
+
+        Also counts round trips, and ends the STARTUP state once the estimate stops growing (Linux, bbr_update_bw and
+        bbr_check_full_bw_reached).
+        """
         rates, new_round = self._rates, sent_ns >= self._round_ns
         if new_round:
             self._round, self._round_ns = self._round + 1, acked_ns

@@ -1,14 +1,15 @@
-"""One direction of a TCP or QUIC connection, message by message.
+"""A model of one direction of a TCP or QUIC connection, which computes when each message is delivered.
 
     connection = Connection(TransportRules(control="bbr"))
     arrival_ns = connection.send(0, 1_000_000, Path(delay_ns=60e6, round_trip_ns=120e6))
 
-The model works on flights, never on packets: one step for a message that fits into the window, and about one for each
-round trip otherwise. `send` takes all steps at once. A network with queues takes them one at a time, with `begin` and
-`step`, and corrects the acknowledgement times of each flight. Times are nanoseconds, as floats.
+The model simulates *flights* (groups of segments sent together), not single packets. A message that fits into the
+congestion window is one flight; a larger one takes about one flight per round trip. `send` simulates all flights of a
+message at once. A network with queues instead calls `begin`, then `step` repeatedly, and corrects each flight's
+acknowledgement times. Times are nanoseconds, as floats.
 
-Two rules depend on the next message, which is not known yet: the repair of a lost tail, and Nagle's algorithm. Both
-expect it after the same gap as the last one.
+Nagle's algorithm and the recovery of a message's last segment depend on when the next message comes, which is not known
+yet. The model assumes that the interval between the last two messages repeats.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from quorbit.network.transport.congestion import CONTROLS, LONG_AGO_NS, Flight
 from quorbit.network.transport.rules import TICK_NS, TransportRules
 
 SPARSE_PER_ROUND_TRIP: Final = 4
-"""Number of one-segment messages in a round trip that are not counted against the window; see `send_sparse`."""
+"""How many one-segment messages per round trip may bypass the congestion window; see `Connection.send_sparse`."""
 MOST_EXPECTED_MESSAGES: Final = 64
 """Limit on the later messages that a connection expects while its path is down. It bounds the work."""
 FIRST_TIMEOUT_NS: Final = 1e9
@@ -37,7 +38,7 @@ GIVE_UP_NS: Final = 924.6e9
 
 @dataclass(slots=True)
 class Path:
-    """What the network does to the packets of a connection for some time."""
+    """The network conditions that a connection sees during one period: delay, round-trip time, rate and packet loss."""
 
     delay_ns: float
     round_trip_ns: float
@@ -52,12 +53,17 @@ class Path:
     """Time after which nothing is computed. A message that is unsent by then gets some later arrival time."""
 
     def at(self, at_ns: float) -> Path:
-        """Return the path that a packet finds at this time or a later one."""
+        """Return the network conditions at `at_ns`: this object if it is still valid then, and otherwise its
+        successor."""
         return self if at_ns < self.until_ns or self.later is None else self.later(at_ns)
 
 
 class Connection:
-    """The sender of a connection. It opens with its first message, and again after it has given up."""
+    """The sending side of one TCP or QUIC connection.
+
+    The first message opens the connection. If retransmissions fail for too long it closes, and a later message reopens
+    it.
+    """
 
     __slots__ = (
         "_ack_clock_ns",
@@ -87,17 +93,17 @@ class Connection:
         "unsent_bytes",
     )
     path: Path
-    """The path of the message that is being sent, as its last flight found it."""
+    """The network conditions under which the latest segments of the current message were sent."""
 
     def __init__(self, rules: TransportRules, rng: random.Random | None = None) -> None:
-        """`rng` draws the losses; a path without random loss needs none."""
+        """Create an unopened connection. `rng` draws random packet losses, and may be None if there are none."""
         self.rules = rules
         self._rng = rng
         self.retransmitted_bytes = 0.0
         self._close(LONG_AGO_NS)
 
     def _close(self, until_ns: float) -> None:
-        """Forget all state. Messages that are handed over before `until_ns` are lost."""
+        """Reset the connection to its unopened state. Messages submitted before `until_ns` are lost."""
         self.control = CONTROLS[self.rules.control](self.rules)
         self._flights: list[Flight] = []
         self._in_flight = self._room_bytes = self.unsent_bytes = 0
@@ -107,7 +113,7 @@ class Connection:
         self._acked: Flight | None = None
         """The flight whose acknowledgements began to arrive last."""
         self._acked_ns = LONG_AGO_NS
-        """Time of the last sparse message's acknowledgement, or at which an idle connection began to send."""
+        """When the last `send_sparse` message was acknowledged, or when the idle connection resumed sending."""
         self._busy_from_ns = LONG_AGO_NS
         """Time at which a message last found nothing waiting to be sent."""
         self._broken_until_ns = self.clock_ns = until_ns
@@ -118,7 +124,7 @@ class Connection:
         self.delivered_ns = LONG_AGO_NS
         self.sparse_from_ns = until_ns
         self.idle_timeouts = 0.0
-        """Timeouts of silence that the window has not been reduced for yet."""
+        """Idle time, counted in retransmission timeouts, for which the window has not yet been reduced."""
 
     def send(self, now_ns: float, size_bytes: int, path: Path, *, lost: bool = False) -> float:
         """Send a message and return when its last byte is delivered; infinity if the connection gives up first.
@@ -146,11 +152,13 @@ class Connection:
         return self.delivered_ns
 
     def send_sparse(self, now_ns: float, path: Path) -> float | None:
-        """Send a message of one segment that is not lost, at or after `sparse_from_ns`. Return when it leaves, or None
-        if the path is down or changes before then.
+        """Send a one-segment message by a shortcut that bypasses the congestion window, and return when it leaves.
 
-        A few such messages in a round trip, like votes, never fill a window, so they are not counted against it. They
-        only keep the connection from being idle. `SparseRow.send` does the same for many connections at once.
+        Returns None if the path is down, or changes before the message leaves. The caller must ensure that the segment
+        is not lost and that `now_ns` is at least `sparse_from_ns`, which limits the rate of such messages.
+
+        A few such messages per round trip, like votes, never fill a window; they only keep the connection from being
+        idle. `SparseRow.send` does the same for many connections at once.
         """
         rules, round_trip_ns, sent_ns = self.rules, path.round_trip_ns, self.sent_ns
         if sent_ns == LONG_AGO_NS:
@@ -167,11 +175,15 @@ class Connection:
         return left_ns
 
     def broken(self, handed_ns: float) -> bool:
-        """Return whether the connection gives up before it has sent a message that was handed over at this time."""
+        """Return True if a message submitted at `handed_ns` is lost because the connection gives up before
+        sending it."""
         return handed_ns < self._broken_until_ns
 
     def begin(self, now_ns: float, size_bytes: int, path: Path, *, lost: bool = False) -> None:
-        """Take the next message, which `step` then sends until `unsent_bytes` is 0."""
+        """Start sending a message. The caller must then call `step` until `unsent_bytes` is 0.
+
+        `lost` means that the message's first segment is already known to be lost.
+        """
         if self.broken(now_ns):
             return
         rules, self.path, self._known_lost = self.rules, path, lost
@@ -206,12 +218,16 @@ class Connection:
 
     @property
     def awaited(self) -> Flight | None:
-        """The flight whose acknowledgement the next step waits for; None if the window has room."""
+        """The oldest unacknowledged group of segments, if a full window makes the sender wait for it;
+        otherwise None."""
         full = min(self.control.window, self.rules.buffer_segments) - self._in_flight < 1
         return self._flights[0] if full else None
 
     def step(self) -> Flight | None:
-        """Send the next flight at `clock_ns` and return it, or advance `clock_ns` to what it has to wait for."""
+        """Send the next group of segments of the current message, at the time `clock_ns`, and return that group.
+
+        If the window is full or the path is down, advance `clock_ns` to the end of the wait and return None instead.
+        """
         control, rules, start_ns = self.control, self.rules, self.clock_ns
         if control.measures_rate:
             self._take_acks()
@@ -267,8 +283,11 @@ class Connection:
             self._acknowledge()
 
     def _delivery_rate(self, sent_ns: float) -> float:
-        """Return the rate that the acknowledgement of the segment sent last will measure: the segments in flight, over
-        a round trip and the time since the acknowledgement before it left (Linux, tcp_rate.c)."""
+        """Return the delivery rate, in segments per ns, that the ACK of a segment sent at `sent_ns` will measure.
+
+        The rate is the number of segments in flight, divided by an interval. That interval is one round trip plus the
+        time from the previous ACK to `sent_ns` (Linux, tcp_rate.c).
+        """
         segments, acked_ns = float(self._in_flight), self._acked_ns if self._acked_ns <= sent_ns else self._busy_from_ns
         if self._acked is not None:
             segments += self._acked.segments
@@ -292,8 +311,11 @@ class Connection:
                 self.clock_ns = sent_ns + self.rules.handshake_trips * self.path.round_trip_ns
 
     def _hold_last_segment(self, end_ns: float) -> float:
-        """Return when the partly filled last segment leaves: once the previous small segment is acknowledged, or the
-        next message fills it (Nagle's algorithm with Minshall's change, as in Linux's tcp_nagle_check)."""
+        """Return the time at which Nagle's algorithm releases a message's partly filled last segment.
+
+        The segment waits until the previous small segment is acknowledged or the next message fills it, and at least
+        until `end_ns`. This is Minshall's variant, as in Linux's tcp_nagle_check.
+        """
         filled_ns = math.inf if self._small_message else self._handed_ns + self._gap_ns
         left_ns = max(end_ns, min(self._small_acked_ns, filled_ns))
         if left_ns < filled_ns:
@@ -301,7 +323,10 @@ class Connection:
         return left_ns
 
     def _lose(self, flight: Flight) -> None:
-        """Draw the first and last lost segment of a flight, and find when it is repaired (RFC 8985; RFC 9002, 6)."""
+        """Apply random packet loss to the group of segments `flight`, and set the time of its last retransmission.
+
+        Only the first and the last lost segment are drawn. Loss detection follows RFC 8985 and RFC 9002, 6.
+        """
         rules, loss, round_trip_ns = self.rules, self.path.loss, self.path.round_trip_ns
         position = 0.0 if self._known_lost else math.log(1 - self._random()) / math.log1p(-loss)
         self._known_lost = False
@@ -334,10 +359,11 @@ class Connection:
         flight.repaired_ns = max(flight.end_ns, again_ns)
 
     def _time_out(self, size_bytes: int) -> None:
-        """Wait until a path that is down carries a retransmission of the flight that was lost on it.
+        """Handle the loss of `size_bytes` sent while the path is down: advance `clock_ns` to a successful
+        retransmission.
 
-        Until the window is full or the timeout shrinks it, later messages leave too. The first one that arrives
-        reveals the loss, and the retransmission follows a round trip later.
+        Later messages are assumed to keep leaving until the window is full or the timeout shrinks it. The first of them
+        to arrive reveals the loss, and the retransmission follows a round trip later.
         """
         rules, lost_ns, gap_ns = self.rules, self.clock_ns, self._gap_ns
         self.retransmitted_bytes += size_bytes
@@ -365,10 +391,11 @@ class Connection:
             self.control.on_timeout(at_ns)
 
     def _timers_ns(self, size_bytes: int, last_ns: float) -> tuple[float, float, float]:
-        """Return the times from a lost flight to the loss probe and to the first timeout, and the pause after that.
+        """Return three durations for recovery after `size_bytes` were lost on a path that is down.
 
-        Further messages leave after each gap until `last_ns`, and each sets the probe's timer anew (RFC 9002, 6.2.1;
-        Linux, tcp_schedule_loss_probe and tcp_send_loss_probe).
+        They are the time until the loss probe, the time until the first retransmission timeout, and the pause after
+        that timeout. Further messages are assumed to leave at regular intervals for `last_ns`. Each restarts the probe
+        timer (RFC 9002, 6.2.1; Linux, tcp_schedule_loss_probe and tcp_send_loss_probe).
         """
         gap_ns, timeout_ns, silence_ns = self._gap_ns, self._timeout_ns, 2 * self.path.round_trip_ns
         if self.rules.quic:
@@ -380,8 +407,11 @@ class Connection:
         return probe_ns, max(timeout_ns, (last_ns if gap_ns < silence_ns else next_ns) + silence_ns), 2 * timeout_ns
 
     def _back_off(self, at_ns: float, pause_ns: float, size_bytes: int, *, random_loss: bool = False) -> float:
-        """Return the time of the first attempt that gets through, with pauses that double (RFC 6298, 5.5). Close the
-        connection if none does."""
+        """Retransmit with exponential backoff, and return the time of the first attempt that succeeds (RFC 6298, 5.5).
+
+        The first attempt is at `at_ns`, and the first pause is `pause_ns`. If no attempt succeeds in time, the
+        connection is closed. Attempts suffer random packet loss only if `random_loss` is set.
+        """
         give_up_ns = min(at_ns + GIVE_UP_NS, self.path.end_ns)
         while True:
             path = self.path = self.path.at(min(at_ns, give_up_ns))
@@ -398,8 +428,11 @@ class Connection:
 
 
 def timer_slack_ns(pause_ns: float) -> float:
-    """Return how late a timer of Linux fires on average: half a slot of its timer wheel, whose levels have 64 slots
-    and are each eight times as coarse as the one before (kernel/time/timer.c)."""
+    """Return how late, on average, a Linux kernel timer fires when it is set for `pause_ns`.
+
+    The result is half a slot of the kernel's timer wheel. Each level of the wheel has 64 slots, eight times as long as
+    those of the level below (kernel/time/timer.c).
+    """
     slot_ns = TICK_NS
     while pause_ns >= 63 * slot_ns:
         slot_ns *= 8

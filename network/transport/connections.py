@@ -1,4 +1,7 @@
-"""All connections of a run: one for each ordered pair of members and lane, until either member crashes."""
+"""All TCP or QUIC connections of a run, and their statistics.
+
+There is one connection per sender, receiver and lane (class of messages). A crash of either end resets it.
+"""
 
 from __future__ import annotations
 
@@ -13,12 +16,12 @@ from quorbit.network.transport.paths import Paths
 from quorbit.network.transport.rules import TransportRules
 
 Windows = tuple[tuple[int, int | None], ...]
-"""The times in ns in which a member is down, ascending; None is for ever."""
+"""A replica's periods of downtime as ascending (begin, end) times in ns. An end of None means for ever."""
 
 
 @dataclass(frozen=True)
 class TransportConfig:
-    """The transport of a run in plain numbers, which can travel to a node."""
+    """The TCP or QUIC settings of a run, as plain data that can be sent to a replica's process."""
 
     rules: TransportRules
     end_ns: int
@@ -28,29 +31,34 @@ class TransportConfig:
 
 @dataclass
 class TransportAccount:
-    """What the connections of a run have done so far."""
+    """Statistics of a run's connections: retransmitted bytes, and the number and delays of delivered messages."""
 
     retransmitted_bytes: float = 0.0
     messages: list[int] = field(default_factory=lambda: [0, 0])
-    """Number of copies delivered within the run: those of one segment, and larger ones. So are the next two."""
+    """Number of copies delivered within the run, as [one-segment messages, larger ones]. The next two lists
+    match it."""
     delay_ns: list[float] = field(default_factory=lambda: [0.0, 0.0])
     """Sum of their times from sending to delivery."""
     added_ns: list[float] = field(default_factory=lambda: [0.0, 0.0])
     """The part of that sum that exceeds propagation and transmission on an idle route."""
 
     def count(self, large: bool, copies: int, delay_ns: float, idle_ns: float) -> None:
-        """Count delivered copies with the sum of their delays, and the sum that an idle route would have taken."""
+        """Record `copies` delivered messages. `large` is True if each is larger than one segment.
+
+        `delay_ns` is the sum of their delays. `idle_ns` is what that sum would be from propagation and transmission
+        alone.
+        """
         self.messages[large] += copies
         self.delay_ns[large] += delay_ns
         self.added_ns[large] += delay_ns - idle_ns
 
     def take_retransmissions(self, connection: Connection) -> None:
-        """Move a connection's count of retransmitted bytes here."""
+        """Add the retransmitted bytes of `connection` to these statistics, and reset the connection's own counter."""
         self.retransmitted_bytes += connection.retransmitted_bytes
         connection.retransmitted_bytes = 0.0
 
     def add(self, other: TransportAccount) -> None:
-        """Add the account of another node."""
+        """Add the statistics of `other`, such as those of another replica's process, to these."""
         self.retransmitted_bytes += other.retransmitted_bytes
         for large in (False, True):
             delay_ns = other.delay_ns[large]
@@ -58,7 +66,7 @@ class TransportAccount:
 
 
 class Connections:
-    """Opens connections when they are first used, and replaces them after a crash."""
+    """The TCP or QUIC connections of a run. Each is created on first use, and replaced after either end crashes."""
 
     def __init__(self, config: TransportConfig, paths: Paths, rng: random.Random) -> None:
         self.paths = paths
@@ -76,12 +84,12 @@ class Connections:
         self._reset_ns: dict[Connection, float] = {}
 
     def of(self, source: int) -> dict[int, Connection]:
-        """Return a sender's connections on the present lane, by target."""
+        """Return the connections of `source`, by target, for the currently selected class of messages (`self.lane`)."""
         found = self._open.get((source, self.lane))
         return self._open.setdefault((source, self.lane), {}) if found is None else found
 
     def between(self, source: int, target: int, now_ns: int) -> Connection:
-        """Return the connection that takes a message now."""
+        """Return the connection from `source` to `target`, creating it if none exists or a crash has reset it."""
         by_target = self.of(source)
         connection = by_target.get(target)
         if connection is not None and self._reset_ns and self._reset_ns.get(connection, math.inf) <= now_ns:
@@ -94,13 +102,13 @@ class Connections:
         return connection
 
     def next_crash_ns(self, member: int, after_ns: float) -> float:
-        """Return when a member next crashes; infinity if it never does."""
+        """Return the time of the first crash of replica `member` after `after_ns`; infinity if there is none."""
         crashes_ns = self.crashes_ns.get(member, ())
         index = bisect_right(crashes_ns, after_ns)
         return crashes_ns[index] if index < len(crashes_ns) else math.inf
 
     def is_down(self, member: int, at_ns: float) -> bool:
-        """Return whether a member is down at a time."""
+        """Return True if replica `member` is down at `at_ns`."""
         index = bisect_right(self.crashes_ns.get(member, ()), at_ns)
         if not index:
             return False
@@ -108,6 +116,6 @@ class Connections:
         return end_ns is None or at_ns < end_ns
 
     def restarts_between(self, member: int, sent_ns: float, arrival_ns: float) -> bool:
-        """Return whether a message finds its receiver running, but as another process than the one it was sent to."""
+        """Return True if replica `member` is running at `arrival_ns`, but was down at some time since `sent_ns`."""
         was_down = self.is_down(member, sent_ns) or self.next_crash_ns(member, sent_ns) <= arrival_ns
         return was_down and not self.is_down(member, arrival_ns)

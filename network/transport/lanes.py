@@ -11,7 +11,10 @@ from quorbit.network.transport.connections import Connections
 
 
 class ByLane(Forwarding):
-    """Selects the lane of each parcel before another forwarding carries it. Channels see sizes, but no parcels."""
+    """A forwarding wrapper that selects the connection (lane) for each message by its type, and then sends it.
+
+    The choice is made here because the layers below see only a message's size, not its content.
+    """
 
     def __init__(self, inner: Forwarding, connections: Connections, lane_of: Callable[[object], int]) -> None:
         self._inner = inner
@@ -21,13 +24,11 @@ class ByLane(Forwarding):
     def carry(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
-        """See `Forwarding.carry`."""
         self._connections.lane = self._lane_of(parcel)
         return self._inner.carry(source, targets, size_bytes, parcel, actions, now_ns)
 
     def carry_few(
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
-        """See `Forwarding.carry_few`."""
         self._connections.lane = self._lane_of(parcel)
         return self._inner.carry_few(source, targets, size_bytes, parcel, actions, now_ns)

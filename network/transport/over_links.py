@@ -1,9 +1,12 @@
-"""Connections over links with queues, where the arrival of a message is not known when it is sent.
+"""TCP or QUIC over links with queues, where a message's arrival time is not known when it is sent.
 
-`Connection` plans each flight as on an idle route. The flight then enters the links in bursts, and whatever time they
-lose there is added to its acknowledgement and to the delivery of its message. So a queue slows the sender down, and on
-an idle network the result is that of `TransportChannel`. A burst that a link drops is sent again and reduces the
-window. Random losses and faults are left to `Connection`, and their retransmissions take no room on the links.
+`Connection` plans each flight (a group of segments sent together) as if the route were idle. The flight then enters the
+links in smaller pieces, called bursts. Their queueing delay is added to the flight's acknowledgement and to the
+message's delivery. A queue thus slows the sender down. On an idle network, the result equals that of
+`TransportChannel`.
+
+A burst that a link drops is sent again and reduces the congestion window. `Connection` handles random losses and
+faults; retransmissions for those use no link capacity.
 """
 
 from __future__ import annotations
@@ -32,7 +35,7 @@ FAST_RETRANSMISSIONS: Final = 3
 """Number of times that a dropped burst is sent again after one round trip, before the pauses begin to double."""
 
 Lost = Callable[[object, str, int], None]
-"""`lost(parcel, reason, now_ns)`; see `Fabric`."""
+"""The callback `lost(message, reason, now_ns)`, called when a message is dropped after it was sent."""
 
 
 @dataclass(eq=False, slots=True)
@@ -52,7 +55,7 @@ class _Message:
 
 @dataclass(eq=False, slots=True)
 class _Stream:
-    """A connection with the messages that it has not delivered."""
+    """A connection together with the messages that it has not yet sent or delivered."""
 
     source: int
     target: int
@@ -61,7 +64,7 @@ class _Stream:
     unsent: deque[_Message] = field(default_factory=deque)
     undelivered: dict[_Message, None] = field(default_factory=dict)
     unconfirmed: dict[Flight, int] = field(default_factory=dict)
-    """Flights whose first acknowledgement waits for bursts, with their number; the oldest first."""
+    """For each flight, oldest first, the number of bursts that must still arrive before its first acknowledgement."""
     delivered_ns: float = 0.0
     asleep: bool = False
 
@@ -83,7 +86,7 @@ class _Burst:
 
 
 class LinkTransport(Forwarding):
-    """Carries each copy over its connection, and the connection's bursts through the fabric."""
+    """Sends each message over a TCP or QUIC connection whose data crosses queued links in bursts of packets."""
 
     def __init__(
         self,
@@ -94,7 +97,11 @@ class LinkTransport(Forwarding):
         meter: Meter | None,
         lost: Lost,
     ) -> None:
-        """`buffer_bytes` is the smallest buffer of a link. A link drops a burst as a whole, so bursts must fit."""
+        """Create the transport. `make_fabric` builds the queued links, given a callback for dropped data.
+
+        `buffer_bytes` is the smallest buffer of any link. It limits the size of a burst of packets, because a link
+        accepts or drops a burst as a whole.
+        """
         self.fabric = make_fabric(self._on_drop)
         self.sent = self.delivered = 0
         self.drops: Counter[str] = Counter()
@@ -108,14 +115,13 @@ class LinkTransport(Forwarding):
         self._on_arrival = [self._arrive] * len(self._paths.plan.endpoints)
 
     def under_way(self) -> int:
-        """Count the copies that are neither delivered nor dropped."""
+        """Count the message copies (one per recipient) that were sent but are not yet delivered or dropped."""
         waiting = sum(action in (self._accept, self._deliver) for action, _ in self._clock.pending())
         return waiting + sum(len(stream.undelivered) for stream in self._streams.values())
 
     def carry(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
-        """See `Forwarding.carry`."""
         connections, snapshot = self._connections, self._paths.plan.at(now_ns)
         self._paths.count_affected(source, targets, now_ns)
         self.sent += len(targets)
@@ -146,7 +152,7 @@ class LinkTransport(Forwarding):
         self._send(stream, now_ns)
 
     def _send(self, stream: _Stream, now_ns: int) -> None:
-        """Take the steps of a connection that are due, until it has to wait for a time or for a burst."""
+        """Send the queued messages of the connection `stream`, until it must wait for a timer or an acknowledgement."""
         connection = stream.connection
         while stream.unsent and not stream.asleep and not self._is_reset(stream, now_ns):
             message = stream.unsent[0]
@@ -173,7 +179,11 @@ class LinkTransport(Forwarding):
                 self._note_arrival(stream, message)
 
     def _begin(self, stream: _Stream, message: _Message) -> None:
-        """Hand a message to its connection. One that needs no flight of its own leaves with the last segment."""
+        """Start sending `message` on the connection `stream`.
+
+        A small message may bypass the congestion window, or fit into a segment that has not left yet. It is then
+        scheduled at once, to leave with the connection's latest segment.
+        """
         connection, path, lost = stream.connection, message.path, False
         sparse = message.size_bytes <= connection.rules.segment_bytes and message.handed_ns >= connection.sparse_from_ns
         if sparse:
@@ -185,7 +195,10 @@ class LinkTransport(Forwarding):
             self._plan(_Burst(stream, message, message.size_bytes, planned_ns), connection.sent_ns)
 
     def _enter_flight(self, stream: _Stream, message: _Message, flight: Flight) -> None:
-        """Spread a flight over bursts, each so short that the first arrives before the flight is acknowledged."""
+        """Split the group of segments `flight` into bursts, and schedule the entry of each into the links.
+
+        Bursts are kept short enough for the first to arrive before the group's first acknowledgement is due.
+        """
         path, size_bytes = stream.connection.path, flight.size_bytes
         most_bytes = min(self._most_bytes, path.round_trip_ns / 4 / path.ns_per_byte if path.ns_per_byte else math.inf)
         burst_bytes = max(stream.connection.rules.segment_bytes, int(most_bytes))
@@ -282,8 +295,10 @@ class LinkTransport(Forwarding):
     # Messages that are given up
 
     def _is_reset(self, stream: _Stream, now_ns: int) -> bool:
-        """Return whether either end has crashed. If so, drop the messages that have not fully left the sender, and
-        under TCP all later ones."""
+        """Return True if either end of the connection `stream` has crashed, and in that case drop its unsent messages.
+
+        A partly sent message counts as unsent. Under TCP, all messages after a dropped one are dropped too.
+        """
         if now_ns < stream.reset_ns:
             return False
         behind_gap = False

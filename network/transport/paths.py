@@ -1,7 +1,7 @@
-"""The path of each connection at any time of a run: its route, and what the faults of the network do to it.
+"""The network conditions (delay, round-trip time, loss) that each connection sees, from its route and any faults.
 
-Acknowledgements need the route back, so a path is down if either direction is. Their random loss is ignored, because
-the next acknowledgement covers a lost one.
+Acknowledgements need the return route, so a connection's path is down if either direction is down. Random loss of
+acknowledgements is ignored, because the next acknowledgement covers a lost one.
 """
 
 from __future__ import annotations
@@ -22,11 +22,12 @@ from quorbit.network.delivery.faults import Impairment, NetworkFault
 from quorbit.network.transport.connection import Path
 
 LEAST_ROUND_TRIP_NS: Final = 1_000.0
-"""Round trip of a route without delay: time must pass between two flights."""
+"""The minimum round-trip time. It makes time advance between two windows of data even on a route without delay."""
 
 
 class Phase(NamedTuple):
-    """A time in which no fault begins or ends, and no link comes or goes."""
+    """A period in which no fault begins or ends and no link appears or vanishes, with the effects of its
+    active faults."""
 
     begin_ns: float
     until_ns: float
@@ -34,7 +35,7 @@ class Phase(NamedTuple):
 
 
 class Paths:
-    """Answers for one pair of members, or for one sender and many receivers."""
+    """Computes the delay, round-trip time and packet loss between a sender and its receivers at any time of a run."""
 
     def __init__(self, plan: DelayMap, faults: Sequence[NetworkFault], loss: float, end_ns: int) -> None:
         self.plan = plan
@@ -47,7 +48,7 @@ class Paths:
         self._phase = Phase(0, 0, ())
 
     def phase(self, at_ns: float) -> Phase:
-        """Return the phase around a time."""
+        """Return the period that contains `at_ns` and in which the active faults and the set of links do not change."""
         phase = self._phase
         if not phase.begin_ns <= at_ns < phase.until_ns:
             index = max(1, bisect_right(self._edges_ns, at_ns))
@@ -59,7 +60,10 @@ class Paths:
         return phase
 
     def between(self, source: int, target: int, now_ns: int, ns_per_byte: float, delay_ns: int | None = None) -> Path:
-        """Return the path of a message. `delay_ns` is the delay that it has drawn, in place of the route's mean."""
+        """Return the network conditions (delay, round-trip time, loss) from `source` to `target` at `now_ns`.
+
+        `delay_ns`, if given, is the one-way delay sampled for this message, and replaces the route's mean delay.
+        """
         phase, loss = self.phase(now_ns), self._loss
         there_ns, back_ns = _delays_ns(self.plan.at(now_ns), source, target)
         if there_ns < 0 or back_ns < 0:
@@ -79,7 +83,7 @@ class Paths:
         return Path(one_way_ns, round_trip_ns, ns_per_byte, loss, phase.until_ns, later, self.end_ns)
 
     def later(self, source: int, target: int, ns_per_byte: float) -> Callable[[float], Path]:
-        """Make the function that finds a connection's path at a later time."""
+        """Return a function that gives the network conditions from `source` to `target` at a later time."""
         return partial(self._later, source, target, ns_per_byte)
 
     def _later(self, source: int, target: int, ns_per_byte: float, at_ns: float) -> Path:
@@ -87,8 +91,11 @@ class Paths:
         return self.between(source, target, int(self.phase(at_ns).begin_ns), ns_per_byte)
 
     def to_many(self, source: int, targets: IntArray, now_ns: int) -> tuple[FloatArray, FloatArray, FloatArray]:
-        """Return what `between` does for each target: the delay that faults add, the round trip, and the loss. The
-        round trip means nothing where the loss is 1."""
+        """Return three arrays with one entry per target: the delay that faults add, the round-trip time, and the loss
+        rate.
+
+        The round-trip time is meaningless where the loss rate is 1.
+        """
         snapshot = self.plan.at(now_ns)
         there_ns = _row_ns(snapshot, source, targets)
         back_ns = _row_ns(snapshot, targets, source) if source < snapshot.delay_ns.shape[1] else there_ns
@@ -104,7 +111,7 @@ class Paths:
         return added_ns, np.maximum(round_trip_ns, LEAST_ROUND_TRIP_NS), loss
 
     def count_affected(self, source: int, targets: IntArray | int, now_ns: int) -> None:
-        """Count a message for each fault that changes its path."""
+        """Add to each active fault's `affected` counter the number of `targets` whose path from `source` it impairs."""
         for each in self.phase(now_ns).impairments:
             hit = each.touched[source][targets]
             if each.loss >= 1:
@@ -112,7 +119,8 @@ class Paths:
             each.fault.affected += int(np.count_nonzero(hit))
 
     def why_down(self, source: int, target: int, at_ns: int) -> Drop:
-        """Return the reason for which a connection gives up a message that it was handed at a time."""
+        """Return the drop reason (partition, loss or no route) for a message sent at `at_ns` whose connection
+        gave up."""
         for each in (*self.phase(at_ns).impairments, *self.phase(self.end_ns).impairments):
             if (each.loss and each.touched[source][target]) or (each.loss >= 1 and each.touched[target][source]):
                 return Drop.PARTITION if each.fault.divides else Drop.FAULT_LOSS
@@ -121,8 +129,10 @@ class Paths:
 
 
 def _delays_ns(snapshot: Snapshot, source: int, target: int) -> tuple[float, float]:
-    """Return the mean delay to a target and back, negative without a route. No route leads to a client, so its route
-    back is taken to be as long as the one there."""
+    """Return the mean delays from `source` to `target` and back; a delay is negative if there is no route.
+
+    Routes to clients are not computed. If `source` is a client, the return delay is taken to equal the forward delay.
+    """
     delay_ns, jitter = snapshot.delay_ns, snapshot.jitter
     back = (target, source) if source < delay_ns.shape[1] else (source, target)
     there_ns: float = delay_ns.item(source, target)
@@ -134,7 +144,7 @@ def _delays_ns(snapshot: Snapshot, source: int, target: int) -> tuple[float, flo
 
 
 def _row_ns(snapshot: Snapshot, source: IntArray | int, target: IntArray | int) -> FloatArray:
-    """Return the mean delays from one member to many, or from many to one; negative without a route."""
+    """Return the mean delays from one sender to many targets, or from many senders to one; negative without a route."""
     delay_ns: FloatArray = snapshot.delay_ns[source, target].astype(np.float64)
     if (jitter := snapshot.jitter) is not None:
         delay_ns += (delay_ns >= 0) * jitter.draws[source, target] * jitter.mean_ns[source, target]

@@ -1,4 +1,4 @@
-"""The settings that all connections of a run share: `[network.transport]` in plain numbers."""
+"""The TCP or QUIC settings that all connections of a run share, from the scenario's `[network.transport]` table."""
 
 from __future__ import annotations
 
@@ -29,23 +29,26 @@ class TransportRules:
 
     @cached_property
     def quic(self) -> bool:
-        """True for QUIC, which has a stream for each message, so that a loss delays no other message."""
+        """True for QUIC, where each message has its own stream and a loss therefore delays no other message."""
         return self.kind == "quic"
 
     @cached_property
     def segment_bytes(self) -> int:
-        """Payload of a packet: of 1,500 bytes with TCP timestamps, or of a QUIC datagram of 1,200 bytes."""
+        """The payload bytes per packet: 1,448 of a 1,500-byte TCP packet with timestamps, or 1,160 of a 1,200-byte QUIC
+        datagram."""
         return 1160 if self.quic else 1448
 
     @cached_property
     def buffer_segments(self) -> float:
-        """Limit on the segments in flight."""
+        """The largest number of unacknowledged segments that the send buffer allows."""
         return max(1.0, self.buffer_bytes / self.segment_bytes)
 
     @cached_property
     def timeout_margin_ns(self) -> float:
-        """Time that the retransmission timeout exceeds the round trip: QUIC's max_ack_delay, or Linux's TCP_RTO_MIN
-        and the tick to which it rounds up."""
+        """The amount by which the retransmission timeout exceeds the round-trip time.
+
+        For QUIC this is max_ack_delay. For TCP it is Linux's TCP_RTO_MIN plus one timer tick for rounding up.
+        """
         return 25e6 if self.quic else 200e6 + TICK_NS
 
     @cached_property

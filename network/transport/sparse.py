@@ -1,7 +1,7 @@
-"""Small messages to many receivers at once: `Connection.send_sparse` on arrays.
+"""A vectorised shortcut for sending a one-packet message to many receivers; the array form of `Connection.send_sparse`.
 
-A thousand replicas that vote to all have a million connections. Most carry nothing but votes, and never need more
-state than four numbers.
+A thousand replicas that all vote to each other have a million connections. Most carry only votes, and need just four
+numbers of state each.
 """
 
 from __future__ import annotations
@@ -15,7 +15,10 @@ from quorbit.network.transport.rules import TransportRules
 
 
 class SparseRow:
-    """The fields that `Connection.send_sparse` uses, for all connections of one sender on one lane."""
+    """The state of all connections from one sender for one class of messages, as an array with one row per target.
+
+    A row holds the four fields of a `Connection` that are needed to send occasional one-packet messages.
+    """
 
     def __init__(self, rules: TransportRules, members: int) -> None:
         self._rules = rules
@@ -23,15 +26,16 @@ class SparseRow:
         self._fields[:, 3] = 0.0
 
     def load(self, target: int, to: Connection) -> None:
-        """Copy the fields of one target to its connection."""
+        """Copy the state stored for `target` from this array into the connection object `to`."""
         to.sent_ns, to.delivered_ns, to.sparse_from_ns, to.idle_timeouts = self._fields[target].tolist()
 
     def store(self, target: int, of: Connection) -> None:
-        """Copy the fields of one target from its connection."""
+        """Copy the state of the connection object `of` into this array's row for `target`."""
         self._fields[target] = of.sent_ns, of.delivered_ns, of.sparse_from_ns, of.idle_timeouts
 
     def ready(self, targets: IntArray, now_ns: int) -> BoolArray:
-        """Return which connections take a sparse message now."""
+        """Return a mask of the `targets` whose connections may send a one-packet message now, bypassing congestion
+        control."""
         ready: BoolArray = self._fields[:, 2].take(targets) <= now_ns
         return ready
 
@@ -44,9 +48,10 @@ class SparseRow:
         round_trip_ns: FloatArray,
         until_ns: float,
     ) -> FloatArray:
-        """Send to the `chosen` targets and return the arrival times, which mean nothing for the others.
+        """Send a one-packet message to the `targets` that the mask `chosen` selects, and return the arrival times.
 
-        Those whose message would leave at `until_ns` or later are removed from `chosen`.
+        A target is skipped, and cleared in `chosen`, if its copy would leave at `until_ns` or later. Arrival times are
+        meaningless for targets that are not chosen.
         """
         rules, fields = self._rules, self._fields.take(targets, axis=0)
         sent_ns, delivered_ns, sparse_from_ns, idle_timeouts = fields.T

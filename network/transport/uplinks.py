@@ -10,18 +10,23 @@ from quorbit.network.delivery.internet import InternetRules
 
 
 class Rates:
-    """Transmission times in ns per byte. This base class has none, as in laboratory networks."""
+    """Gives the transmission times of links, in ns per byte. This base class models unlimited bandwidth: all are 0."""
 
     def __init__(self, members: int) -> None:
         self._unlimited = np.zeros(members)
 
     def of(self, source: int, now_ns: int) -> tuple[float, FloatArray]:
-        """Return the time on the sender's own link, and on the slowest link to each member."""
+        """Return the transmission times in ns per byte for messages from `source`.
+
+        The first value is for the sender's own link. The second is an array for the slowest link on the route to each
+        receiver.
+        """
         return 0.0, self._unlimited
 
 
 class RouteRates(Rates):
-    """Rates of a routed network. A sender's own link is taken to be as fast as the fastest of its routes."""
+    """Transmission times taken from a delay map's routes. A sender's own link is assumed as fast as its
+    fastest route."""
 
     def __init__(self, plan: DelayMap) -> None:
         self._plan = plan
@@ -29,7 +34,6 @@ class RouteRates(Rates):
         self._rates: dict[int, tuple[float, FloatArray]] = {}
 
     def of(self, source: int, now_ns: int) -> tuple[float, FloatArray]:
-        """See `Rates.of`."""
         snapshot = self._plan.at(now_ns)
         if snapshot is not self._snapshot:
             self._snapshot, self._rates = snapshot, {}
@@ -40,7 +44,7 @@ class RouteRates(Rates):
 
 
 class RegionRates(Rates):
-    """Rates of members in Internet regions."""
+    """Transmission times from the upload and download bandwidths of the Internet regions of sender and receiver."""
 
     def __init__(self, rules: InternetRules) -> None:
         down = 8_000 / np.array(rules.regions.down_mbps)[list(rules.places)]
@@ -48,20 +52,24 @@ class RegionRates(Rates):
         self._rates = [by_region[place] for place in rules.places]
 
     def of(self, source: int, now_ns: int) -> tuple[float, FloatArray]:
-        """See `Rates.of`."""
         return self._rates[source]
 
 
 class Uplinks:
-    """Each sender's link takes messages in the order in which they are handed over. Messages of one segment wait only
-    for each other, as under fair queueing."""
+    """The first-in, first-out queue of each sender's outgoing link.
+
+    Messages that fit in one packet wait only for each other, not for large messages, as under fair queueing.
+    """
 
     def __init__(self, members: int) -> None:
         self._small_free_ns = [0.0] * members
         self._large_free_ns = [0.0] * members
 
     def reserve(self, source: int, takes_ns: float, now_ns: int, *, small: bool) -> float:
-        """Take a sender's link for some time, and return how long the message waits for it."""
+        """Reserve the outgoing link of `source` for `takes_ns`, and return how long the message waits before it starts.
+
+        Set `small` for a message that fits in one packet, which does not wait behind large ones.
+        """
         free_ns = self._large_free_ns[source]
         start_ns = free_ns if free_ns > now_ns else now_ns
         self._large_free_ns[source] = start_ns + takes_ns
