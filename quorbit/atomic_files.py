@@ -60,17 +60,20 @@ def atomic_folder(folder: Path) -> Iterator[Path]:
 
 @contextmanager
 def scratch_folder() -> Iterator[Path]:
-    """Yield a private temporary folder, and delete it afterwards. Also delete those that killed processes left. Raises
-    OSError."""
+    """Yield a private temporary folder, and delete it afterwards. Raises OSError.
+
+    Temporary folders that killed processes left behind are deleted too.
+    """
     with _staging_folder(Path(gettempdir()).resolve(), (_SCRATCH,)) as made:
         yield made
 
 
 @contextmanager
 def _staging_folder(folder: Path, prefixes: tuple[str, ...]) -> Iterator[Path]:
-    """Yield a locked staging folder inside `folder`, named with the first prefix, and delete it afterwards.
+    """Yield a new, locked subfolder of `folder` for unfinished files, and delete the subfolder afterwards.
 
-    Unlocked folders with any of the prefixes were left by killed writers, and are deleted first.
+    Its name begins with `prefixes[0]`. Unlocked subfolders with any of the `prefixes` were left by killed writers, and
+    are deleted first.
     """
     with _locked(folder):
         for left in [each for each in folder.iterdir() if each.name.startswith(prefixes) and each.is_dir()]:

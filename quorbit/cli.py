@@ -191,7 +191,10 @@ def _is_time(word: str) -> bool:
 
 
 def _is_place(word: str) -> bool:
-    """Return True if an argument can be an endpoint name: it is not an option, a scenario or a run's folder."""
+    """Return True if a command-line argument may name an endpoint, such as a city or a satellite.
+
+    Options, `.toml` files, existing paths and the names of example scenarios do not qualify.
+    """
     from quorbit.example_menu import example_names
 
     means_scenario = word.endswith(".toml") or Path(word).exists() or word in example_names()

@@ -52,7 +52,7 @@ _FORMULA: Final = re.compile(r"(?![+-]\d+(\.\d+)?([eE][+-]?\d+)?\Z)[=+\-@\t\r\nï
 def markdown_table(
     header: Sequence[str], rows: Iterable[Sequence[str]], *, names: int = 1, title: str = "", notes: Sequence[str] = ()
 ) -> str:
-    """Write a table in GitHub's Markdown. The first `names` columns are text, and the others are numbers."""
+    """Format a Markdown table. `names` is the number of leading text columns; the other columns hold numbers."""
     rule = ["---" if index < names else "--:" for index in range(len(header))]
     lines = [_markdown_line(header), rule, *map(_markdown_line, rows)]
     table = "".join(f"| {' | '.join(line)} |\n" for line in lines)
@@ -72,7 +72,7 @@ def _markdown_paragraph(text: str) -> str:
 def latex_table(
     header: Sequence[str], rows: Iterable[Sequence[str]], *, names: int = 1, title: str = "", notes: Sequence[str] = ()
 ) -> str:
-    """Write a table in LaTeX, for the package booktabs. The first `names` columns are text, and the others numbers."""
+    """Format a LaTeX booktabs table. `names` is the number of leading text columns; the other columns hold numbers."""
     above = [rf"\multicolumn{{{len(header)}}}{{l}}{{{_latex_text(title)}}} \\"] if title else []
     lines = [*above, r"\toprule", _latex_line(header), r"\midrule", *map(_latex_line, rows), r"\bottomrule"]
     columns = "l" * names + "r" * (len(header) - names)

@@ -28,7 +28,7 @@ _DATA = "data"
 
 @dataclass(frozen=True)
 class Example:
-    """One of the scenario files in `FOLDER`. `name` is its path in it, without `.toml`: `papers/cometbft_qa`."""
+    """A built-in example scenario. `name` is its path under `FOLDER` without `.toml`, such as `papers/cometbft_qa`."""
 
     name: str
 
@@ -53,7 +53,8 @@ class Example:
         return [Path(f"{self.name}.toml"), *sorted(Path(normpath(here / table)) for table in tables)]
 
     def missing_keys(self) -> list[str]:
-        """Return the keys for which the user must supply a file, in the syntax of `--set`."""
+        """Return the scenario keys, such as `shell.0.file`, for which the user must supply a file of
+        satellite orbits."""
         shells = self.tables.get("shell")
         return [
             f"shell.{index}.file"
@@ -71,7 +72,7 @@ def example_names() -> list[str]:
 
 @dataclass(frozen=True)
 class ExampleStudy(Example):
-    """One of the study files in `FOLDER`. `name` is what `quorbit sweep` takes: `forks`, `claims/power`."""
+    """A built-in study file. `name` is the argument that `quorbit sweep` takes, such as `forks` or `claims/power`."""
 
     @property
     def file(self) -> Path:
@@ -79,7 +80,7 @@ class ExampleStudy(Example):
         return (FOLDER if "/" in self.name else STUDIES) / f"{self.name}.toml"
 
     def text(self, key: str) -> str:
-        """Return one of the texts in `[study]`, on one line."""
+        """Return the value of `key` in the file's `[study]` table as one line, or "" if the key is missing."""
         study = self.tables["study"]
         return " ".join(str(study.get(key, "") if isinstance(study, dict) else "").split())
 

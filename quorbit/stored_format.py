@@ -46,7 +46,7 @@ class StoredFormat:
         return f"quorbit/{self.kind}/{self.number}"
 
     def current(self, found: dict[str, Any], place: Path) -> dict[str, Any]:
-        """Migrate a file's content to the current format version. `place` is the file's path, for error messages.
+        """Migrate `found`, the parsed content of the file at the path `place`, to the current format version.
 
         Raises `NewerFormatError` for a later version, and ValueError for a file of another kind.
         """
@@ -55,8 +55,10 @@ class StoredFormat:
         return {**found, "schema": self.name}
 
     def number_of(self, found: Mapping[str, Any], place: Path) -> int:
-        """Return a file's format version. Raises `NewerFormatError` for a later version, and ValueError for another
-        kind of file."""
+        """Return the format version of `found`, the parsed content of the file at the path `place`.
+
+        Raises `NewerFormatError` for a later version, and ValueError for a file of another kind.
+        """
         if "schema" not in found:
             return self.unnamed(found)
         named = re.fullmatch(rf"quorbit/{self.kind}/([1-9]\d{{0,5}})", str(found["schema"]))

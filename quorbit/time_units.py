@@ -51,9 +51,10 @@ def unit_of(time_ms: float) -> TimeUnit:
 
 
 def column_unit(typical_ms: Iterable[float], longest_ms: float = 0.0) -> TimeUnit:
-    """Choose one unit for a column of times, to suit the geometric mean of the shortest and longest typical time.
+    """Choose one readable time unit for a table column.
 
-    A larger unit is chosen if any time would have more than six digits.
+    The unit suits the geometric mean of the smallest and the largest value in `typical_ms`. A larger unit is chosen if
+    any of those values, or `longest_ms`, would have more than six digits.
     """
     there = [time_ms for time_ms in typical_ms if 0 < time_ms < math.inf]
     if not there:

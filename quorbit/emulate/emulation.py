@@ -1,4 +1,7 @@
-"""Run one emulation: isolate the members, connect them, start their programs, apply crashes and collect the result."""
+"""Run one emulation: isolate the hosts, connect them, start their programs, apply crashes and collect the result.
+
+Each emulated host is called a member.
+"""
 
 from __future__ import annotations
 
@@ -67,11 +70,13 @@ class _Member:
 
 
 class Emulation:
-    """A run of a scenario's programs. Use it once."""
+    """One real-time run of a scenario's programs on emulated hosts. An instance can be run only once."""
 
     def __init__(self, world: World, folder: Path) -> None:
-        """Prepare a run whose logs and files go into `folder`. Raises `ScenarioError` if a program matches no
-        member."""
+        """Prepare a run whose logs and files go into `folder`.
+
+        Raises `ScenarioError` if the `at` key of a program matches no emulated host.
+        """
         check_members_run(world)
         self._world, self._folder = world, folder
         self._end_ns = seconds(world.scenario.duration_s)
@@ -116,7 +121,7 @@ class Emulation:
             return self._with_events(result, lasted_ns)
 
     def _run(self, interrupted: Callable[[], bool]) -> tuple[EmulationResult, int]:
-        """Run the programs; return the result without events, and how long the run lasted in ns."""
+        """Run the programs. Return the result, still without log events, and the run's duration in ns."""
         try:
             for member in self._members:
                 member.isolated = IsolatedMember(member.network)
@@ -149,8 +154,10 @@ class Emulation:
         (self._folder / "logs").mkdir()
 
     def _forward_until_end(self, interrupted: Callable[[], bool]) -> tuple[float, bool]:
-        """Start the programs and forward packets until the end. Returns the CPU time used, and whether it was
-        interrupted."""
+        """Start the programs, and forward their packets until the run ends.
+
+        Return the CPU seconds spent on forwarding, and whether the run was interrupted.
+        """
         clock = self._clock
         for number, windows in enumerate(crashes_of(self._world)):
             for begin_ns, end_ns in windows_down(windows):
@@ -172,7 +179,10 @@ class Emulation:
         return time.process_time() - cpu_s, not self._over
 
     def _wait_until_ready(self, interrupted: Callable[[], bool]) -> None:
-        """Wait until all programs are ready, then reset the time to 0. On timeout the run ends."""
+        """Wait until all programs have printed their `ready` text, then reset the emulation's clock to 0.
+
+        The run ends if that takes longer than `READY_WITHIN_S`.
+        """
         self._forwarder.at(seconds(READY_WITHIN_S), self._give_up)
         self._forwarder.run(lambda: self._ready_s is not None or self._over or interrupted())
         if self._over and not self._members_not_ready():  # the last program has ended since it was ready
@@ -188,7 +198,10 @@ class Emulation:
     # Scheduled events
 
     def _start_programs(self, table: int) -> None:
-        """Start the `[[program]]` with the index `table` at its members. Later ones follow as soon as it is ready."""
+        """Start the program `scenario.program[table]` on each of its emulated hosts.
+
+        The next program of the scenario starts as soon as this one is ready on all of them.
+        """
         program = self._world.scenario.program[table]
         self._tables_started = table + 1
         began = self._began.start_s
@@ -204,8 +217,10 @@ class Emulation:
         self._start_next_when_ready(table, self._forwarder.now_ns)
 
     def _start_next_when_ready(self, table: int, now_ns: int) -> None:
-        """Start the next `[[program]]` once the one with the index `table` is ready. End the run if all programs have
-        exited."""
+        """Start the next program if `scenario.program[table]` is ready; otherwise schedule another check.
+
+        If all programs exit during the wait, the run ends.
+        """
         programs = self._world.scenario.program
         if self._stopping:
             return
@@ -221,11 +236,11 @@ class Emulation:
         self._over |= self._ready_s is None
 
     def _members_not_ready(self) -> list[int]:
-        """Return the members at which the most recently started program is not ready yet."""
+        """Return the numbers of the emulated hosts on which the most recently started program is not ready yet."""
         return self._not_ready(self._world.scenario.program[self._tables_started - 1])
 
     def _not_ready(self, program: Program) -> list[int]:
-        """Return the members at which `program` has not printed its `ready` text yet."""
+        """Return the numbers of the emulated hosts on which `program` has not printed its `ready` text yet."""
         members = sorted(number for number, name in self._reports if name == program.title)
         return [number for number in members if not self._logs.is_ready(number, program)]
 
@@ -241,7 +256,7 @@ class Emulation:
         )
 
     def _crash(self, number: int, now_ns: int) -> None:
-        """Kill a member abruptly, as a power cut would, and record the time."""
+        """Kill the emulated host with this number abruptly, as a power cut would, and record the time."""
         if self._members[number].isolated is not None and not self._stopping:
             self._take_down(number)
             self._members[number].crashes_ns.append(now_ns)
@@ -305,7 +320,7 @@ class Emulation:
         self._over |= self._tables_started == len(self._world.scenario.program) and self._all_ended()
 
     def _write_running_file(self) -> None:
-        """Write `running.json`, which lists the members that are up, for `quorbit emulate --enter`."""
+        """Write `running.json`, the list of running emulated hosts that `quorbit emulate --enter` reads."""
         up = [(own, member.isolated) for own, member in zip(self._places, self._members, strict=True)]
         entries = [
             {"number": own.number, "place": own.place, "folder": str(own.folder), "pid": isolated.pid}
@@ -371,7 +386,7 @@ class Emulation:
         )
 
     def _never_started(self) -> str | None:
-        """Return a message about the programs, or the run, that never started, or None if all did."""
+        """Return a message if some programs never started, or if the run itself never began. Otherwise return None."""
         programs = self._world.scenario.program
         waited_for, left = programs[self._tables_started - 1], programs[self._tables_started :]
         names = f"{' and '.join(program.title for program in left)} {'was' if len(left) == 1 else 'were'} never started"
@@ -406,8 +421,10 @@ class Emulation:
 
 
 def invalid_because(p99_ms: float, budget_ms: float) -> str | None:
-    """Return why an emulation is invalid, with remedies, if its p99 lateness exceeds the budget. Otherwise
-    return None."""
+    """Return an explanation with remedies if packets were delivered too late for a valid emulation, else None.
+
+    `p99_ms` is the 99th percentile of how late the packets were, and `budget_ms` is the limit.
+    """
     if p99_ms <= budget_ms:
         return None
     found = "packets overflowed their queues" if isinf(p99_ms) else f"packets were up to {p99_ms:.3g} ms late (p99)"

@@ -1,5 +1,8 @@
-"""Propagation and finality times from log events, measured from the first event with the same key, such as a block
-hash."""
+"""Propagation and finality times, computed from the events in the logs of emulated programs.
+
+Each event has a key, such as a block hash. An event's delay is measured from the first event with the same key. A
+member is one emulated host.
+"""
 
 from __future__ import annotations
 
@@ -58,7 +61,7 @@ class EventWay(ReportPart, frozen=True, kw_only=True):
 
 
 class EventRow(NamedTuple):
-    """A row of the table `log_events`."""
+    """One event in one emulated host's log, stored as a row of the result table `log_events`."""
 
     event: str
     key: str
@@ -80,8 +83,11 @@ COLUMNS: Final = {
 
 
 def log_events_table(rows: Sequence[EventRow]) -> Table:
-    """Build the Arrow table `log_events`. A row gives an event, its key, member and time, the member that logged the
-    key first, and the time since then."""
+    """Build the Arrow table `log_events` from `rows`.
+
+    Each row has an event's name, key (such as a block hash), host and time. It also has the host that logged the key
+    first, and the time since then.
+    """
     import pyarrow as pa
 
     return pa.table(
@@ -98,9 +104,10 @@ def rows_in(table: Table) -> list[EventRow]:
 
 
 def event_rows(logged: Iterable[LoggedEvent], until_ns: int) -> list[EventRow]:
-    """Return the first occurrence of each (event, key, member) up to `until_ns`, in time order.
+    """Convert the events logged up to `until_ns` into table rows, in time order.
 
-    Keys that first appeared before the run, while programs were getting ready, are left out.
+    If a host logs the same event twice for one key (such as a block hash), only the first occurrence counts. Keys that
+    first appeared before the run, while programs were getting ready, are left out.
     """
     there = [each for each in logged if each.at_ns <= until_ns]
     # Of events with the same timestamp, the one that fewer members log is taken for the cause: one proposes a block.
@@ -124,7 +131,11 @@ def event_rows(logged: Iterable[LoggedEvent], until_ns: int) -> list[EventRow]:
 def _expand_up_to_events(
     logged: Sequence[LoggedEvent], first: dict[str | float, tuple[int, int]], happened: Happened
 ) -> None:
-    """Expand each `up_to` event in `happened` to all keys that are not greater and had already appeared."""
+    """Add to `happened` the events that cumulative log events imply: "final up to block 7" also covers block 6.
+
+    `logged` holds the cumulative events. `first` maps each key (here a block number) to the host and time of its first
+    appearance. An event covers only the keys that had appeared by the time of that event.
+    """
     keys = sorted(key for key in first if not isinstance(key, str))
     left: dict[tuple[str, int], list[float]] = defaultdict(keys.copy)
     """For each (event, member), the keys that have not had the event yet."""
@@ -144,10 +155,11 @@ def _text(key: str | float) -> str:
 
 
 def later_rows(rows: Sequence[EventRow]) -> dict[str, list[EventRow]]:
-    """Group the rows that measure a delay by event.
+    """Return the log rows that measure a delay, grouped by event name.
 
-    This omits each key's first row, and rows of the first member if other members log the event too. Other zero delays
-    are kept, because coarse timestamps produce many.
+    The first row of each key (such as a block hash) only starts the measurement, and is omitted. The host that logged
+    the key first is omitted too for events that other hosts also log. Other zero delays are kept, because coarse
+    timestamps produce many.
     """
     firsts = {row.key: row for row in reversed(rows)}
     elsewhere = {(row.event, row.key) for row in rows if row.member != row.first_member}
@@ -174,7 +186,10 @@ def event_times(rows: Sequence[EventRow]) -> list[EventTimes]:
 
 
 def unmatched_events(logged: Sequence[LoggedEvent], rows: Sequence[EventRow]) -> Iterator[str]:
-    """Yield a warning for each logged event whose keys match no other event or member, so that it has no timing."""
+    """Yield a warning for each kind of log event for which no delay could be measured.
+
+    A delay needs a second event, or a second host, with the same key (such as a block hash).
+    """
     later = later_rows(rows)
     timed_keys = {row.key for own in later.values() for row in own}
     timed = {row.event for row in rows if row.key in timed_keys}
@@ -188,7 +203,11 @@ def unmatched_events(logged: Sequence[LoggedEvent], rows: Sequence[EventRow]) ->
 
 
 def event_ways(rows: Sequence[EventRow], plan: DelayMap) -> Iterator[EventWay]:
-    """Yield the median delay of each kind of event for each pair of (first member, logging member)."""
+    """Yield the median delay of each kind of log event for each pair of emulated hosts.
+
+    A pair is the host that first logged a key (such as a block hash) and the host that logged the event. `plan`
+    supplies the network delay between the two, for comparison.
+    """
 
     def way(row: EventRow) -> tuple[str, int, int]:
         return row.event, row.first_member, row.member
@@ -210,9 +229,10 @@ def event_ways(rows: Sequence[EventRow], plan: DelayMap) -> Iterator[EventWay]:
 
 
 def _delays_ns(rows: Sequence[EventRow], plan: DelayMap) -> dict[EventRow, int]:
-    """Return, for each row, the network delay from the first member to the row's member at the time of the first event.
+    """Return, for each log row, the network delay in ns from `row.first_member` to `row.member`.
 
-    The delay map is queried in time order, because each new instant is expensive.
+    The delay is looked up in the delay map `plan` for the time at which the row's key was first logged. Lookups are
+    made in time order, because each new instant is expensive.
     """
     found = {}
     for row in sorted(rows, key=lambda row: row.at_ns - row.after_ns):

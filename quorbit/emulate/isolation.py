@@ -1,4 +1,4 @@
-"""Start, control and kill the members of an emulation, each isolated in its own Linux namespaces."""
+"""Start, control and kill the emulated hosts ("members"), each isolated in its own Linux namespaces."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class IsolationError(Exception):
 
 @dataclass(frozen=True)
 class MemberNetwork:
-    """The network interface of a member."""
+    """The settings of an emulated host's network interface."""
 
     address: str
     bits: int
@@ -46,7 +46,7 @@ class MemberNetwork:
 
 @dataclass(frozen=True)
 class StartedProgram:
-    """A program as it is started at one member."""
+    """A program to start on one emulated host, with the placeholders in its command expanded."""
 
     name: str
     command: Sequence[str]
@@ -59,7 +59,7 @@ class IsolatedMember:
     """Handle on an emulated host that has its own network and process namespaces."""
 
     def __init__(self, network: MemberNetwork) -> None:
-        """Start the member's init process. It reports when its network is ready; see `receive`."""
+        """Start the emulated host's init process. Call `receive` to learn when the host's network is ready."""
         if sys.platform != "linux" or not hasattr(signal, "SIGKILL"):
             raise IsolationError(
                 "quorbit emulate needs Linux, whose kernel can give each program a network of its own: "
@@ -79,11 +79,11 @@ class IsolatedMember:
         self._send(asdict(network))
 
     def start(self, program: StartedProgram) -> None:
-        """Ask the member's init process to start `program`."""
+        """Ask the emulated host's init process to start `program`."""
         self._send({"start": asdict(program)})
 
     def stop(self, grace_s: float) -> None:
-        """Ask the member's programs to exit. Those still running after `grace_s` are killed."""
+        """Ask the emulated host's programs to exit. Those still running after `grace_s` are killed."""
         self._send({"stop": grace_s})
 
     def receive(self) -> tuple[dict[str, Any], int | None]:
@@ -104,7 +104,7 @@ class IsolatedMember:
         return news, devices[0] if devices else None
 
     def kill(self) -> None:
-        """Kill the member with all of its processes and connections, as a power cut would. Call `wait` afterwards."""
+        """Kill all processes and connections of the emulated host, as a power cut would. Call `wait` afterwards."""
         if self.pid:
             with suppress(ProcessLookupError):
                 os.kill(self.pid, signal.SIGKILL)
@@ -120,7 +120,7 @@ class IsolatedMember:
 
 
 def check_isolation() -> None:
-    """Start and kill a trial member. Raises `IsolationError` if this machine does not allow isolated networks."""
+    """Test network isolation by starting and killing one emulated host. Raises `IsolationError` if that fails."""
     member = IsolatedMember(MemberNetwork("10.0.0.1", bits=16, mtu=1500, queue=1, offload=True))
     try:
         _, device = member.receive()
@@ -132,7 +132,7 @@ def check_isolation() -> None:
 
 
 def environment_inside() -> dict[str, str]:
-    """Return this process's environment without proxy variables, since members cannot reach a proxy."""
+    """Return this process's environment without proxy variables, since emulated hosts cannot reach a proxy."""
     return {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
 
 
@@ -142,9 +142,9 @@ def in_container() -> bool:
 
 
 def refusal(step: str, number: int, *, contained: bool) -> str:
-    """Format the error message, with a remedy, for an isolation `step` that failed with the errno `number`.
+    """Format the error message, with a remedy, for a failed system call in setting up an isolated network.
 
-    The remedy differs inside a container (`contained`).
+    `step` names the failed operation, and `number` is its errno. `contained` selects the remedy for containers.
     """
     why = f"programs cannot get a network of their own here ({step}: {os.strerror(number).lower()})"
     if step == "TUN device" and number == errno.EACCES:

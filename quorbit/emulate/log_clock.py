@@ -55,7 +55,7 @@ class LogClock:
         return self._growth.setdefault(watch, LogGrowth(log))
 
     def look(self) -> None:
-        """Note the sizes of the logs that have grown."""
+        """Record the current size and the time for each watched log that has grown."""
         try:
             told = os.read(self.file, _MOST_BYTES)
         except BlockingIOError:

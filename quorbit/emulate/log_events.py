@@ -26,7 +26,7 @@ PATTERN_LIMIT_S: Final = 2.0
 
 
 class LoggedEvent(NamedTuple):
-    """An event found in the log of a member's program."""
+    """An event, such as the arrival of a block, found in the log of a program on one emulated host."""
 
     event: str
     key: str | float
@@ -40,7 +40,8 @@ class LoggedEvent(NamedTuple):
 
 @dataclass(frozen=True)
 class RunStart:
-    """The start of a run: the value of `{start}`, the exact Unix time, and the monotonic time."""
+    """The moment at which a run started, as Unix time and monotonic time, and the value of the `{start}`
+    placeholder."""
 
     start_s: int
     """The value of the placeholder `{start}`: the Unix time in seconds at which the first program started."""
@@ -54,7 +55,10 @@ class RunStart:
 
 
 class LogPattern:
-    """Matches one `[[program.event]]` against log lines after the run, and counts successes and failures."""
+    """Extracts one kind of event from log lines with the regular expression of a `[[program.event]]` table.
+
+    It counts the matching lines that gave an event and those that could not be read.
+    """
 
     def __init__(self, event: LogEvent, began: RunStart) -> None:
         self.event = event
@@ -76,9 +80,10 @@ class LogPattern:
         self._whole_seconds = "start" not in self._time_s.names  # a time computed from a slot is exact
 
     def matches(self, lines: Sequence[str], log: str, first: int) -> dict[int, re.Match[str]]:
-        """Search lines of a log, which begin with line number `first`, and return the matches by index.
+        """Search `lines` with the regular expression, and return the matches by index in `lines`.
 
-        A pattern that takes longer than `PATTERN_LIMIT_S` is stopped, and matches nothing from then on.
+        A search that takes longer than `PATTERN_LIMIT_S` is stopped, and the pattern matches nothing from then on. The
+        file name `log` and the first line's number `first` are used to report where the search stopped.
         """
         found: dict[int, re.Match[str]] = {}
         if self.stopped_at:
@@ -94,9 +99,10 @@ class LogPattern:
         return found
 
     def told(self, match: re.Match[str], member: int, printed_ns: int | None) -> LoggedEvent | None:
-        """Build the event from a matching line that was printed at the monotonic time `printed_ns`.
+        """Build an event from the regular expression `match` in a log line of the emulated host `member`.
 
-        Returns None if its key or time cannot be determined.
+        `printed_ns` is the monotonic time at which the line was printed. Returns None if the event's key or time cannot
+        be determined.
         """
         known: dict[str, str | float] = {"start": self._began.start_s}
         if printed_ns is not None:
@@ -116,7 +122,10 @@ class LogPattern:
         return LoggedEvent(self.event.name, key, member, at_ns, self.event.up_to)
 
     def _key_and_time(self, known: Mapping[str, str | float]) -> tuple[str | float, float]:
-        """Compute the key and the Unix time. Raises ValueError with a clause, and ArithmeticError."""
+        """Evaluate the event's formulas for its key and its Unix time, with the variables in `known`.
+
+        Raises ValueError for an unusable key or time, and ArithmeticError if a formula cannot be computed.
+        """
         key, unix_s = self._key.value(known), self._time_s.value(known)
         if key == "":
             raise ValueError(f"the key {self.event.key} is empty")
@@ -129,7 +138,7 @@ class LogPattern:
         return key, unix_s
 
     def warnings(self) -> Iterator[str]:
-        """Yield a sentence for each reason to doubt what the pattern has read."""
+        """Yield warnings if the pattern timed out, matched nothing, matched unreadable lines or gave coarse times."""
         name, pattern = f'"{self.event.name}"', self.event.pattern
         if self.stopped_at:
             yield (
@@ -179,7 +188,10 @@ def needs_clock(event: LogEvent) -> bool:
 def read_log_events(
     log: Path, member: int, patterns: Sequence[LogPattern], growth: LogGrowth | None
 ) -> Iterator[tuple[LogPattern, LoggedEvent]]:
-    """Yield the events in a member's log in the order of its lines, each with the pattern that found it."""
+    """Yield (pattern, event) for each event that `patterns` find in the log of the emulated host `member`.
+
+    Events come in line order. `growth` is the log's size history, which gives the time at which each line was printed.
+    """
     size, first = 0, 1
     with log.open("rb") as file:
         while written := file.readlines(PORTION_BYTES):

@@ -35,9 +35,10 @@ _TIMESTAMP: Final = re.compile(
 
 
 def read_value(text: str, near_s: float) -> str | float:
-    """Read text from a log as a number, or as a timestamp in Unix seconds; return other text as it is.
+    """Parse text from a log as a number, or as a timestamp in Unix seconds. Return other text as a string.
 
-    A timestamp without a year or date is the one nearest to `near_s`. Without a zone, it is in this machine's.
+    A missing year or date is chosen to bring the timestamp nearest to the Unix time `near_s`. A missing time zone means
+    local time.
     """
     text = text.strip()
     if grouped := _GROUPED.fullmatch(text):
@@ -55,7 +56,10 @@ def read_value(text: str, near_s: float) -> str | float:
 
 
 def _unix_s(found: re.Match[str], near_s: float) -> float:
-    """Convert a timestamp. Raises ValueError for a date that does not exist and for an unknown zone."""
+    """Convert a matched timestamp to Unix seconds. A missing year or date is chosen to be nearest to `near_s`.
+
+    Raises ValueError for a date that does not exist and for an unknown time zone.
+    """
     zone = _zone(found["offset"], found["zone"])
     near = datetime.fromtimestamp(near_s, zone)
     if found["month"] is None:
@@ -72,7 +76,10 @@ def _unix_s(found: re.Match[str], near_s: float) -> float:
 
 
 def _zone(offset: str | None, name: str | None) -> tzinfo | None:
-    """Return the zone of a timestamp, None for this machine's. Other abbreviations are ambiguous: ValueError."""
+    """Return the time zone for a UTC `offset` such as "+02:00" or a `name` such as "UTC". None means local time.
+
+    Raises ValueError for a name other than UTC's or the local zone's, because such abbreviations are ambiguous.
+    """
     if offset is not None:
         digits = offset[1:].replace(":", "")
         ahead = timedelta(hours=int(digits[:2]), minutes=int(digits[2:] or 0))

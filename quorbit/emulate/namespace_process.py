@@ -1,4 +1,4 @@
-"""The init process of an emulated member: it creates the member's namespaces, and starts its programs in them.
+"""The init process of one emulated host ("member"). It creates the host's namespaces and starts the host's programs.
 
 When it exits, the kernel kills all of the member's processes and removes its network. It exits when the other end of
 its standard input, a socket, is closed, which happens however the run ends.
@@ -47,7 +47,7 @@ _LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 class StepError(Exception):
-    """A step in setting up the member's namespaces or network failed with the errno `number`."""
+    """Setting up an emulated host's namespaces or network failed with the errno `number`."""
 
     def __init__(self, step: str, number: int) -> None:
         super().__init__(step)
@@ -55,7 +55,10 @@ class StepError(Exception):
 
 
 def unshare(flags: int, step: str) -> None:
-    """Move this process into new namespaces of the kinds in `flags`. Raises `StepError` for `step` on failure."""
+    """Move this process into new Linux namespaces of the kinds in `flags`.
+
+    On failure, raises `StepError` with `step` as the name of the failed operation.
+    """
     if _LIBC.unshare(flags):
         raise StepError(step, ctypes.get_errno())
 
@@ -78,7 +81,7 @@ def isolate() -> None:
 
 
 def open_device(network: dict[str, Any]) -> int:
-    """Make the TUN device through which all packets go, and give it the member's address."""
+    """Create the TUN device that carries all of the emulated host's packets, and assign the host's IP address to it."""
     try:
         device = os.open(network["device"], os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC)
         fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH22x", INTERFACE, IFF_TUN | IFF_NO_PI | IFF_VNET_HDR))
@@ -146,7 +149,7 @@ def start(program: dict[str, Any]) -> int:
 
 
 class Member:
-    """Supervises a member's programs, following the commands that arrive on the socket `orders`."""
+    """Supervises the programs of one emulated host, following the commands that arrive on the socket `orders`."""
 
     def __init__(self, orders: socket.socket) -> None:
         self._orders = orders
@@ -227,7 +230,10 @@ def overflowed() -> int:
 
 
 def run_init(orders: socket.socket, network: dict[str, Any], own_id: int) -> None:
-    """Act as the member's init process: set up its network, send the TUN descriptor, and supervise its programs."""
+    """Act as an emulated host's init process: set up the network, then supervise the host's programs.
+
+    The TUN device's descriptor is sent over the socket `orders`, on which commands arrive too.
+    """
     _LIBC.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
     configure_namespace()
     device = open_device(network)

@@ -1,4 +1,7 @@
-"""Packet statistics of an emulation: counts, bytes and delays per pair of members, and a histogram of lateness."""
+"""Packet statistics of an emulation: counts, bytes and delays per pair of emulated hosts.
+
+A histogram records lateness, which is how long after its due time a packet was delivered.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,7 @@ TOLERATED_OUTLIERS: Final = 3
 
 @dataclass(frozen=True, eq=False)
 class PacketWindow:
-    """Cumulative packets and bytes that had arrived by the end of a time window, int64[source, target] each."""
+    """The total packets and bytes delivered by the end of a time window, as matrices indexed by sender and receiver."""
 
     end_ns: int
     packets: IntArray
@@ -30,7 +33,7 @@ class PacketWindow:
 
 
 class PacketAccount:
-    """Counts packets by pair of members. A large segment counts as the packets that it stands for."""
+    """Counts the packets between each pair of emulated hosts. A large offloaded segment counts as several packets."""
 
     def __init__(self, members: int) -> None:
         self.members = members
@@ -78,20 +81,24 @@ class PacketAccount:
         return (self._packets[pair], self._bytes[pair], self._delay_ns[pair]) if self._packets[pair] else None
 
     def by_window(self) -> Iterator[tuple[int, FloatArray, FloatArray]]:
-        """Yield (start in ns, packets, bytes) for each time window. The arrays are float64[source, target]."""
+        """Yield (start in ns, packets, bytes) for each time window. Both counts are matrices by sender and receiver."""
         before = PacketWindow(0, *(np.zeros((self.members, self.members), dtype=np.int64) for _ in range(2)))
         for window in self.windows:
             yield before.end_ns, (window.packets - before.packets) * 1.0, (window.bytes - before.bytes) * 1.0
             before = window
 
     def lateness_ns(self, share: float) -> float:
-        """Return the quantile `share` of lateness, rounded up to `STEP_NS`. It is infinite if it falls among lost
-        packets."""
+        """Return a quantile of how late packets were delivered, rounded up to `STEP_NS`; `share=0.99` gives the p99.
+
+        Packets lost to a queue overflow count as infinitely late.
+        """
         return self._lateness_of(ceil(share * (self.total + self._missed)))
 
     def judged_ns(self) -> float:
-        """Return the lateness that decides a run's validity: its p99, ignoring at least `TOLERATED_OUTLIERS`
-        packets."""
+        """Return the 99th percentile of how late packets were delivered, which decides whether the run is valid.
+
+        The worst `TOLERATED_OUTLIERS` packets are always ignored, even if they are more than 1% of all packets.
+        """
         packets = self.total + self._missed
         return self._lateness_of(min(ceil(0.99 * packets), packets - TOLERATED_OUTLIERS))
 

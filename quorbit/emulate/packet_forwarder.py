@@ -1,6 +1,6 @@
-"""The packet forwarder: reads IP packets from the members' TUN devices, and delivers each at its due time.
+"""The packet forwarder: reads IP packets from the emulated hosts' TUN devices, and delivers each at its due time.
 
-Delay and loss come from the same transport as in virtual time, with its clock following the wall clock. Whole IP
+Delay and loss come from the network model that simulations use, driven here by the wall clock. Whole IP
 packets are forwarded, so TCP, UDP and QUIC work. A large offloaded segment passes as one unit, with the kernel's
 segmentation header, and counts as the packets that it represents.
 """
@@ -37,9 +37,10 @@ _MOST_OVERSLEPT_NS: Final = 80_000
 
 
 class InOrder(Channel):
-    """A channel wrapper that prevents reordering between any two members.
+    """A channel wrapper that keeps the packets between any two emulated hosts in order.
 
-    Delays are updated in steps, so a falling delay would reorder packets, and programs would mistake that for loss.
+    Network delays change abruptly. Without this wrapper a falling delay would reorder packets, and programs would
+    mistake that for loss.
     """
 
     def __init__(self, inner: Channel) -> None:
@@ -47,12 +48,18 @@ class InOrder(Channel):
         self._last_ns: dict[tuple[int, int], int] = {}
 
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
-        """Return the due time of a packet at each of `targets`, or a negative drop code, without reordering."""
+        """Return a packet's arrival time in ns at each of `targets`; a negative value means that it is dropped there.
+
+        The packet never overtakes an earlier one between the same two hosts.
+        """
         each_ns = [self.carry_one(source, target, size_bytes, now_ns) for target in targets.tolist()]
         return np.array(each_ns, dtype=np.int64)
 
     def carry_one(self, source: int, target: int, size_bytes: int, now_ns: int) -> int:
-        """Return a packet's due time, no earlier than that of the pair's previous packet, or a negative drop code."""
+        """Return a packet's arrival time in ns at `target`; a negative value means that it is dropped.
+
+        The packet never overtakes an earlier one between the same two hosts.
+        """
         due_ns, pair = self._inner.carry_one(source, target, size_bytes, now_ns), (source, target)
         if due_ns >= 0:
             self._last_ns[pair] = due_ns = max(due_ns, self._last_ns.get(pair, 0))
@@ -72,7 +79,7 @@ class Packet(NamedTuple):
 
 
 class PacketForwarder:
-    """The event loop that forwards packets between the members' devices. It can also watch other file descriptors."""
+    """The event loop that forwards packets between the emulated hosts. It can also watch other file descriptors."""
 
     def __init__(self, clock: VirtualClock, transport: Forwarding, addresses: Sequence[bytes]) -> None:
         self.account = PacketAccount(len(addresses))
@@ -98,7 +105,7 @@ class PacketForwarder:
         self._began_ns = time.monotonic_ns()
 
     def at(self, due_ns: int, action: Action[Cargo], parcel: Cargo | None = None) -> None:
-        """Schedule `action(parcel, due_ns)` on the emulation's clock."""
+        """Schedule the call `action(parcel, due_ns)` for the emulation time `due_ns`. `parcel` can be any value."""
         self._clock.at(due_ns, action, parcel)
 
     def restart_time(self, clock: VirtualClock, transport: Forwarding) -> None:
@@ -120,12 +127,12 @@ class PacketForwarder:
         self._poll.unregister(file)
 
     def attach(self, member: int, device: int) -> None:
-        """Start forwarding the packets of `member`, whose TUN device is the file descriptor `device`."""
+        """Start forwarding the packets of the emulated host `member`, whose TUN device has the descriptor `device`."""
         self._devices[member] = device
         self.watch(device, lambda: self._read_packets(member, device))
 
     def detach(self, member: int) -> None:
-        """Close a member's device, and drop packets to it until it is attached again."""
+        """Close an emulated host's TUN device, and drop packets to that host until it is attached again."""
         device = self._devices[member]
         if device is not None:
             self._devices[member] = None
@@ -172,7 +179,8 @@ class PacketForwarder:
             self._overslept_ns += (overslept_ns - self._overslept_ns) / 16
 
     def _read_packets(self, source: int, device: int) -> None:
-        """Read up to `_BURST` packets from a member's device, and pass them to the transport."""
+        """Read up to `_BURST` packets from the TUN `device` of the host `source`, and pass them to the
+        network model."""
         for _ in range(_BURST):
             try:
                 content = os.read(device, _LARGEST)

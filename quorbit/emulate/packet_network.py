@@ -1,4 +1,4 @@
-"""Build the emulated packet network from the same channels that carry messages in virtual time."""
+"""Build the packet network of an emulation from the network model that simulations use."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def still_transport_of(world: World, clock: VirtualClock) -> Forwarding:
 
 @dataclass(frozen=True)
 class PacketNetwork:
-    """The scenario's network for packets."""
+    """The network model and the faults that delay or drop the IP packets of an emulation."""
 
     transport: Forwarding
     faults: dict[int, NetworkFault]
@@ -44,7 +44,7 @@ class PacketNetwork:
 
 
 def packet_network_of(world: World, clock: VirtualClock) -> PacketNetwork:
-    """Build the network that a run in virtual time would have, for packets instead of messages."""
+    """Build the network model that delays and drops an emulation's IP packets, as a simulation does with messages."""
     network, conditions, seed = world.network, conditions_of(world), world.scenario.seed
     # Finding routes takes long enough to make packets late, so all are found before the start.
     channel, faults, _ = channels(conditions, network.timetable(EVERYBODY), partial(numpy_random, seed))

@@ -24,7 +24,7 @@ _START: Final = re.compile(r"(?<!\$)\{start([+-]\d+)?\}")
 
 @dataclass(frozen=True)
 class Place:
-    """The values of one member's placeholders: its number, endpoint, folder and IP address."""
+    """The values that replace the placeholders for one emulated host: its number, endpoint, folder and IP address."""
 
     number: int
     place: str
@@ -37,16 +37,16 @@ class Place:
 
 
 def places_in(world: World, folder: Path) -> list[Place]:
-    """Return the placeholder values of each member. Each gets its own subfolder of the run's `folder`."""
+    """Return the placeholder values of each emulated host. Each host gets its own subfolder of the run's `folder`."""
     files = folder.absolute() / "files"
     return [Place(number, place, files / str(number)) for number, place in enumerate(world.plan.endpoints)]
 
 
 def expand_placeholders(text: str, own: Place, places: Sequence[Place], start_s: int) -> str:
-    """Expand the placeholders in `text` for the member `own`. `start_s` is the Unix time that replaces `{start}`.
+    """Expand placeholders such as `{address}` in `text` for the emulated host `own`. `places` lists all hosts.
 
-    `{all:TEXT}` and `{peers:TEXT}` repeat TEXT for every member, or every other member. Unknown braces and shell
-    variables such as `${start}` are left alone.
+    `{start}` becomes the Unix time `start_s`. `{all:TEXT}` repeats TEXT for every host, and `{peers:TEXT}` for every
+    other host. Unknown braces and shell variables such as `${start}` are left alone.
     """
 
     def listed(found: re.Match[str]) -> str:
@@ -60,14 +60,17 @@ def expand_placeholders(text: str, own: Place, places: Sequence[Place], start_s:
 
 
 def _expand_for_member(text: str, own: Place, places: Sequence[Place]) -> str:
-    """Expand the number, address, place and folder placeholders, for `own` or for the member whose number they give."""
+    """Replace `{number}`, `{address}`, `{place}` and `{folder}` in `text` by the values of the emulated host `own`.
+
+    A placeholder with an index, such as `{address:3}`, takes its value from `places[3]` instead.
+    """
     return NODE_PLACEHOLDER.sub(lambda found: str(getattr(places[int(found[2])] if found[2] else own, found[1])), text)
 
 
 def started_at(
     program: Program, world: World, places: Sequence[Place], logs: Path, start_s: int
 ) -> Iterator[tuple[int, StartedProgram]]:
-    """Yield (member, program with its placeholders expanded) for each member at which `program` runs."""
+    """Yield (host number, program with placeholders expanded) for each emulated host on which `program` runs."""
     for member in sorted(world.target(program.targets).replicas):
         own = places[member]
         yield (

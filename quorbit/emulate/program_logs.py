@@ -19,7 +19,7 @@ _READ_AGAIN_BYTES: Final = 4_096
 
 
 class ProgramLogs:
-    """The logs in one folder, a file for each program of each member."""
+    """The log files of an emulation: one for each program on each emulated host, all in one folder."""
 
     def __init__(
         self, folder: Path, programs: Sequence[Program], watch: Callable[[int, Callable[[], object]], object]
@@ -35,12 +35,14 @@ class ProgramLogs:
         self._clock: LogClock | None = None
 
     def file(self, member: int, name: str) -> Path:
-        """Return the path of the log of the program `name` at `member`."""
+        """Return the path of the log that the program `name` writes on the emulated host `member`."""
         return self.folder / f"{member}-{name}.log"
 
     def follow(self, member: int, name: str) -> None:
-        """Start timestamping a program's log, if its events need that. Raises `IsolationError` if inotify is
-        unavailable."""
+        """Start recording when lines are added to a program's log, if the program's events need those times.
+
+        Raises `IsolationError` if inotify is unavailable.
+        """
         if not any(map(needs_clock, self._programs[name].event)):
             return
         try:
@@ -60,8 +62,7 @@ class ProgramLogs:
             self._clock.close()
 
     def is_ready(self, member: int, program: Program) -> bool:
-        """Return whether `program` has printed its `ready` text at `member`. A program without such a text is always
-        ready."""
+        """Return True if `program` has printed its `ready` text on the host `member`, or defines no such text."""
         file = self.file(member, program.title)
         if program.ready is None or file in self._ready:
             return True
@@ -81,7 +82,10 @@ class ProgramLogs:
         return last_line(self.file(member, name))
 
     def events(self, ran: Sequence[tuple[int, str]], began: RunStart) -> tuple[list[LoggedEvent], list[str]]:
-        """Read the events of the members and programs in `ran`; return them, and warnings about their patterns."""
+        """Return the events found in the programs' logs, and warnings about the patterns that search for them.
+
+        `ran` lists the logs to read, as (host number, program name).
+        """
         told: list[tuple[LogPattern, LoggedEvent]] = []
         doubts: list[str] = []
         for name, program in self._programs.items():

@@ -41,7 +41,8 @@ _REFUSALS: Final = {
 
 
 def unused_keys(scenario: Scenario) -> Iterator[str]:
-    """Yield a warning for each key of `[network]` that says how simulated replicas broadcast."""
+    """Yield a warning for each `[network]` setting that emulation ignores because real programs decide how
+    they send."""
     for use in features_of(scenario).outside(SUPPORTS | _OF_REPLICAS):
         reason = "the programs decide themselves how they send their messages"
         if use.feature is Feature.TRANSPORT:
@@ -71,7 +72,7 @@ def check_for_emulation(scenario: Scenario) -> None:
 
 
 def check_members_run(world: World) -> None:
-    """Raise `ScenarioError` for a program whose `at` matches no member, since it would never run."""
+    """Raise `ScenarioError` if a program would never run because its `at` key matches no emulated host."""
     mistakes = [
         Mistake(("program", number, "at"), "no member is there, and programs run at members", program.at)
         for number, program in enumerate(world.scenario.program)

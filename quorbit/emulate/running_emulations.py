@@ -1,4 +1,4 @@
-"""Running emulations: lock and find their folders, and run a shell or command inside one of their members."""
+"""Lock and find the folders of running emulations, and run a shell or command inside one of their emulated hosts."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ def _taken(folder: Path) -> FolderError:
 
 
 def _lock(file: IO[str]) -> bool:
-    """Lock a file until it is closed, at the latest when this process ends; False if another has locked it."""
+    """Lock a file until it is closed or this process ends. Return False if the file is already locked."""
     if sys.platform == "linux":  # nothing is emulated elsewhere
         import fcntl
 
@@ -106,9 +106,9 @@ def _lock(file: IO[str]) -> bool:
 
 
 def running_member(folder: Path, name: str) -> Mapping[str, Any]:
-    """Look up a member of the emulation running in `folder` by number or endpoint; `london` matches gs/london.
+    """Find a host of the emulation that is running in `folder`.
 
-    Raises ValueError with a message for the user.
+    `name` is the host's number or endpoint; `london` matches gs/london. Raises ValueError with a message for the user.
     """
     if not runs_in(folder):
         raise ValueError(f"nothing runs in {folder}; quorbit emulate SCENARIO starts something")
@@ -124,9 +124,9 @@ def running_member(folder: Path, name: str) -> Mapping[str, Any]:
 
 
 def enter(member: Mapping[str, Any], command: Sequence[str]) -> int:
-    """Run `command`, or a shell, in a member's namespaces, and return its exit code.
+    """Run `command`, or a shell, inside the namespaces of the emulated host `member`, and return the exit code.
 
-    Raises OSError if the member has exited or belongs to another user.
+    Raises OSError if the host has exited or belongs to another user.
     """
     theirs, ours = Path("/proc", str(member["pid"]), "ns"), Path("/proc/self/ns")
     # All are opened before any is joined, as /proc looks different from inside. Root's runs share the user namespace.

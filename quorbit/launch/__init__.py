@@ -1,6 +1,7 @@
-"""Runs over real processes: start a broker and the nodes, supervise them, and leave nothing behind.
+"""Runs scenarios on real processes: starts an MQTT broker and the nodes, supervises them, and cleans up afterwards.
 
-This package knows brokers, processes and folders. It must not know protocols, views or what a message means.
+This package deals with brokers, processes and folders. It must not depend on consensus protocols or on what their
+messages mean.
 """
 
 

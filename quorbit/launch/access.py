@@ -23,7 +23,7 @@ from quorbit.node.signing import SigningKey
 
 @dataclass(frozen=True)
 class Access:
-    """A broker, and the addresses, with credentials, at which the launcher and each node use it."""
+    """A run's MQTT broker: its name, and one address with credentials for the launcher and for each node."""
 
     name: str
     """The name of an embedded broker, or the URL of an external one."""
@@ -34,10 +34,10 @@ class Access:
 def broker_named(
     value: str | None, environment: Mapping[str, str], password_file: Path | None = None
 ) -> Broker | BrokerAddress:
-    """Choose the broker that a scenario or a command line asks for: a URL, a kind to start, or the best installed.
+    """Return the MQTT broker that `value` selects: the URL of an external broker, or the name of one to start.
 
-    Credentials for an external broker come from `environment` and `password_file`. Raises ValueError with one
-    sentence, or OSError for a file that cannot be read.
+    None selects the best installed broker. Credentials for an external broker come from `environment` and
+    `password_file`. Raises ValueError with a message for the user, or OSError for a file that cannot be read.
     """
     if value is None:
         return choose_broker()
@@ -48,7 +48,10 @@ def broker_named(
 
 
 def open_broker(chosen: Broker | BrokerAddress, run: str, n: int, cleanup: CleanupProcess) -> Access:
-    """Return broker addresses with credentials for the launcher and `n` nodes. An embedded broker is started first."""
+    """Return MQTT broker addresses with credentials for the launcher and `n` nodes.
+
+    Unless `chosen` is the address of an external broker, the chosen broker is started first.
+    """
     if isinstance(chosen, BrokerAddress):
         return Access(chosen.url, chosen, (chosen,) * n)
     reads = (f"{topics.root(run)}/#",)
@@ -66,7 +69,10 @@ def open_broker(chosen: Broker | BrokerAddress, run: str, n: int, cleanup: Clean
 
 
 def node_arguments(folder: Path, run: str, replica: int, key: SigningKey, address: BrokerAddress) -> list[str]:
-    """Make the arguments of `quorbit node`; key and password go into files that only their owner can read."""
+    """Return the command-line arguments of `quorbit node` for one replica.
+
+    The signing key and the broker password are written to files in `folder` that only their owner can read.
+    """
     key_file = folder / f"{replica}.key"
     write_privately(key_file, key.pem().decode())
     arguments = ["--broker", address.url, "--run", run, "--replica", str(replica), "--key", str(key_file)]

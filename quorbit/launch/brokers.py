@@ -55,7 +55,7 @@ class BrokerAccount:
 
 
 class Broker(Protocol):
-    """One kind of embedded broker."""
+    """Base class for an MQTT broker program that Quorbit can configure and start for a run."""
 
     @property
     def name(self) -> str: ...
@@ -209,7 +209,10 @@ class Nats:
 
     @staticmethod
     def subjects(topic: str) -> list[str]:
-        """Translate a topic filter into NATS subjects; "#" stands for the level above it as well."""
+        """Translate an MQTT topic filter into NATS subjects.
+
+        In MQTT, `a/#` also matches `a` itself, so it becomes the two subjects `a` and `a.>`.
+        """
         words = {"+": "*", "#": ">", "": "/"}
         levels = [words.get(level, level.replace(".", "//")) for level in topic.split("/")]
         above = [".".join(levels[:-1])] if levels[-1] == ">" and levels[1:] else []
@@ -252,7 +255,10 @@ BROKERS: tuple[Broker, ...] = (Mosquitto(), Nats(), Amqtt())
 
 
 def choose_broker(name: str | None = None) -> Broker:
-    """Choose the broker of this name, or the best that is installed. Raises ValueError with one sentence."""
+    """Return the MQTT broker called `name`, or the best installed one if `name` is None.
+
+    Raises ValueError with a message for the user if the broker is unknown or not installed.
+    """
     known = ", ".join(one.name for one in BROKERS)
     installed = [one for one in BROKERS if one.available()]
     if name is None:

@@ -1,4 +1,4 @@
-"""The launcher's handle on its cleanup process, which is the program in `cleanup_process.py`."""
+"""Starts and controls the cleanup process, a helper that stops a run's processes even if the launcher is killed."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ class CleanupProcess:
         self._process.stdin.flush()
 
     def stop(self, timeout_s: float = 15.0) -> None:
-        """Stop all processes of the group and remove the folder. Does so directly if the cleanup process fails to."""
+        """Have the cleanup process stop the run's processes and remove its folder. If that fails, do both directly."""
         assert self._process.stdin is not None
         with contextlib.suppress(BrokenPipeError):
             self._process.stdin.close()
@@ -92,7 +92,8 @@ class CleanupProcess:
 
 
 def tail(log: Path) -> str:
-    """Return the last lines of a log for an error message. For an empty log, say so, and mention a full disk."""
+    """Return the last lines of a log for an error message. For an empty log, return a hint that the disk may
+    be full."""
     try:
         lines = log.read_text(encoding="utf-8", errors="replace").splitlines()
     except OSError:

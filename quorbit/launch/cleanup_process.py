@@ -92,7 +92,7 @@ class Instructions:
 
 
 def watch(instructions: Instructions) -> None:
-    """Keep the command running until the launcher is gone or SIGTERM arrives."""
+    """Keep the broker command in `instructions` running until the launcher is gone or SIGTERM arrives."""
     terminated: list[int] = []
     wake, wake_end = os.pipe()
     os.set_blocking(wake, False)

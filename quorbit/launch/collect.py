@@ -1,4 +1,4 @@
-"""Merge the traces that nodes report into one ordered trace, for the same observers as in virtual time."""
+"""Merge the event traces that node processes report into one ordered trace, for the observers that simulations use."""
 
 from __future__ import annotations
 
@@ -81,10 +81,10 @@ class ReportAssembler:
 
 
 def with_stops(records: Sequence[TraceRecord], stops_ns: Iterable[int]) -> list[TraceRecord]:
-    """Insert a `StoppedRecord` into a node's trace for each time in `stops_ns` at which the node was found dead.
+    """Return a node's trace with a `StoppedRecord` for each time in `stops_ns` at which the node was found dead.
 
-    Each goes after the node's last event before its restart. If a restart has no known stop, the node is taken to have
-    stopped at its last event, or at time 0.
+    Each record is placed after the last event before the node's restart. If a restart has no known stop, the node is
+    assumed to have stopped at the preceding event, or at time 0.
     """
     unplaced = sorted(stops_ns, reverse=True)
     whole: list[TraceRecord] = []
@@ -107,7 +107,7 @@ def with_stops(records: Sequence[TraceRecord], stops_ns: Iterable[int]) -> list[
 
 
 class Undelivered(NamedTuple):
-    """Messages that were due by the end and that no node counted as delivered."""
+    """Counts of the messages that should have arrived by the end of a run, but that no node reported as delivered."""
 
     missing: int
     """Messages due at nodes that were up from then to the end, and never handed over."""
@@ -161,7 +161,7 @@ def _records_since_restart(records: Sequence[TraceRecord]) -> Iterator[TraceReco
 
 
 def replay(traces: Mapping[ReplicaId, Sequence[TraceRecord]], trace: Trace) -> None:
-    """Report all nodes' events to the observers of one trace, in order of time."""
+    """Pass the events in all nodes' `traces` to the observers of `trace`, in time order."""
     ordered = sorted(
         (record.now_ns, _precedence(record), replica, number)
         for replica, records in traces.items()

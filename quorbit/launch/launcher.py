@@ -135,7 +135,7 @@ def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None 
 
 
 class _Run:
-    """One run: the channel to its nodes, and a supervisor for each node that is not started by hand."""
+    """One run on real processes. It holds the MQTT channel to the nodes, and a supervisor for each node it starts."""
 
     def __init__(
         self,
@@ -145,7 +145,8 @@ class _Run:
         cleanup: CleanupProcess,
         interruption: Interruption,
     ) -> None:
-        """Start the broker if it is an embedded one, and prepare the nodes. They are started by `gather`."""
+        """Start the MQTT broker unless it is an external one, and prepare the nodes. `gather` starts the
+        nodes later."""
         self._began_s = time.perf_counter()
         self._network, self._config = setup.world.network, setup.config
         self._options = options
@@ -279,10 +280,10 @@ class _Run:
     async def _until_all(
         self, done: Callable[[int], bool], what: str, timeout_s: float, *, interruptible: bool = True
     ) -> bool:
-        """Wait until `done(replica)` for every node; returns False if it was interrupted.
+        """Wait until `done(replica)` is true for every node. Return False if the user interrupts the wait.
 
-        Raises `LaunchError` after `timeout_s`; `what` names the awaited step in its message. Manually started nodes
-        have no timeout while the wait is `interruptible`.
+        After `timeout_s`, raises `LaunchError` with the message "nodes … did not `what`". If `interruptible` is true,
+        nodes that the user starts manually have no timeout.
         """
         deadline_s, told = time.monotonic() + timeout_s, False
         while late := [i for i in range(self._n) if not done(i)]:
@@ -303,7 +304,10 @@ class _Run:
         return True
 
     async def _read_missing_reports(self) -> None:
-        """Read missing reports from the nodes' stores. Raises `LaunchError` if a node has no store that can be read."""
+        """Read the reports that nodes failed to send from those nodes' storage on disk.
+
+        Raises `LaunchError` if such a node has no readable storage.
+        """
         for i in range(self._n):
             if self._channel.has_report(i):
                 continue

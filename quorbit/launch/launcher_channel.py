@@ -96,7 +96,7 @@ class LauncherChannel:
         ]
 
     async def subscribe(self) -> None:
-        """Subscribe to the topics on which nodes write to the launcher, and to its last-will topic."""
+        """Subscribe to the MQTT topics on which nodes write to the launcher, and to the launcher's last-will topic."""
         await self.link.subscribe(topics.last_will(self.run), *topics.incoming(self.run, LAUNCHER, len(self.nodes)))
 
     @property
@@ -106,8 +106,7 @@ class LauncherChannel:
 
     @property
     def refusals(self) -> str:
-        """A clause for error messages that counts the frames dropped by nodes and launcher; empty if there
-        were none."""
+        """Text to append to an error message, counting the frames that nodes and launcher dropped; "" if none."""
         return refusal_text(sum(map(Counter, self.refused_by.values()), self.refused))
 
     def has_report(self, replica: int) -> bool:
@@ -115,7 +114,7 @@ class LauncherChannel:
         return self.collections[replica].node_report is not None
 
     def add_report(self, replica: int, report: NodeReport) -> None:
-        """Add the report of a node that cannot send it, read from the node's store."""
+        """Add a report that the launcher read from a node's storage on disk, because the node could not send it."""
         self.collections[replica].node_report = report
         self._confirm_report(replica)
 
@@ -139,7 +138,10 @@ class LauncherChannel:
     # Outgoing frames
 
     def _publish_all(self) -> None:
-        """Publish everything at each connection: a restarted broker may have lost what it retained."""
+        """Publish the nodes' configurations and the run status as retained messages.
+
+        This is repeated on every connection, because a restarted broker may have lost them.
+        """
         for replica, payload in enumerate(self._configs):
             self.link.publish(topics.node_config(self.run, replica), payload, retain=True)
         self._publish_status()
@@ -178,8 +180,10 @@ class LauncherChannel:
             self._confirm_report(frame.sender)
 
     def _answer_last_will(self) -> None:
-        """Republish the run status to show that the launcher is back. Rate-limited, because any client can
-        trigger it."""
+        """Republish the run status after the launcher's MQTT last will has appeared, to show that it is still alive.
+
+        Replies are rate-limited, because any client can trigger them.
+        """
         if time.monotonic() - self._will_answered_s > WILL_REPLY_INTERVAL_S:
             self._will_answered_s = time.monotonic()
             self._publish_status()

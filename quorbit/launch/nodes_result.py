@@ -1,4 +1,4 @@
-"""The result of a run over processes: the same observers, checks and metrics as in virtual time."""
+"""Builds the result of a run on real processes, with the observers, checks and metrics that simulations use."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ class Gathered:
 
 
 class _CountTraffic(Observer):
-    """Passes each message that a node sent to the counter of the links."""
+    """An observer that adds each sent message to the traffic counts of the links on its route."""
 
     def __init__(self, counter: RouteCounter, n: int) -> None:
         self._counter = counter
@@ -132,8 +132,10 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
 
 
 def _kept_records(traces: Mapping[ReplicaId, Sequence[TraceRecord]]) -> Iterator[tuple[int, bytes]]:
-    """Yield (replica, encoded event) for the table `records`, which is stored because a real-time run is not
-    repeatable."""
+    """Yield (replica, encoded event) for each event in the nodes' traces, except `DeliveredRecord` entries.
+
+    They are saved in the result table `records`, because a real-time run cannot be repeated exactly.
+    """
     for replica, records in traces.items():
         for record in records:
             if not isinstance(record, DeliveredRecord):
@@ -141,7 +143,7 @@ def _kept_records(traces: Mapping[ReplicaId, Sequence[TraceRecord]]) -> Iterator
 
 
 def replay_result(result: Result, observers: Sequence[Observer]) -> None:
-    """Replay the events of a stored run on real nodes to `observers`, from its table `records`."""
+    """Replay to `observers` the events that a run on real nodes saved in the table `records` of its `result`."""
     decode = record_decoder(load_protocol(result.scenario.consensus.protocol).messages, StoppedRecord)
     traces: dict[ReplicaId, list[TraceRecord]] = {ReplicaId(i): [] for i in range(len(result.replicas))}
     for replica, record in zip(*(result.records[name].to_pylist() for name in ("replica", "record")), strict=True):
@@ -150,7 +152,7 @@ def replay_result(result: Result, observers: Sequence[Observer]) -> None:
 
 
 def _lateness(traces: Mapping[ReplicaId, Sequence[TraceRecord]]) -> Lateness:
-    """Collect the lateness of all deliveries at all nodes."""
+    """Collect, over all nodes, how long after its due time each message was delivered."""
     lateness = Lateness()
     for records in traces.values():
         for record in records:
@@ -201,7 +203,10 @@ def _engine_report(
 
 
 def too_late(p99_ms: float, budget_ms: float, broker: str) -> str | None:
-    """Return why a run is invalid, with remedies, if its p99 lateness exceeds the budget. Otherwise return None."""
+    """Return an explanation with remedies if messages were delivered too late for a valid run, else None.
+
+    `p99_ms` is the 99th percentile of how late the messages were, and `budget_ms` is the limit.
+    """
     if p99_ms <= budget_ms:
         return None
     other = " a native broker (mosquitto or nats)," if broker == "amqtt" else ""

@@ -21,13 +21,14 @@ MAX_DEATHS = 100
 
 
 class NodeFailedError(Exception):
-    """A node's process ended with an error: one sentence, and the end of its log."""
+    """A node's process ended with an error. The message includes the last lines of the node's log."""
 
 
 class NodeSupervisor:
     """Keeps one node's process alive until the node has finished.
 
-    A process is restarted at once: it knows from its configuration when the scenario has the node down, and waits.
+    A dead process is restarted at once, even during a planned crash. The new process reads the planned downtime from
+    its configuration and waits until that is over.
     """
 
     def __init__(
@@ -62,7 +63,7 @@ class NodeSupervisor:
         return None if self._process is None else self._process.pid
 
     def crash(self, planned_ns: int) -> None:
-        """Kill the process for a crash that the scenario has planned at this time."""
+        """Kill the node's process to carry out the crash that the scenario schedules for `planned_ns`."""
         if self._process is not None:
             self.crashes_ns.append(planned_ns)
             self.kill()
@@ -81,9 +82,9 @@ class NodeSupervisor:
                 os.kill(self._process.pid, number)
 
     async def run(self) -> None:
-        """Run the process, restarting it whenever it dies, until the node has finished or is released.
+        """Run the node's process, restarting it whenever it dies, until the node has finished or `released` is set.
 
-        Raises `ProtocolError` if the protocol ended the process, `NodeFailedError` for any other error.
+        Raises `ProtocolError` if the protocol ended the process, and `NodeFailedError` for any other error.
         """
         while not self._may_exit:
             code = await self._run_process()

@@ -19,7 +19,7 @@ _MOST_ON_WINDOWS: Final = 61
 
 
 def pool_size(wanted: int | None) -> int:
-    """Return the number of processes for a pool: as wanted or one per core, within the system's limit."""
+    """Return the number of worker processes: `wanted`, or by default one per CPU core. Windows has an upper limit."""
     count = wanted or os.cpu_count() or 1
     return min(count, _MOST_ON_WINDOWS) if sys.platform == "win32" else count
 
@@ -39,10 +39,10 @@ def leave_ctrl_c_to_parent() -> None:
 
 @contextmanager
 def shield_children_from_ctrl_c() -> Iterator[None]:
-    """Block Ctrl-C in processes started within this context, so that it cannot reach them before `begin_worker`.
+    """Block Ctrl-C for child processes started in this context, until they call `begin_worker` to ignore it.
 
-    This process receives any Ctrl-C on leaving the context. Without signal masks, workers are exposed until
-    `begin_worker`.
+    The parent receives a pending Ctrl-C when the context exits. Systems without signal masks cannot protect the
+    children.
     """
     if not can_block_signals():
         with _defer_sigint():
@@ -77,7 +77,7 @@ def _defer_sigint() -> Iterator[None]:
 def begin_worker() -> None:
     """Initialise a worker process: ignore Ctrl-C, and exit when the parent exits or is killed.
 
-    A run's own handler must not see Ctrl-C either, because a truncated run would look like a stalled protocol.
+    If Ctrl-C cut a worker's simulation short, the result would look like a stalled protocol.
     """
     leave_ctrl_c_to_parent()
     Thread(target=_end_with_parent, name="quorbit-orphan", daemon=True).start()

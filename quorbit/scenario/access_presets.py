@@ -33,7 +33,8 @@ ACCESS_PRESETS: Final = tuple(_PRESETS)
 
 
 def fill_in_access(tables: dict[str, object]) -> None:
-    """Fill in the missing access keys of `[network]` from `access_preset`, if that names a known preset."""
+    """Fill in the missing ground-link delay keys of `[network]` from the preset that `access_preset` names,
+    if known."""
     network = tables.get("network")
     if isinstance(network, dict) and isinstance(preset := network.get("access_preset"), str):
         for key, time_ms in _PRESETS.get(preset, {}).items():

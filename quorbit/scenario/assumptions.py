@@ -26,7 +26,7 @@ class Assumption(NamedTuple):
 
 
 def list_assumptions(scenario: Scenario) -> list[Assumption]:
-    """Return the assumptions about links, antennas, queues, transport, broadcasts and processors that apply."""
+    """Return sentences for a report that state how the scenario models its network, broadcasts and processors."""
     network, compute = scenario.network, scenario.compute
     found = list(_without_geometry(scenario) if network.laboratory else _with_geometry(scenario))
     times = f"{compute.sign_us:g} µs to sign and {compute.verify_us:g} µs to verify a signature"

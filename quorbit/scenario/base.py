@@ -51,10 +51,11 @@ Fields = dict[str, tuple[object, object]]
 
 
 def key_fields(declared: Mapping[str, Iterable[Key]], choice: str = "") -> Fields:
-    """Build field definitions from the keys that each option (such as each kind of fault) declares.
+    """Build pydantic field definitions for the scenario keys in `declared`.
 
-    `choice` is the key that selects the option, such as `kind`. If several options declare the same key, its
-    description lists the meaning for each option.
+    `declared` maps each alternative, such as a kind of fault, to the keys that it accepts. `choice` is the key that
+    selects the alternative, such as `kind`. A key that several alternatives share gets a description with each of its
+    meanings.
     """
     found: dict[str, Key] = {}
     meanings: dict[str, list[str]] = {}

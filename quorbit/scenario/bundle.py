@@ -25,9 +25,10 @@ class Portable(NamedTuple):
 
     @classmethod
     def of(cls, scenario: Scenario, taken: Collection[str] = ()) -> Portable:
-        """Bundle a scenario with its files, avoiding the file names in `taken`. Raises OSError.
+        """Bundle a scenario with its data files, avoiding the file names in `taken`. Raises OSError.
 
-        This imports nothing. A user's protocol is included if it is already loaded or was saved with a run.
+        The source of a user's protocol is included only if it is already loaded or was saved with a run. No module is
+        imported.
         """
         files: dict[str, bytes] = {}
         names: dict[Path, str] = {}
@@ -63,7 +64,7 @@ class Portable(NamedTuple):
 
 
 def _protocol_files(scenario: Scenario) -> tuple[Path, dict[str, bytes]] | None:
-    """Return the folder of a user's protocol and the contents of its source files by relative path, or None if there
+    """Return (folder, {relative path: content}) for the source files of a user's protocol, or None if there
     are none."""
     name, folder = scenario.consensus.protocol, scenario.consensus.protocol_folder
     if folder is not None and is_kept_in(name, folder):

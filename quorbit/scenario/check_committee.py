@@ -27,7 +27,10 @@ _SELECTIONS = ("all", "spread", "random", "first")
 
 
 def check_committee_table(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
-    """Check that a committee table's location exists, suits the network model, and has enough endpoints."""
+    """Check the location at which the `[[committee]]` table `block` places its replicas.
+
+    The location must exist, suit the network model, and have enough endpoints.
+    """
     for check in (
         _check_location,
         _check_network_model,
@@ -182,7 +185,7 @@ def _selected_count(places: Places, block: CommitteeTable, population: int) -> i
 
 
 def check_matrix_size(places: Places) -> Iterator[Mistake]:
-    """Check that the delay matrix has a row for each laboratory replica."""
+    """Check that the delay matrix in `network.file` has a row for each replica, if the network model is "matrix"."""
     network = places.draft.network
     if network.model != "matrix" or network.file is None:
         return

@@ -1,4 +1,4 @@
-"""Validation of `[[fault]]` tables: keys, targets, time windows, conditions and Twins schedules."""
+"""Validation of `[[fault]]` tables: keys, targets, time windows, orbital conditions, and schedules of Twins attacks."""
 
 from collections.abc import Iterator
 
@@ -79,7 +79,10 @@ def _check_behaviour(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mi
 
 
 def _check_habits(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
-    """Check that each entry of `fault.habits` parses and names a message type of the protocol."""
+    """Check that each attack rule in `fault.habits` parses and names a message type of the protocol.
+
+    An example of a rule is "Timeout to=leader late=0.5".
+    """
     if facts_of(places.draft.consensus.protocol) is None:
         return
     for index, text in enumerate(fault.habits or ()):
@@ -122,7 +125,10 @@ def _check_window(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mista
 
 
 def _check_condition(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
-    """Check that a fault with a `during` condition has satellites to affect, and only the keys of that condition."""
+    """Check a fault that an orbital condition (`during`) triggers.
+
+    The fault needs satellites to affect, and must not have keys that belong to another condition.
+    """
     owners = {key.name: name for name, kind in CONDITIONS.items() for key in keys_of(kind)}
     if fault.during is None:
         for key in (*owners, "after_s"):
@@ -147,7 +153,10 @@ def _check_condition(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mi
 
 
 def _check_random_crashes(fault: Fault, path: KeyPath) -> Iterator[Mistake]:
-    """Check that `crashes_per_day` and `reboot_s` appear only on crash faults, with no condition or during = "belt"."""
+    """Check a fault's keys for random crashes.
+
+    `reboot_s` needs `crashes_per_day`. `crashes_per_day` needs a crash fault whose `during` is unset or "belt".
+    """
     if fault.crashes_per_day is None:
         if fault.reboot_s is not None:
             yield Mistake((*path, "reboot_s"), "has no effect without crashes_per_day", fault.reboot_s)
@@ -164,7 +173,10 @@ def _condition_suffix(owner: str | None) -> str:
 
 
 def _check_schedule(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
-    """Check that a Twins schedule is complete, fits the committee, and is the only one in the scenario."""
+    """Check a fault's schedule of leaders and network partitions for the Twins attack, which duplicates replicas.
+
+    The schedule must be complete, fit the committee, and be the only one in the scenario.
+    """
     if fault.leaders is None and fault.partitions is None and fault.votes_reach is None:
         return
     for key, other in (("leaders", "partitions"), ("partitions", "leaders")):

@@ -30,7 +30,7 @@ PARAMETERS: Final[KeyPath] = ("consensus", "parameters")
 
 
 def fill_in_protocol_folder(tables: dict[str, object], folder: Path) -> None:
-    """Fill in `consensus.protocol_folder` if `folder` has the module of the protocol."""
+    """Default `consensus.protocol_folder` to `folder` if that folder contains the protocol's Python module."""
     consensus = tables.get("consensus")
     if isinstance(consensus, dict) and "protocol_folder" not in consensus:
         name = consensus.get("protocol")
@@ -126,9 +126,10 @@ def _check_parameters(
 
 
 def _parameter_limit(model: type[msgspec.Struct], key: str) -> float | None:
-    """Return the upper limit of a built-in protocol's time parameter, which matches that of scenario keys of that unit.
+    """Return the largest allowed value of the time parameter `key` of a built-in protocol.
 
-    Return None for other parameters, including those that a user's protocol adds.
+    Scenario keys with the same unit have the same limit. Return None for other parameters, including those that a
+    user's protocol adds.
     """
     owner = next(each for each in model.__mro__ if key in inspect.get_annotations(each))
     if not owner.__module__.startswith("quorbit.consensus."):
@@ -177,7 +178,7 @@ def check_quorum(places: Places) -> Iterator[Mistake]:
 
 
 def check_leaders(places: Places) -> Iterator[Mistake]:
-    """Check that the protocol supports the chosen leader rotation, and that no Twins schedule fixes the leaders."""
+    """Check that the protocol supports the chosen leader rotation, and that no fault's schedule fixes the leaders."""
     consensus = places.draft.consensus
     facts = facts_of(consensus.protocol)
     if consensus.leaders == "in_turn" or facts is None:

@@ -83,5 +83,5 @@ def cities_among(endpoints: Iterable[object], stations: Iterable[str]) -> list[d
 
 
 def _lacks_position(station: Mapping[str, object]) -> bool:
-    """Return True if no key looks like a coordinate, not even a misspelt one."""
+    """Return True if a ground station's table has no coordinates: no key begins with "lat" or "lon"."""
     return not any(str(key).startswith(("lat", "lon")) for key in station)

@@ -87,10 +87,13 @@ CONSTELLATION_TITLES: Final = {
 
 
 def expand_constellation(tables: dict[str, object], name: object, lines: Mapping[KeyPath, int]) -> dict[KeyPath, int]:
-    """Write the shells of a named constellation into `tables`, and return the line numbers for the new layout.
+    """Write the `[[shell]]` tables of the constellation called `name` into a scenario's raw `tables`.
 
-    In a file that names a constellation, `[[shell]]` tables change its shells or add others. In any other file the
-    constellation replaces the shells, and takes over their names. An unknown name is left for the reader to report.
+    If the file itself has a `constellation` key, the file's shells modify or extend the constellation's. Otherwise the
+    constellation's shells replace the file's and take over their names. An unknown name is left for validation to
+    report.
+
+    `lines` maps key paths to line numbers in the file. Return that map, updated for the new shells.
     """
     written = tables.get("shell", [])
     if not isinstance(name, str) or name not in CONSTELLATIONS or not _is_array_of_tables(written):
@@ -127,7 +130,11 @@ def _is_array_of_tables(value: object) -> bool:
 
 
 def _merge_shell(shells: list[ShellTable], written: ShellTable, position: int) -> int:
-    """Apply a table to the shell of its name or position, or append it if it is a new shell. Return its index."""
+    """Merge the user's `[[shell]]` table `written` into `shells`, and return the index at which it ends up.
+
+    A table with a name updates the shell of that name. An unnamed, incomplete table updates the shell at `position`.
+    Any other table is appended.
+    """
     names = [shell.get("name") for shell in shells]
     if "name" in written:
         index = names.index(written["name"]) if written["name"] in names else len(shells)

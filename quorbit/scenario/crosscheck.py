@@ -110,7 +110,7 @@ def check_duplicate_stations(places: Places) -> Iterator[Mistake]:
 
 
 def check_walker(places: Places, shell: Shell, path: KeyPath) -> Iterator[Mistake]:
-    """Check a Walker shell's phasing, cross-plane shift, epoch, orbits and strides."""
+    """Check that a Walker shell's phasing, epoch, orbit keys and link pattern fit its size and the scenario's start."""
     if not isinstance(shell, Walker):
         return
     if shell.phasing >= shell.planes:
@@ -141,7 +141,10 @@ def check_orbits(shell: Walker, path: KeyPath) -> Iterator[Mistake]:
 
 
 def check_strides(shell: Walker, path: KeyPath) -> Iterator[Mistake]:
-    """Check that stride keys appear only with isl = "strides", and fit the shell's planes and altitudes."""
+    """Check a shell's stride keys, which say how many satellites, planes or altitudes apart linked satellites are.
+
+    The keys need isl = "strides", and their values must fit the shell's size.
+    """
     if shell.isl != STRIDES:
         for key in ("in_plane_stride", "cross_plane_strides", "altitude_strides"):
             if (value := getattr(shell, key)) != type(shell).model_fields[key].default:
@@ -260,8 +263,11 @@ def check_regions(places: Places) -> Iterator[Mistake]:
 
 
 def check_terrestrial(places: Places) -> Iterator[Mistake]:
-    """Check that a hybrid network has stations and terrestrial links, and that a table of round-trip times is valid and
-    labelled."""
+    """Check the settings for terrestrial links.
+
+    `network.hybrid` needs ground stations and terrestrial links. A file of round-trip times must be valid and have
+    station names as labels.
+    """
     network = places.draft.network
     terrestrial = network.terrestrial
     if network.hybrid and terrestrial == "none":
@@ -277,8 +283,10 @@ def check_terrestrial(places: Places) -> Iterator[Mistake]:
 
 
 def check_store_and_forward(places: Places) -> Iterator[Mistake]:
-    """Check that `store_and_forward` is used with satellites, the latency model and no access jitter, and that its keys
-    are not set without it."""
+    """Check that `store_and_forward` is used only with satellites, with model = "latency" and without access jitter.
+
+    Also check that `storage_mb` and `message_lifetime_s` are set only with `store_and_forward`.
+    """
     network, path = places.draft.network, ("network", "store_and_forward")
     if not network.store_and_forward:
         for key in ("storage_mb", "message_lifetime_s"):
@@ -304,8 +312,7 @@ def check_store_and_forward(places: Places) -> Iterator[Mistake]:
 
 
 def check_dissemination(places: Places) -> Iterator[Mistake]:
-    """Check that the dissemination method suits the network model, and validate the gossip and compact block
-    settings."""
+    """Check that the broadcast method suits the network model, and validate the gossip and compact block settings."""
     network = places.draft.network
     how = network.dissemination
     method = DISSEMINATIONS[how]

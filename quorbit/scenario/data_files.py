@@ -102,10 +102,11 @@ MAX_LABELS: Final = 15_000
 
 @dataclass(frozen=True, eq=False)
 class DelayMatrix:
-    """One-way delays between locations: int64[source, target] in ns, with `UNREACHABLE` for no link.
+    """One-way delays between locations, read from a file.
 
-    Labels are in file order; if `labelled` is false, they are numbers from 0. The diagonal is 0 unless the file gives
-    it. `jitter_ns` has the same shape and holds the mean of a random extra delay, or 0 if the file gives no spread.
+    `delay_ns` is a matrix indexed by source and target, with `UNREACHABLE` for no link. Its diagonal is 0 unless the
+    file gives it. `jitter_ns` holds the mean random extra delay of each pair, or 0 if the file gives no spread. Labels
+    are in file order; if `labelled` is false, they are numbers from 0.
     """
 
     labels: tuple[str, ...]
@@ -125,8 +126,7 @@ class DelayMatrix:
         return next((self.labels[row] for row in rows if row is not None), None)
 
     def among(self, labels: Sequence[str]) -> IntArray:
-        """Return the mean delays in ns between the given labels, as int64[source, target]. Raises KeyError for an
-        unknown label."""
+        """Return the matrix of mean delays in ns between the locations `labels`. Raises KeyError for an unknown one."""
         chosen = np.array([self._rows[label] for label in labels], dtype=np.intp)
         return (self.delay_ns + self.jitter_ns)[np.ix_(chosen, chosen)]
 
@@ -289,13 +289,16 @@ def read_peers(path: Path) -> list[tuple[int, int]]:
 
 
 def read_regions(path: Path) -> Regions:
-    """Read the columns region, up_mbps, down_mbps, and for each region the mean latency to it in ms."""
+    """Read a file of network regions, with each region's bandwidths and its mean latencies to all regions.
+
+    The columns are region, up_mbps, down_mbps, and one column of latencies in ms for each region.
+    """
     return read_region_table(path)[0]
 
 
 @cached_by_file
 def read_region_table(path: Path) -> tuple[Regions, tuple[str, ...]]:
-    """Read regions as `read_regions` does, and return them with the warnings about the file."""
+    """Read a file of network regions with their bandwidths and latencies. Return the regions and any warnings."""
     table = TableFile(path)
     header = table.header(_REGION_COLUMNS)
     rows = list(table.below(header))
@@ -324,7 +327,7 @@ def _rate_mbps(table: TableFile, line: int, column: str, cell: str) -> float:
 
 
 def _latencies_to(region: str, table: TableFile, header: Header, rows: Sequence[Row]) -> tuple[float, ...]:
-    """Read the column of a region, and take it off the list of unread columns."""
+    """Return each row's latency to `region` in ms, and mark that region's column as read in `table`."""
     places = [place for place, name in enumerate(header.names) if place_key(name) == place_key(region)]
     if not places:
         raise TableError(table.file, header.line, f"needs a column for each region, and has none for {region}")
@@ -372,9 +375,10 @@ def read_delays(path: Path) -> DelayMatrix:
 
 @cached_by_file
 def read_rtts(path: Path) -> DelayMatrix:
-    """Read a delay table like `read_delays`, but treat a matrix as round-trip times and halve them.
+    """Read a file of round-trip times, and return them halved as one-way delays.
 
-    A pair given in one direction applies to both, and a location may lack its row or its column.
+    The file is a matrix, or has one row per pair as in `read_delays`. A pair given in one direction applies to both,
+    and a location may lack its row or its column.
     """
     return _read_matrix(path, round_trips=True)
 

@@ -56,7 +56,11 @@ def parse_delay_matrix(table: TableFile, round_trips: bool) -> TabledDelays:
 
 
 def _kind_and_unit(table: TableFile, corner: tuple[int, str], titles: list[Row], round_trips: bool) -> tuple[bool, str]:
-    """Decide whether the numbers are round trips, and their unit. Warn if a title or the format suggests otherwise."""
+    """Return whether a delay matrix holds round-trip times, and the unit of its numbers.
+
+    A label in the top left cell (`corner`) overrides the defaults, which are `round_trips` and ms. A warning is added
+    if a title or the layout suggests another reading.
+    """
     line, label = corner
     stated_kind, stated_unit = _parse_kind_and_unit(label)
     round_trips, unit = round_trips if stated_kind is None else stated_kind, stated_unit or "ms"
@@ -88,7 +92,7 @@ def _parse_kind_and_unit(label: str) -> tuple[bool | None, str]:
 
 
 def _unit_in(label: str) -> str:
-    """Return the unit of time among the words of a label, ms if there are several; empty if there is none."""
+    """Return the time unit that a label mentions: "ms" if it mentions several, and "" if it mentions none."""
     words = re.findall(r"(?<!['’])(?<![^\W_])[^\W_]+(?![^\W_]|-)", _NO_UNIT.sub("", label))
     units = [unit for unit in map(name_key, words) if unit in MILLISECONDS]
     return min(units, key=lambda unit: MILLISECONDS[unit] != 1, default="")
@@ -134,8 +138,10 @@ def _strip_titles_and_remarks(table: TableFile, rows: list[Row]) -> tuple[list[R
 
 
 def _is_title(table: TableFile, cells: Sequence[str], below: Sequence[str], width: int) -> bool:
-    """Return True if a row is a title above the column labels: it has a single cell, or has gaps while the next row is
-    all text."""
+    """Return True if the row `cells` is a title above a matrix's column labels.
+
+    A title has a single filled cell. A row with empty cells also counts if the next row, `below`, is all text.
+    """
     one = sum(map(bool, cells)) < 2 < width
     return one or (not all(cells[1:]) and all(below[1:]) and _is_all_text(table, below[1:]))
 
@@ -153,11 +159,11 @@ def _is_extra_column(table: TableFile, column: Sequence[str], labels: Sequence[s
 
 
 def _split_labels(table: TableFile, rows: list[Row]) -> tuple[int, list[str], list[Row], bool]:
-    """Return the header's line number, the column labels, the rows with their labels first, and whether the file has
-    labels.
+    """Separate a delay matrix's column labels from its data rows.
 
-    A matrix of only numbers gets the labels 0, 1 and so on. If only the columns have labels, the rows get the same
-    ones.
+    Return (header's line number, column labels, data rows, whether the file has labels). Each data row begins with its
+    label. A matrix of only numbers gets the labels 0, 1 and so on. If only the columns have labels, the rows get the
+    same ones.
     """
     (head, first), *below = rows
     numbers = [all(not cell or table.is_number(cell) for cell in cells) for _, cells in rows]

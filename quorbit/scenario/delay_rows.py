@@ -165,10 +165,10 @@ def _typo_warnings(table: TableFile, places: list[str], united: Mapping[tuple[st
 
 @dataclass(frozen=True)
 class _DelayColumns:
-    """The positions and meaning of the delay columns in a table with one row per pair.
+    """The positions and meaning of the delay columns in a table with one row per pair of locations.
 
-    A delay is modelled as a minimum plus exponentially distributed jitter. In multiples of the jitter's mean, its
-    median is ln 2 and its p-quantile is -ln(1 - p).
+    A delay is modelled as a minimum plus exponentially distributed jitter. Jitter with the mean m has the median m ln 2
+    and the p-quantile -m ln(1 - p).
     """
 
     names: tuple[str, ...]
@@ -219,7 +219,8 @@ def _delay_columns(table: TableFile, header: Header) -> _DelayColumns:
 
 
 def _check_units(table: TableFile, header: Header, names: Sequence[str]) -> None:
-    """Raise TableError if one delay column has no unit while another has a unit other than ms, which is ambiguous."""
+    """Raise TableError if the delay columns' units are ambiguous: one states no unit, and another one that is
+    not ms."""
     matches = [header.matches[name][0] for name in names]
     bare = [header.names[place] for place, unit in matches if not unit]
     other = [header.names[place] for place, unit in matches if MILLISECONDS.get(unit, 1) != 1]

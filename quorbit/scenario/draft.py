@@ -115,7 +115,7 @@ class Reader:
         return self.table(SHELL_KINDS[pattern], keys, path)
 
     def _shell_of_no_pattern(self, keys: Mapping[str, object], path: KeyPath) -> Table:
-        """Report a shell's unknown `pattern`, and validate its other keys as the most likely type of shell."""
+        """Report that a `[[shell]]` has an unknown `pattern`. Validate its other keys against the likeliest pattern."""
         menu = ", ".join(f'"{name}"' for name in PATTERNS)
         hint = did_you_mean(str(keys["pattern"]), PATTERNS)
         self._fail((*path, "pattern"), f"must be one of {menu}{hint}", keys["pattern"])

@@ -25,8 +25,11 @@ _INTERVAL_UNITS_S: Final = {"block_interval_s": 1.0, "block_interval_ms": 1e-3, 
 
 
 def drop_replaced_keys(tables: dict[str, object], overridden: Sequence[KeyPath]) -> None:
-    """Remove each key of the file whose alternative was overridden. If both duration keys were overridden, keep the
-    later override."""
+    """Remove from a scenario's raw `tables` the keys that conflict with a key in `overridden`.
+
+    For example, overriding `duration_s` removes the file's `duration_blocks`. If both of these were overridden, the
+    later override is kept.
+    """
     for (earlier,) in [path for path in overridden if path in ((_BLOCKS,), ("duration_s",))][:-1]:
         del tables[str(earlier)]
     for path, *pair in _ALTERNATIVES:
@@ -37,7 +40,7 @@ def drop_replaced_keys(tables: dict[str, object], overridden: Sequence[KeyPath])
 
 
 def fill_in_block_size(tables: dict[str, object]) -> None:
-    """If `workload.block_bytes` is set, default to no transaction rate and to a block size limit of that size."""
+    """If `workload.block_bytes` is set, default `block_max_bytes` to the same size and `transactions_per_s` to None."""
     workload = tables.get("workload")
     if isinstance(workload, dict) and "block_bytes" in workload:
         workload.setdefault("transactions_per_s", None)

@@ -69,7 +69,8 @@ class Label:
         return self.text if self.text[1:2].isupper() else self.text[:1].lower() + self.text[1:]
 
     def number(self, value: float) -> str:
-        """Format a number for use under `heading`: "0.5", "10 MB"."""
+        """Format a number for an axis or column whose heading states the unit: "0.5". Sizes keep their unit:
+        "10 MB"."""
         if math.isinf(value):
             return "unlimited"
         if self.unit == "B":
@@ -78,7 +79,7 @@ class Label:
         return _digits(100 * value if self.unit == PERCENT else value)
 
     def value(self, value: object) -> str:
-        """Format a value with its unit, for use under `text`: "0.5 s", "10 MB", "PBFT"."""
+        """Format a scenario key's value with its unit, if it has one: "0.5 s", "10 MB", "PBFT"."""
         match value:
             case bool():
                 return self.values.get(str(value).lower(), "yes" if value else "no")
@@ -127,14 +128,14 @@ def unit_of_name(name: str) -> str:
 
 
 def label_from_name(name: str) -> Label:
-    """Make a label for a name that declares none: `block_interval_s` is "Block interval", in s."""
+    """Derive a label and a unit from a key's name: `block_interval_s` gives "Block interval" and the unit s."""
     ending = next((ending for ending in UNITS if name.endswith(ending) and ending.startswith("_")), "")
     words = (name.removesuffix(ending) or name).replace("_", " ").strip()
     return Label(words[:1].upper() + words[1:], unit_of_name(name))
 
 
 def label_of_key(key: Key) -> Label:
-    """Return the label of a key that a fault, a network model or a kind of dissemination declares."""
+    """Return the display label of a scenario key that belongs to a fault, a network model or a broadcast method."""
     return Label(key.label, PERCENT if key.values == "positive share" else "")
 
 

@@ -142,9 +142,10 @@ def _build(
 def _apply_settings(
     tables: dict[str, object], overrides: Sequence[str | Setting], lines: Mapping[KeyPath, int]
 ) -> tuple[Mapping[KeyPath, int], dict[KeyPath, str], list[str]]:
-    """Apply overrides to the tables. Return the updated line numbers, the overridden key paths, and error messages.
+    """Apply overrides to a scenario's raw tables. Return new line numbers, the overridden keys, and error messages.
 
-    The constellation is expanded and shells are named first, because other overrides may refer to shell.s1.
+    A named constellation is expanded into shells first, and unnamed shells get names. Other overrides can then refer to
+    a shell as `shell.s1`.
     """
     settings = [Setting.read(each) if isinstance(each, str) else each for each in overrides]
     chosen = {key: value for key, value in tables.items() if key == "constellation"}
@@ -158,7 +159,10 @@ def _apply_settings(
 
 
 def with_cities(scenario: Scenario, names: Sequence[str]) -> Scenario:
-    """Add a station for each of these endpoints or bare names that is a known city and not yet a station."""
+    """Return the scenario with a ground station added for each known city in `names` that is not a station yet.
+
+    A name may be bare (`tokyo`) or an endpoint (`gs/tokyo`).
+    """
     endpoints = [name if "/" in name else f"gs/{name}" for name in names]
     added = cities_among(endpoints, (station.name for station in scenario.ground_station))
     stations = (*scenario.ground_station, *map(GroundStationTable.model_validate, added))
@@ -190,9 +194,10 @@ def _name_shells(tables: dict[str, object]) -> list[dict[str, object]]:
 def _read_station_table(
     tables: dict[str, object], folder: Path
 ) -> tuple[dict[KeyPath, tuple[Path, int]], tuple[str, ...], list[Mistake]]:
-    """Append the stations in the `ground_stations` file to `ground_station`. Keep the key if the file is invalid.
+    """Read the file that the key `ground_stations` names, and append its stations to the `ground_station` tables.
 
-    Return each station's file and line, the warnings, and the mistakes.
+    The key is then removed, unless the file is invalid. Return each station's file and line, the warnings, and the
+    mistakes.
     """
     file = tables.get("ground_stations")
     stations = tables.get("ground_station", [])

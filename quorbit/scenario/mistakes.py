@@ -44,7 +44,7 @@ class Mistake:
 
 
 def until_unreadable(mistakes: Iterable[Mistake]) -> Iterator[Mistake]:
-    """Yield a check's mistakes, and stop silently if the check accesses a key that failed validation."""
+    """Yield from the generator `mistakes`, and stop silently if it reads a scenario key already reported as invalid."""
     try:
         yield from mistakes
     except UnreadableError:

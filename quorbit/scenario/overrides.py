@@ -35,8 +35,10 @@ class Setting(NamedTuple):
 
     @classmethod
     def read(cls, written: str, option: str = "--set") -> Setting:
-        """Parse the `key=value` argument of an option. Without "=", the key is empty, which `apply_overrides`
-        reports."""
+        """Parse the `key=value` argument of a command-line option such as `--set`.
+
+        An argument without "=" gives an empty key, which `apply_overrides` later reports as an error.
+        """
         key, equals, value = written.partition("=")
         return cls(key.strip() if equals else "", value.strip(), f"{option} {written}", is_text=True)
 
@@ -65,10 +67,11 @@ def _to_toml_types(value: Any) -> object:
 def apply_overrides(
     tables: dict[str, object], overrides: Iterable[str | Setting], arrays: frozenset[str]
 ) -> tuple[dict[KeyPath, str], list[str]]:
-    """Write each override into `tables`. Return the overrides' texts by key path, and an error message for each invalid
-    one.
+    """Write each `key=value` override into a scenario's raw `tables`.
 
-    `arrays` names the top-level keys that are arrays of tables; setting their next index appends a table.
+    Return a map from each overridden key path to the override's text, and an error message for each invalid override.
+    `arrays` names the top-level keys that are arrays of tables. Setting the index just past the end of such an array
+    appends a table.
     """
     placed: dict[KeyPath, str] = {}
     problems = []
@@ -126,7 +129,7 @@ def _resolve_key_part(holder: object, name: str, path: KeyPath) -> str | int:
 
 
 def _is_key(tables: list[object], name: str) -> bool:
-    """Return True if `name` is neither an array index nor the name of one of the tables."""
+    """Return True if `name` does not select one of `tables` by index or name, and so must be a key inside a table."""
     return not name.isdecimal() and _index_named(tables, name) < 0
 
 

@@ -20,7 +20,10 @@ def place_key(name: str) -> str:
 
 
 def city_key(name: str) -> str:
-    """Return the `place_key` without accents, and with a city's former name replaced: "São Paulo" is sao-paulo."""
+    """Normalise a city's name for comparison, ignoring case, separators and accents: "São Paulo" is sao-paulo.
+
+    A city's former name is replaced by its current one.
+    """
     key = "".join(letter for letter in normalize("NFD", place_key(name)) if not combining(letter))
     return _FORMER_NAMES.get(key, key)
 
@@ -55,6 +58,7 @@ class PlaceNames:
         return _STATION.sub(lambda found: f"{found[1]}/{self.find(found[2]) or self._find_city(found[2])}", endpoint)
 
     def _find_city(self, name: str) -> str:
-        """Return the only place with the same `city_key`, or else the name itself."""
+        """Return the one known name that denotes the same city as `name`. If there is not exactly one, return
+        `name`."""
         same = [other for other in self._names if city_key(other) == city_key(name)]
         return same[0] if len(same) == 1 else name

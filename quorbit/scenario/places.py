@@ -31,7 +31,7 @@ _PARTS_WITH_PLANE: Final = 4
 
 
 def place_of(endpoint: str) -> str:
-    """Return an endpoint's type of location: orbit, ground, terrestrial or laboratory."""
+    """Return an endpoint's type of location: orbit, ground, terrestrial, or laboratory (no physical position)."""
     return _PLACE_OF[endpoint.split("/")[0]]
 
 
@@ -43,15 +43,13 @@ def plane_of(endpoint: str) -> str | None:
 
 
 def group_of(endpoint: str) -> str:
-    """Return the name under which an endpoint is grouped: its orbital plane, else its shell, else its type of
-    location."""
+    """Return an endpoint's group: its orbital plane, else its shell, else its type of location, such as ground."""
     place = place_of(endpoint)
     return plane_of(endpoint) or (endpoint.split("/")[1] if place == ORBIT else place)
 
 
 def shells_of(block: CommitteeTable) -> tuple[str, ...]:
-    """Return the names of the shells that host a committee table's replicas; empty for ground or laboratory
-    replicas."""
+    """Return the names of the shells on which the `[[committee]]` table `block` places replicas; empty if none."""
     if isinstance(block.on, str):
         return () if block.on in PLACES else (block.on,)
     return block.on
@@ -114,8 +112,7 @@ class Places:
         return {shell.name: _catalogue_numbers(shell) for shell in self.draft.shell if isinstance(shell, Elements)}
 
     def satellites(self, shell: Shell) -> int:
-        """Return the number of satellites in a shell. For element sets, this includes satellites that are dropped
-        later."""
+        """Return the number of satellites in a shell, including any later dropped for unusable orbital elements."""
         if isinstance(shell, Elements):
             return len(self._catalogue[shell.name])
         return shell.all_planes * shell.satellites_per_plane
@@ -153,8 +150,10 @@ class Places:
         return shell.all_planes if isinstance(shell, Walker) else len(self.plane_sizes(shell))
 
     def population(self, block: CommitteeTable) -> int | None:
-        """Return the number of endpoints that a committee table can choose from, or None for a laboratory, which has no
-        limit."""
+        """Return the number of endpoints on which the `[[committee]]` table `block` can place replicas.
+
+        Return None for on = "laboratory", whose endpoints have no physical position and are unlimited in number.
+        """
         if block.on == LABORATORY:
             return None
         if block.on in (GROUND, TERRESTRIAL):
@@ -168,8 +167,10 @@ class Places:
         return shell
 
     def members(self, block: CommitteeTable) -> int:
-        """Return the number of replicas in a committee table. Raises UnreadableError if its `select` or `count` is
-        invalid."""
+        """Return the number of replicas that the `[[committee]]` table `block` creates.
+
+        Raises UnreadableError if the table's `select` or `count` is invalid.
+        """
         if isinstance(block.select, tuple):
             return len(block.select)
         if block.select.startswith(PLANE):
@@ -196,7 +197,7 @@ class Places:
 
     @cached_property
     def laboratory_members(self) -> int:
-        """Number of endpoints lab/0, lab/1 and so on."""
+        """The number of replicas without a physical position, whose endpoints are lab/0, lab/1 and so on."""
         return sum(self.members(block) for block in self.draft.committee if block.on == LABORATORY)
 
     def target_mistake(self, target: str) -> str | None:

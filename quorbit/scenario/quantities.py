@@ -69,9 +69,10 @@ class Verbatim:
 
 
 def invalid_value_reason(value: object, depth: int = 0, *, verbatim: bool = False) -> str | None:
-    """Return an error message if a value is invalid for any key, else None.
+    """Return an error message if no scenario key could accept `value`, else None.
 
-    That covers overlong or unprintable text, integers beyond 64 bits, and deep nesting. For `verbatim`, see `Verbatim`.
+    That covers overlong or unprintable text, integers beyond 64 bits, and deep nesting. With `verbatim`, text may be
+    longer and contain control characters, because it is passed to another program.
     """
     longest = _LONGEST_ARGUMENT if verbatim else _LONGEST_TEXT
     match value:
@@ -126,7 +127,7 @@ class Allowed:
 class Choice:
     """A type annotation that restricts a string to the names in `menu`, or to those of the annotated `Literal`.
 
-    `instead` pairs invalid names that users often try with the setting to write instead.
+    `instead` lists common wrong names, each with the setting that the error message recommends.
     """
 
     menu: tuple[str, ...] = ()

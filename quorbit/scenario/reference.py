@@ -95,14 +95,18 @@ def scenario_markdown() -> str:
 
 
 def _descriptions(tables: Sequence[JsonSchema]) -> Iterator[str]:
-    """Yield the description of each table. If there are several, prefix each with its `pattern`."""
+    """Yield the description in each JSON Schema of `tables`. If there are several, prefix each with its
+    `pattern` key."""
     for table in tables:
         pattern = table["properties"].get("pattern", {}).get("const")
         yield f"- `{pattern}`: {table['description']}" if len(tables) > 1 else table["description"]
 
 
 def _format_key_table(*tables: JsonSchema) -> Iterator[str]:
-    """Yield the lines of a Markdown table of keys. Several schemas may be given if they differ only in defaults."""
+    """Yield the lines of a Markdown table that documents the keys in the JSON Schemas `tables`.
+
+    If there are several schemas, they must differ only in their defaults.
+    """
     yield "| key | allowed | default | meaning |"
     yield "|---|---|---|---|"
     first = tables[0]

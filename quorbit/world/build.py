@@ -75,7 +75,7 @@ class World:
         return network_model_of(self.scenario, self.whole_plan)
 
     def over(self, plan: DelayMap) -> "World":
-        """Return a copy of this world whose replicas are the endpoints of another delay map, with no clients."""
+        """Return a copy of this world with the delay map `plan`, a replica at each of its endpoints, and no clients."""
         return replace(self, plan=plan, whole_plan=plan)
 
     @property
@@ -86,7 +86,7 @@ class World:
 
     @property
     def blocks(self) -> tuple[CommitteeTable, ...]:
-        """The earlier name of `committee_tables`."""
+        """A former name of `committee_tables`: the `[[committee]]` table of each replica."""
         return self.committee_tables
 
     @property
@@ -106,8 +106,10 @@ class World:
         return plan
 
     def links_at(self, at_s: float) -> Links:
-        """Return the links that a run has at time `at_s`, with their lengths then. The choice of links depends on
-        earlier choices."""
+        """Return the satellite links that a run uses at time `at_s`, with their lengths at that time.
+
+        Which links exist depends on earlier handovers, as it does during the run.
+        """
         assert self.topology is not None, "where there are links, there are satellites"
         if self._handover is None:
             return self.topology.links_at(at_s)
@@ -116,7 +118,7 @@ class World:
 
     @cached_property
     def _handover(self) -> Handover | None:
-        """The link selection over time, including all stations; None if the replicas do not use satellites."""
+        """The object that chooses satellite and ground links over time; None if the replicas do not use satellites."""
         orbits = self.network.orbits
         return None if self.topology is None or orbits is None else orbits.handover.over(self.topology)
 
@@ -141,8 +143,8 @@ class World:
         return alike[0] if alike else self._terrestrial_endpoint(name)
 
     def _terrestrial_endpoint(self, name: str) -> str:
-        """Accept a net/NAME endpoint in a world that also has satellites. Raise ValueError, with the reason, for any
-        other name."""
+        """Return `name` if it is a valid terrestrial endpoint (net/NAME). Otherwise raise ValueError with the
+        reason."""
         scenario, kind = self.scenario, name.partition("/")[0]
         if kind not in ("sat", "gs", "net", "lab"):
             known = [station.name for station in scenario.ground_station] or self._examples()
@@ -163,10 +165,11 @@ class World:
         return self.plan.endpoints[:5] if self.constellation is None else self.constellation.endpoints[:5]
 
     def outage_effect(self, number: int) -> int | None:
-        """Count the (sender, receiving replica) pairs whose route the outage `scenario.fault[number]` cuts or changes.
+        """Count the routes that the outage `scenario.fault[number]` cuts or changes.
 
-        The count is taken when the outage begins or, if it is 0 then, at sampled later times. Return None if the outage
-        targets only inter-satellite links that do not exist while it lasts.
+        There is one route from each sender to each replica. Routes are counted when the outage begins. If none is
+        affected then, later times are sampled. Return None if the outage targets only inter-satellite links that do not
+        exist while it lasts.
         """
         if not self.episodes[number]:  # the fault's condition never held
             return 0
@@ -193,8 +196,10 @@ class World:
         return plan
 
     def _changes_ns(self, episodes: Episodes) -> list[int]:
-        """Return the start time of a fault's first episode, and a sample of the times at which the network changes
-        during its episodes."""
+        """Return the times in ns at which to measure a fault's effect. `episodes` are the fault's active periods.
+
+        The first time is the fault's start. The others are a sample of the network's changes during the episodes.
+        """
         duration_ns = round(self.scenario.duration_s * SECOND_NS)
         begins_ns = sorted({max(0, each.window.begin_ns) for each in episodes})
         end_ns = max((duration_ns if (end := each.window.end_ns) is None else end for each in episodes), default=0)
@@ -318,9 +323,10 @@ def _reusable_parts(scenario: Scenario, before: World) -> tuple[Constellation | 
 
 
 def with_drawn_targets(scenario: Scenario, directory: Directory) -> Scenario:
-    """Return the scenario with the target of each fault that has a `count` replaced by that many random replicas.
+    """Return the scenario with random targets drawn for each fault that has a `count`.
 
-    A fault whose target has too few replicas is left unchanged, and is reported later.
+    The fault's target is replaced by `count` of the replicas that it covers. A fault whose target has too few replicas
+    is left unchanged, and is reported later.
     """
     if all(fault.count is None for fault in scenario.fault):
         return scenario
@@ -434,8 +440,11 @@ def _unused_mask_warning(scenario: Scenario) -> Iterator[str]:
 
 
 def short_delta_warning(scenario: Scenario, plan: DelayMap) -> Iterator[str]:
-    """Warn if Δ is shorter than a broadcast over the slowest route at the start, even without queueing and transmission
-    time."""
+    """Yield a warning if the protocol's delay bound Δ (`consensus.delta_ms`) is too short for a broadcast.
+
+    The broadcast is estimated from the slowest route at time 0 in the delay map `plan`, without queueing and
+    transmission time.
+    """
     delays, delta_ms = _delays_per_broadcast(scenario.network), scenario.consensus.delta_ms
     start = plan.at(0)
     slowest_ms = start.delay_ns.max(initial=0, where=start.reachable) / 1e6

@@ -1,4 +1,7 @@
-"""Waiting times for contacts between replicas in a store-and-forward network."""
+"""Computes how long messages between replicas wait for a link in a store-and-forward network.
+
+A contact is a period in which a link exists.
+"""
 
 from __future__ import annotations
 
@@ -25,19 +28,21 @@ MOST_NAMED: Final = 3
 
 
 def contacts_until(world: World, until_ns: int) -> ContactPlan:
-    """Return the contact plan until `until_ns`. The world must use store-and-forward."""
+    """Return the schedule of when each link exists, up to `until_ns`. The world must use store-and-forward."""
     assert world.network.contacts is not None, "only messages that wait have contacts"
     return world.network.contacts(until_ns)
 
 
 def wait_horizon_ns(world: World) -> int:
-    """Return the time span over which waits are evaluated: the run's duration, but at least one day."""
+    """Return the period in ns over which waits for links are evaluated: the run's duration, but at least one day."""
     return max(seconds(world.scenario.duration_s), DAY_NS)
 
 
 def always_linked(world: World, until_ns: int) -> bool:
-    """Return True if the replicas are at several endpoints and have routes to each other at all times until
-    `until_ns`."""
+    """Return True if no message between replicas has to wait for a link before `until_ns`.
+
+    Return False if all replicas share one endpoint.
+    """
     plan, n = contacts_until(world, until_ns), len(world.plan.endpoints)
     return len(set(plan.members[:n])) > 1 and longest_wait_ns(plan, n, until_ns) == 0
 
@@ -79,7 +84,7 @@ def describe_disconnected_replicas(world: World) -> str:
 
 
 def median_pass_s(world: World) -> float:
-    """Return the median duration in seconds of intermittent contacts, or 0 if all links are permanent."""
+    """Return the median time in seconds for which a temporary link exists, or 0 if all links are permanent."""
     plan = contacts_until(world, wait_horizon_ns(world))
     passes_ns = [
         each.end_ns - each.begin_ns for each in plan.contacts if 0 < each.begin_ns < each.end_ns < plan.until_ns
@@ -88,6 +93,7 @@ def median_pass_s(world: World) -> float:
 
 
 def snapshot_option_warning(world: World, option: str) -> Iterator[str]:
-    """Warn, for a store-and-forward world, that the command-line `option` uses only the links of one instant."""
+    """In a store-and-forward network, yield a warning that the command-line `option` ignores links that
+    appear later."""
     if world.network.contacts is not None:
         yield f"{option} uses the links of one moment, and no later contacts; --between gives the longest wait"

@@ -52,9 +52,10 @@ _Times = list[tuple[int, int]]
 def episodes_of(
     scenario: Scenario, directory: Directory, constellation: Constellation | None = None, *, to_run: bool = True
 ) -> tuple[Episodes, ...]:
-    """Compute the episodes of each fault of a scenario.
+    """Compute each fault's episodes: the time windows in which the fault is active, each with its target.
 
-    Raises `ScenarioError` if computing them, or simulating them when `to_run` is true, would need too many resources.
+    Raises `ScenarioError` if computing the episodes would need too much memory or time. With `to_run`, the cost of
+    simulating them counts too.
     """
     found: list[Episodes] = []
     for number, fault in enumerate(scenario.fault):
@@ -89,7 +90,10 @@ def episodes_of(
 
 
 def _draw_crashes(scenario: Scenario, number: int, hazards: Mapping[str, Hazard], to_run: bool) -> list[_Times]:
-    """Draw random downtime intervals for each entry of `hazards`, using a separate random stream per name."""
+    """Draw the downtime intervals of the random crashes of `scenario.fault[number]`.
+
+    `hazards` maps each victim's name to its crash rate over time. Each victim has its own random stream.
+    """
     reboot_s = scenario.fault[number].reboot_s
     reboot_ns = max(1, seconds(REBOOT_S if reboot_s is None else reboot_s))
     crashes = sum(hazard.mean_crashes(reboot_ns) for hazard in hazards.values())
@@ -104,8 +108,10 @@ def _draw_crashes(scenario: Scenario, number: int, hazards: Mapping[str, Hazard]
 def _target_by_satellite(
     fault: Fault, target: Target, directory: Directory, constellation: Constellation
 ) -> dict[str, Target]:
-    """Split a fault's target by satellite endpoint. Satellites without a replica or client are included only for
-    outages."""
+    """Split a fault's target into one target per satellite, keyed by the satellite's endpoint name.
+
+    Satellites that host no replica or client are included only if the fault is an outage.
+    """
     wanted = target.endpoints
     if FAULTS[fault.kind].harms != "places":
         wanted = directory.places_of(target.replicas | target.clients)
@@ -121,8 +127,11 @@ def _target_by_satellite(
 def _condition_times(
     fault: Fault, constellation: Constellation, satellites: IntArray, begin_ns: int, end_ns: int
 ) -> list[_Times]:
-    """Return, for each satellite, the intervals between `begin_ns` and `end_ns` in which the fault's condition has held
-    for `after_s`."""
+    """Return, for each satellite, the intervals in which an orbital condition, such as an eclipse, triggers `fault`.
+
+    Each interval begins once the condition has held for `fault.after_s`. Only times from `begin_ns` to `end_ns` are
+    covered.
+    """
     assert fault.condition is not None, "a fault without a condition has one episode"
     after_s = min(fault.after_s or 0.0, _MAX_LOOKBACK_S)
     after_ns, looked_back_s = seconds(after_s), max(after_s, LOOKED_BACK_S)
@@ -137,7 +146,7 @@ def _condition_times(
 
 
 def outage_in(episode: Episode) -> Outage:
-    """Convert an episode of an outage fault to the network's `Outage`."""
+    """Convert one active period of an outage fault to the network package's `Outage`."""
     target, window = episode.target, episode.window
     return Outage(window.begin_ns, window.end_ns, target.endpoints, target.links)
 
@@ -153,7 +162,7 @@ def outages_of(scenario: Scenario, episodes: Sequence[Episodes], without: int | 
 
 
 def active_intervals(episodes: Episodes, end_ns: int) -> tuple[tuple[int, int], ...]:
-    """Return the merged intervals in which any of the episodes is active, clipped to `end_ns`."""
+    """Merge the time windows of a fault's `episodes` into intervals that do not overlap, cut off at `end_ns`."""
     windows = ((each.window.begin_ns, each.window.end_ns) for each in episodes)
     found = merge_intervals(
         (begin, end_ns if end is None else min(end, end_ns)) for begin, end in windows if begin < end_ns

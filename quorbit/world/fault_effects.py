@@ -107,9 +107,10 @@ def _unit(world: World, fault: Fault) -> str:
 
 
 def count_unshared_crashes(crashes: Iterable[tuple[int, Window]], crashes_ns: Sequence[int]) -> Counter[int]:
-    """Count, by fault index, the crashes of one replica that caused downtime which no other crash also covers.
+    """Count, for each fault, the crashes of one replica that added downtime.
 
-    `crashes_ns` has the times at which the replica actually crashed.
+    A crash adds no downtime if other crashes cover its whole time window. `crashes` has the scheduled crashes as (fault
+    index, window). `crashes_ns` has the times at which the replica actually crashed.
     """
     found = Counter[int]()
     first_ns, before_ns = min(crashes_ns, default=math.inf), -math.inf

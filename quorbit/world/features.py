@@ -1,7 +1,8 @@
 """The optional parts of the model that a run uses, and the scenario keys that turn them on.
 
-The event engine supports every feature. Each fast path, real nodes and `emulate` list the features that they support.
-A run with any other feature uses the event engine, or is refused with the name of the key.
+These parts are called features. The general event-by-event simulator supports all of them. The faster specialised
+simulators, real nodes and `emulate` each list the features that they support. A run that needs another feature falls
+back to the general simulator, or is refused with the name of the key.
 
 Every scenario key is classified here, in `SWITCHES`, `DETAILS` or `ALL_ENGINES`; a test fails for a key that is not.
 """
@@ -25,7 +26,7 @@ from quorbit.scenario.toml_line_numbers import KeyPath
 
 
 class Feature(Enum):
-    """An optional part of the model. The value is its name in messages."""
+    """An optional part of the simulation model that not every engine supports. The value is its name in messages."""
 
     ROUTED_DELAYS = "routed delays"
     QUEUED_LINKS = "links with queues"
@@ -63,7 +64,7 @@ class Feature(Enum):
 
 @dataclass(frozen=True)
 class Switch:
-    """A key that turns on one feature when its value is neither `off` nor None."""
+    """Describes a scenario key that turns on an optional `feature` when the key's value is neither `off` nor None."""
 
     feature: Feature
     off: object = 0
@@ -184,7 +185,7 @@ class FeatureUse:
 
     @property
     def name(self) -> str:
-        """The key without list indices, as in `SWITCHES`."""
+        """The dotted scenario key without list indices, such as `fault.kind`."""
         return ".".join(part for part in self.key if isinstance(part, str))
 
     def refusal(self, text: str) -> Mistake:
@@ -197,7 +198,7 @@ class FeatureUse:
 
 @dataclass(frozen=True)
 class Features:
-    """The features of one run."""
+    """The optional parts of the simulation model that one run uses."""
 
     uses: tuple[FeatureUse, ...]
     """The first key that turns each feature on."""
@@ -206,14 +207,19 @@ class Features:
         return any(use.feature is feature for use in self.uses)
 
     def outside(self, supported: Set[Feature]) -> list[FeatureUse]:
-        """Return the uses of features that are not in `supported`. A feature within another unsupported feature is left
-        out."""
+        """Return one scenario setting for each feature that the run uses and that is not in `supported`.
+
+        A sub-feature is left out if its parent feature is unsupported too.
+        """
         unsupported = {use.feature: use for use in self.uses if use.feature not in supported}
         return [use for use in unsupported.values() if use.within not in unsupported]
 
 
 def features_of(scenario: Scenario) -> Features:
-    """Find the features that a scenario uses. A key or choice that is not classified counts as `UNCLASSIFIED`."""
+    """Return the optional model features that a scenario turns on.
+
+    A key or choice that this module's tables do not list counts as the feature `UNCLASSIFIED`.
+    """
     found: dict[Feature, FeatureUse] = {}
     for key, rule in (*SWITCHES.items(), *_unclassified()):
         for path, value in _values_at(scenario, key.split(".")):
@@ -245,7 +251,10 @@ def _unclassified() -> list[tuple[str, Switch]]:
 
 
 def _values_at(value: object, names: list[str], path: KeyPath = ()) -> Iterator[tuple[KeyPath, object]]:
-    """Yield the values under a dotted key with their paths: one for each table in a list of tables."""
+    """Yield (key path, value) for the nested attribute of `value` that `names` spells, such as ["fault", "kind"].
+
+    A list on the way, such as the list of faults, gives one result per item.
+    """
     if not names:
         yield path, value
     elif isinstance(value, tuple | list):

@@ -20,7 +20,7 @@ PAIRS_NAMED: Final = 3
 
 
 def missing_routes(plan: DelayMap, topology: Topology | None) -> Iterator[str]:
-    """Yield one warning if some replicas have no route to each other at the start."""
+    """Yield one warning if some replicas have no route to each other at time 0 in the delay map `plan`."""
     reachable = plan.at(0).reachable
     if reachable.all():
         return
@@ -79,9 +79,10 @@ def _largest_connected_group(reachable: BoolArray) -> int:
 def isl_limit_warning(
     scenario: Scenario, topology: Topology, members: Sequence[str], outages: Sequence[Outage]
 ) -> Iterator[str]:
-    """Warn if the ISL range limit or grazing altitude prevents routes between replicas.
+    """Yield a warning if a limit on inter-satellite links prevents routes between the endpoints in `members`.
 
-    Without replicas, warn if one of these limits prevents all inter-satellite links.
+    The limits are a link's maximum range and its minimum altitude above the Earth. If `members` is empty, warn only if
+    a limit prevents all inter-satellite links.
     """
     rules = topology.rules
     longer = replace(rules.isl_limits, max_range_km=inf)
@@ -99,7 +100,7 @@ def isl_limit_warning(
 def _count_connections(
     scenario: Scenario, topology: Topology, members: Sequence[str], outages: Sequence[Outage]
 ) -> int:
-    """Count the routes between `members` at the start. If there are no members, count the inter-satellite links."""
+    """Count the routes between the endpoints in `members` at time 0. Without any, count the inter-satellite links."""
     if not members:
         return len(topology.isl_at(0.0))
     return int(build_delay_map(scenario, members, topology, outages).at(0).reachable.sum())

@@ -168,10 +168,11 @@ def build_delay_map(
     outages: Sequence[Outage],
     receivers: int | None = None,
 ) -> DelayMap:
-    """Build the delay map between the endpoints in `members`.
+    """Build the map of network delays between the endpoints in `members`.
 
-    It is a fixed matrix for a laboratory or fibre-only network, and otherwise routed over `topology`, which must
-    include all ground stations. Only the first `receivers` endpoints receive messages; by default all do.
+    The delays are fixed if the scenario states them directly or uses only fibre. Otherwise they follow from routes over
+    `topology`, which must include all ground stations. Only the first `receivers` endpoints receive messages; by
+    default all do.
     """
     receivers = len(members) if receivers is None else receivers
     if scenario.network.laboratory:
@@ -216,8 +217,10 @@ def _processing_ns(scenario: Scenario) -> int:
 
 
 def _laboratory_delays_ns(scenario: Scenario, count: int) -> IntArray:
-    """Return the delays in ns, int64[n, n], of a laboratory network that has no delay table. Random delays are given as
-    means."""
+    """Return the `count` by `count` matrix of delays in ns for a network without geometry or a delay matrix file.
+
+    Delays that vary from message to message are represented by their means.
+    """
     network = scenario.network
     if network.regions_file is not None:
         regions = read_regions(network.regions_file)
@@ -241,10 +244,10 @@ def _laboratory_delays_ns(scenario: Scenario, count: int) -> IntArray:
 
 
 def terrestrial_delays_ns(scenario: Scenario, stations: Sequence[GroundStation]) -> IntArray:
-    """Return the one-way delays between stations in ns, int64[m, m], from the fibre model or a table of round-trip
-    times.
+    """Return the matrix of one-way terrestrial delays in ns between `stations`.
 
-    Stations that the table lacks are unreachable.
+    The delays come from the fibre model or from a file of round-trip times. Stations that the file lacks are
+    unreachable.
     """
     terrestrial = scenario.network.terrestrial
     if not isinstance(terrestrial, Path):

@@ -16,7 +16,7 @@ from quorbit.scenario.places import GROUND, LABORATORY, PLANE, TERRESTRIAL, form
 def choose_members(
     scenario: Scenario, constellation: Constellation | None
 ) -> tuple[list[str], list[CommitteeTable], list[Mistake]]:
-    """Return each replica's endpoint, each replica's committee table, and the mistakes that only the geometry reveals.
+    """Place the replicas. Return their endpoints, their `[[committee]]` tables, and the scenario mistakes found.
 
     Replicas follow the order of the `[[committee]]` tables, and within a table the order of the endpoints.
     """
@@ -37,7 +37,11 @@ def choose_members(
 
 
 def weights_of(scenario: Scenario, members: Sequence[str], blocks: Sequence[CommitteeTable]) -> tuple[float, ...]:
-    """Return each replica's stake or hash power: its station's `weight` if set, else that of its committee table."""
+    """Return each replica's stake or hash power.
+
+    `members` has each replica's endpoint, and `blocks` has each replica's `[[committee]]` table. A ground station's
+    `weight` takes precedence over the table's.
+    """
     own = {
         f"{prefix}/{station.name}": station.weight
         for station in scenario.ground_station
@@ -48,7 +52,10 @@ def weights_of(scenario: Scenario, members: Sequence[str], blocks: Sequence[Comm
 
 
 def region_indices(scenario: Scenario, regions: Regions, endpoints: Sequence[str]) -> tuple[int, ...]:
-    """Return the region index of each lab/N endpoint under model = "internet"."""
+    """Return the index in `regions` of each endpoint's region, for the network model "internet".
+
+    The endpoints must have names of the form lab/N.
+    """
     place = [regions.names.index(block.region or "") for block in scenario.committee for _ in range(block.count or 0)]
     return tuple(place[int(endpoint.removeprefix("lab/"))] for endpoint in endpoints)
 
@@ -103,7 +110,7 @@ def _select_endpoints(
 
 
 def _select_indices(seed: int, number: int, block: CommitteeTable, count: int, total: int) -> list[int]:
-    """Choose `count` indices below `total` by the table's `select` rule, and return them in ascending order."""
+    """Choose `count` sorted indices below `total` by the `select` rule of the `[[committee]]` table `block`."""
     if block.select == "spread":
         return sorted((place * total // count + (block.offset or 0)) % total for place in range(count))
     if block.select == "random":

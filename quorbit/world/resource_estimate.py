@@ -263,7 +263,7 @@ def _load_needs(scenario: Scenario) -> Iterator[Need]:
 
 
 def _batch_needs(scenario: Scenario, replicas: int) -> Iterator[Need]:
-    """Estimate the batches of `[workload.batches]`, each of which every replica receives and acknowledges."""
+    """Estimate the memory and CPU time for transaction batches, which every replica receives and acknowledges."""
     workload, batches = scenario.workload, scenario.workload.batches
     if batches is None:
         return
@@ -318,7 +318,8 @@ def _connection_needs(scenario: Scenario, facts: ProtocolFacts, replicas: int) -
 
 
 def _timer_needs(scenario: Scenario, facts: ProtocolFacts, parameters: object, replicas: int) -> Iterator[Need]:
-    """Estimate the cost of extremely short timers, whose rate only the signing time limits."""
+    """Estimate the CPU time that extremely short timeouts or intervals cost. Only the signing time limits
+    their rate."""
     consensus, compute, delay_s = scenario.consensus, scenario.compute, _delay_s(scenario)
     signing_s = max(compute.sign_us / 1e6, 1e-9)
 
@@ -348,7 +349,7 @@ def _timer_needs(scenario: Scenario, facts: ProtocolFacts, parameters: object, r
 
 
 def _window_needs(scenario: Scenario, parameters: object) -> Iterator[Need]:
-    """Estimate the cost of a pipelined leader that proposes a full window of blocks in each round trip."""
+    """Estimate the memory and CPU time for a leader that proposes `parameters.window` blocks in each round trip."""
     window = getattr(parameters, "window", 1)
     if window == 1 or not _is_unpaced(parameters):
         return
@@ -368,7 +369,7 @@ def _block_interval_s(parameters: object) -> float:
 
 
 def _is_unpaced(parameters: object) -> bool:
-    """Return True if leaders wait neither for an interval nor for transactions."""
+    """Return True if leaders propose as fast as they can, without waiting for a block interval or for transactions."""
     intervals_ms = (getattr(parameters, f"{name}_interval_ms", 0) for name in ("block", "round", "batch"))
     commit_ms = getattr(parameters, "timeout_commit_ms", 0)
     return max(commit_ms, *intervals_ms) < 0.001 and getattr(parameters, "propose_empty", True)

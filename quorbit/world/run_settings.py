@@ -49,7 +49,7 @@ class Setup:
 
     @cached_property
     def facts(self) -> ProtocolFacts:
-        """The facts that the protocol declares about itself, with the scenario's parameters."""
+        """The protocol's declared properties, such as its fault tolerance, adjusted for the scenario's parameters."""
         return self.protocol.facts_with(protocol_parameters(self.scenario, self.protocol))
 
     @cached_property
@@ -64,7 +64,7 @@ class Setup:
 
     @cached_property
     def messaging(self) -> MessagingRules:
-        """The dissemination settings. Losses and network faults are in `config.conditions`."""
+        """The settings for how replicas send and broadcast messages. Losses and faults are in `config.conditions`."""
         return messaging_rules_of(self.world, self.features)
 
     @cached_property
@@ -89,7 +89,7 @@ class Setup:
         return self.config.committee
 
     def view_name(self, view: int) -> str:
-        """Return the protocol's own name for a view, for use in messages."""
+        """Format a view (round) number for messages, in the protocol's own terminology."""
         return self.protocol.view_name(self.committee, view)
 
     def proposers(self, view: int) -> Collection[ReplicaId]:
@@ -129,8 +129,10 @@ def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
 
 
 def _draws_leaders(scenario: Scenario, protocol: type[Replica]) -> bool:
-    """Return True if leaders are drawn from recent voters. Raises `ScenarioError` if the protocol class does not
-    support that."""
+    """Return True if the scenario chooses leaders among the replicas that voted recently.
+
+    Raises `ScenarioError` if the scenario asks for that and the protocol does not support it.
+    """
     drawn = scenario.consensus.leaders == "recent_voters"
     if drawn and not protocol.facts.recent_voters:
         raise ScenarioError([f'consensus.leaders = "recent_voters": does not apply to {protocol.facts.name}'])
@@ -204,7 +206,7 @@ def protocol_parameters(scenario: Scenario, protocol: type[Replica]) -> Any:
 
 
 def epoch_length_ns(scenario: Scenario, facts: ProtocolFacts) -> int | None:
-    """Return the epoch length in ns of a lock-step protocol, or None for other protocols."""
+    """Return the epoch length in ns of a protocol whose epochs follow a fixed clock, or None for other protocols."""
     if not isinstance(facts.shape, Lockstep):
         return None
     timeout_ms = scenario.consensus.timeout_ms

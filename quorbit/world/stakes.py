@@ -20,9 +20,10 @@ MAX_VOTES: Final = 2**62
 def committee_with(
     weights: tuple[float, ...], facts: ProtocolFacts, quorum: int | None = None, planes: Planes = ()
 ) -> Committee:
-    """Build a protocol's committee with one replica per weight. `quorum` is in the unit of the weights.
+    """Build the `Committee` for a protocol, with one replica for each stake in `weights`.
 
-    With `planes`, only the first replica of each plane has votes.
+    `quorum` is in the same unit as the stakes. If `planes` groups the replicas by orbital plane, only the first replica
+    of each group has votes.
     """
     if planes:
         weights = representative_weights(weights, planes)
@@ -40,10 +41,10 @@ def committee_with(
 
 
 def _integer_votes(weights: tuple[float, ...]) -> tuple[tuple[int, ...], Fraction]:
-    """Return integer votes in proportion to the weights, and the number of votes per unit of weight.
+    """Scale stakes to integer numbers of votes. Return the votes and the scale factor.
 
-    The scale is the smallest that makes all weights integers. If the total would exceed `MAX_VOTES`, the scale is
-    reduced and votes are rounded.
+    The factor is the smallest that makes all `weights` integers. If the total would exceed `MAX_VOTES`, the factor is
+    reduced and the votes are rounded.
     """
     exact = [Fraction(Decimal(repr(weight))) for weight in weights]
     scale = min(Fraction(lcm(*(each.denominator for each in exact))), MAX_VOTES / sum(exact, Fraction()))

@@ -40,7 +40,8 @@ class Target:
 
 
 def victims_of(behaviour: str, target: Target) -> frozenset[int]:
-    """Return the target's clients or its replicas, depending on which of them the Byzantine behaviour attacks."""
+    """Return the numbers of the clients in `target` if the Byzantine `behaviour` attacks clients, else of its
+    replicas."""
     return target.clients if BEHAVIOURS[behaviour].aims_at == "clients" else target.replicas
 
 
@@ -50,8 +51,10 @@ def _parts(target: str) -> tuple[str, str]:
 
 
 class Directory:
-    """Resolves target names such as plane/s1/4 in one network. In a hybrid network, gs/NAME and net/NAME are the same
-    endpoint."""
+    """Resolves fault target names, such as plane/s1/4, to the replicas, clients, endpoints and links of one network.
+
+    In a network that combines satellites and fibre (`hybrid`), gs/NAME and net/NAME are the same endpoint.
+    """
 
     def __init__(
         self,
@@ -115,11 +118,15 @@ class Directory:
 
     @staticmethod
     def _located_at(everybody: Mapping[str, set[int]], places: Iterable[str]) -> frozenset[int]:
-        """Return the replicas or clients at any of `places`, given a mapping from endpoint to their numbers."""
+        """Return the replicas or clients at the endpoints `places`. `everybody` maps each endpoint to those at it."""
         return frozenset[int]().union(*(everybody.get(place, ()) for place in places))
 
     def _named(self, kind: str, rest: str, target: str) -> frozenset[str]:
-        """Return the existing endpoints that a target name covers. The name must not be that of a replica or a link."""
+        """Return the existing endpoints that a fault target such as "shell/s1" covers.
+
+        `kind` and `rest` are the parts of `target` before and after the first slash. The target must not name a replica
+        or a link.
+        """
         if kind == "all":
             return frozenset((*self._satellites, *self._others))
         if kind == "ground":
@@ -143,5 +150,6 @@ class Directory:
         return frozenset(self._constellation.endpoints[index] for index in satellites)
 
     def _place(self, endpoint: str) -> str:
-        """Return an endpoint's canonical name: in a hybrid network, net/NAME becomes gs/NAME."""
+        """Return an endpoint's canonical name: net/NAME becomes gs/NAME if the network combines satellites
+        and fibre."""
         return f"gs/{endpoint.removeprefix('net/')}" if self._hybrid and endpoint.startswith("net/") else endpoint
