@@ -34,7 +34,10 @@ class BlockTree:
         return final[height] if 0 <= height < len(final) and final[height].id == block_id else None
 
     def open_heights(self) -> set[Height]:
-        """Return the heights of the highest final block and of all blocks that are still indexed by id."""
+        """Return the heights of the tree's recent blocks: the highest final block, and all blocks in the index by id.
+
+        That index holds the non-final blocks, and those that became final since the last `prune`.
+        """
         return {self.final.height, *(block.height for block in self._open.values())}
 
     def parent(self, block: Block) -> Block:

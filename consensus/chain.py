@@ -58,15 +58,17 @@ class _Missing:
     """The id of the block's parent; None until the block itself has arrived."""
 
     def heights(self) -> list[Height]:
-        """Return the distinct heights claimed for the block, by peers and by its fetched children.
+        """Return the distinct heights that peers and already fetched child blocks claim for this missing block.
 
         A child's claim counts separately, because the peer that delivered the child may have lied earlier.
         """
         return list(dict.fromkeys((*self.named_by.values(), *(Height(child.height - 1) for child in self.children))))
 
     def add(self, sender: ReplicaId, message: Message) -> None:
-        """Buffer `message` until the block arrives. If the buffer is full, evict one from the sender with
-        most entries."""
+        """Buffer `message` until the missing block arrives.
+
+        If the buffer is full, the oldest message of the sender with the most buffered messages is evicted.
+        """
         if len(self.messages) >= MISSING_LIMIT:
             count = Counter(other for other, _ in self.messages)
             heaviest = max(count, key=lambda other: (count[other], other == sender))
@@ -76,7 +78,10 @@ class _Missing:
 
 @dataclass(slots=True)
 class _FetchState:
-    """Further fetching state, grouped in one attribute because a `Replica` should have at most 30."""
+    """A replica's bookkeeping for fetching blocks, such as orphan blocks, the fetch timer and the limits on answers.
+
+    These fields share one object because a `Replica` should have at most 30 attributes.
+    """
 
     quota: AnswerQuota
     proposed: BoundedDict[BlockId, tuple[ReplicaId, Block]]
@@ -87,11 +92,11 @@ class _FetchState:
 
 
 def _choose_evictions(table: Mapping[BlockId, _Missing]) -> list[BlockId]:
-    """Choose the ids to evict from a full table of missing or orphan blocks.
+    """Return the block ids to evict from a full `table` of missing or orphan blocks.
 
-    Each entry is ranked by the one of its referrers that has the fewest entries in the table, and the highest counts
-    are evicted, oldest first. So invented ids go before a block that an honest replica needs, even if attackers
-    collude.
+    A peer's load is the number of entries that it has referred to. An entry's score is the lowest load among the peers
+    that referred to it. The highest scores are evicted, oldest first. Ids that attackers invent in bulk therefore go
+    before a block that an honest replica needs, even if the attackers collude.
     """
     load = Counter(replica for each in table.values() for replica in each.named_by)
     lightest = {name: min(load[replica] for replica in each.named_by) for name, each in table.items()}
@@ -104,17 +109,17 @@ def blocks_in(recovered: Recovered) -> list[Block]:
 
 
 class FinalMark(msgspec.Struct, frozen=True):
-    """The highest block a replica has committed, as it is persisted."""
+    """The persisted id and height of the highest block that a replica has committed."""
 
     block: BlockId
     height: Height
 
 
 class ChainReplica(Replica):
-    """A replica that keeps a block tree.
+    """A base class for replicas that keep a block tree and fetch missing blocks from their peers.
 
-    A subclass handles its own messages and timers and hands all others up to `super().on_message` and
-    `super().on_timer`; it adds `ChainReplica.messages` to its own.
+    A subclass passes the messages and timers that it does not handle to `super().on_message` and `super().on_timer`.
+    Its `messages` must include `ChainReplica.messages`.
     """
 
     messages: ClassVar[tuple[type[Message], ...]] = (Fetch, Ancestors)
@@ -131,7 +136,8 @@ class ChainReplica(Replica):
         return self._fetching.orphans
 
     def recover_tree(self, recovered: Recovered) -> None:
-        """Rebuild the tree and its final part from what was persisted, and resume the fetches that were under way."""
+        """Rebuild the block tree and the final chain from the persisted state `recovered`, and resume unfinished
+        fetches."""
         orphans = []
         for block in sorted(blocks_in(recovered), key=lambda block: block.height):
             if self.tree.insert(block):
@@ -160,11 +166,11 @@ class ChainReplica(Replica):
             self.tree.prune(block.height)
 
     def hold(self, block: Block) -> None:
-        """Insert `block`, whose parent must be in the tree. Messages buffered for it are handled right after this
-        event.
+        """Insert `block` into the block tree, which must already contain its parent.
 
-        If fetched descendants join the tree too, the highest block's messages are handled first. Otherwise the replica
-        would propose and vote in every view that it has missed.
+        Messages that were waiting for the block are handled right after the current event. If fetched descendants join
+        the tree too, the highest block's messages come first. This keeps the replica from proposing and voting in every
+        view that it has missed.
         """
         pending, fetching = [block], self._fetching
         released: list[_Missing] = []
@@ -191,8 +197,10 @@ class ChainReplica(Replica):
         """Handle a block that has joined the tree; parents come before their children."""
 
     def holds_or_waits(self, block_id: BlockId, height: int, sender: ReplicaId, message: Message) -> Block | None:
-        """Return the block if it is in the tree. Otherwise return None, fetch it, and redeliver `message` when it
-        arrives."""
+        """Return the block with this id and height if it is in the block tree.
+
+        Otherwise return None and fetch the block. `message` is then handled again when the block arrives.
+        """
         block = self.tree.get(block_id, Height(height))
         if block is None:
             self.want(block_id, Height(height), sender).add(sender, message)
@@ -201,7 +209,10 @@ class ChainReplica(Replica):
         return block
 
     def want(self, block_id: BlockId, height: Height, source: ReplicaId) -> _Missing:
-        """Schedule a fetch of the missing block `block_id`, which `source` should have. Returns the fetch's entry."""
+        """Schedule a fetch of the missing block `block_id`, which the peer `source` should have.
+
+        Returns the record of that fetch, in which messages can wait for the block.
+        """
         missing = self._missing.get(block_id) or self._orphans.get(block_id)
         if missing is None:
             due_ns = self.now_ns + self.delta_ns
@@ -261,8 +272,11 @@ class ChainReplica(Replica):
         return sorted(self.tree.open_heights().union(*(each.named_by.values() for each in entries)))
 
     def _ask(self, block_id: BlockId, missing: _Missing) -> None:
-        """Send the next peer one `Fetch` per height claimed for the block. The peer answers only for the true
-        height."""
+        """Request the missing block `block_id` from the next peer in turn.
+
+        Peers may have claimed different heights for the block, so one `Fetch` is sent per claimed height. Only the true
+        height is answered.
+        """
         request, final = missing.request, self.tree.final.height
         peer = request.send(self.now_ns)
         for height in missing.heights():
@@ -314,17 +328,17 @@ class ChainReplica(Replica):
             self._fetch_rest(sender, answer, highest)
 
     def _keep_orphan(self, sender: ReplicaId, block: Block) -> None:
-        """Store a fetched block whose parent is missing, and fetch the parent. Its buffered messages keep waiting."""
+        """Store a fetched `block` whose parent is missing, and fetch the parent. Messages for `block` keep waiting."""
         orphan = self._orphans[block.id] = self._missing.pop(block.id)
         orphan.named_by.setdefault(sender, block.height)
         orphan.parent = block.parent
         self.want(block.parent, Height(block.height - 1), sender).children.append(block)
 
     def _fetch_rest(self, sender: ReplicaId, answer: Ancestors, highest: _Missing) -> None:
-        """Continue a fetch below the lowest block of `answer`, if that block's parent is still missing.
+        """Request the parent of the lowest block in `answer`, if that parent is still missing.
 
-        The parent takes over the `Request` of `highest`, the answer's highest new block, with its adapted size and
-        timeout.
+        `highest` is the fetch record of the answer's highest new block. The new request reuses the answer size and
+        timeout that this fetch has adapted to the peer.
         """
         last = answer.blocks[-1]
         lowest = self._missing.get(last.parent)
@@ -337,7 +351,10 @@ class ChainReplica(Replica):
             self._ask(last.parent, lowest)
 
     def _drop_orphans(self) -> None:
-        """Evict orphan blocks when their table is full. A chain's highest blocks arrived first, so they go first."""
+        """Evict some orphans, the fetched blocks whose parents are missing, because their table is full.
+
+        Within one chain, the highest blocks are evicted first.
+        """
         for name in _choose_evictions(self._orphans):
             orphan = self._orphans.get(name)
             if orphan is None or orphan.parent is None:  # already evicted with an ancestor

@@ -47,7 +47,7 @@ _VIEW, _PROPOSE = "view", "propose"
 
 
 class ChainedPromise(msgspec.Struct, frozen=True):
-    """The state that a replica keeps over a restart, so that it never contradicts itself."""
+    """The voting state that a replica persists, so that it never contradicts its earlier messages after a restart."""
 
     view: View
     voted: View
@@ -57,7 +57,7 @@ class ChainedPromise(msgspec.Struct, frozen=True):
 
 
 class ChainedReplica(ChainReplica):
-    """A replica of a chained protocol; a subclass adds the rules."""
+    """The base class of HotStuff-like replicas. A subclass adds the rules for voting, locking and committing."""
 
     Parameters = BftParameters
     messages: ClassVar[tuple[type[Message], ...]] = (Proposal, Vote, Timeout, Fetch, Ancestors)
@@ -94,7 +94,8 @@ class ChainedReplica(ChainReplica):
         """Update the lock and commit blocks, now that `newest` has the highest certificate seen so far."""
 
     def _covers(self, high: QuorumCertificate, gave_up: TimeoutCertificate) -> bool:
-        """Return True if the certificate `high` is recent enough to accompany the timeout certificate `gave_up`."""
+        """Return True if a proposal that follows the timeout certificate `gave_up` may build on the
+        certificate `high`."""
         return True
 
     def _hold_back_ns(self) -> int:
@@ -102,7 +103,8 @@ class ChainedReplica(ChainReplica):
         return 0
 
     def _collectors(self, view: View) -> tuple[ReplicaId, ...]:
-        """Return the replicas to which the votes of `view` go. If the next leader is unknown, return this replica."""
+        """Return the recipients of votes in `view`: the next leader, or this replica itself if that leader is
+        unknown."""
         following = View(view + 1)
         return (self.leader(following) if self._seat.elect is None else self._elected.get(following, self.me),)
 
@@ -122,7 +124,7 @@ class ChainedReplica(ChainReplica):
         return ChainedPromise(self.view, self.voted, self._proposed, self.high, self.entered_by)
 
     def _recall(self, promise: ChainedPromise) -> None:
-        """Restore the persisted state from `promise`, except the view, which `on_start` enters."""
+        """Restore the voting state from the persisted `promise`. The view is restored separately, by `on_start`."""
         self.voted, self._proposed = promise.voted, promise.proposed
         self.high, self.entered_by = promise.high, promise.entered_by
 
@@ -199,13 +201,20 @@ class ChainedReplica(ChainReplica):
     # Leader selection
 
     def _leader_after(self, certificate: QuorumCertificate, view: View) -> ReplicaId | None:
-        """Return the leader of `view`, given the certificate that it builds on; None if this replica cannot know it."""
+        """Return the leader of `view` for a proposal that builds on `certificate`.
+
+        Returns None if that leader is elected from recent voters and this replica has missed the election.
+        """
         if self._seat.elect is None or certificate.view != view - 1:
             return self.leader(view)
         return self._elected.get(view)
 
     def _elect(self, block: Block, justify: QuorumCertificate) -> None:
-        """Elect the leader of the view after `block`'s from the signers of `justify`, if leaders are recent voters."""
+        """Choose the leader of the view after `block`, if the scenario elects leaders from recent voters.
+
+        The candidates are the signers of `justify`, the certificate of the block's parent. After a timeout, the
+        round-robin leader is used instead.
+        """
         elect, following = self._seat.elect, View(block.view + 1)
         if elect is None or following < self.view or following in self._elected:
             return
@@ -219,8 +228,10 @@ class ChainedReplica(ChainReplica):
     # Learning from certificates
 
     def _learn(self, certificate: QuorumCertificate) -> None:
-        """Adopt `certificate` as the highest and apply the lock and commit rules, if it is newer and its block is
-        stored."""
+        """Adopt `certificate` as the highest known one, and apply the lock and commit rules to its block.
+
+        Nothing happens if the certificate is not newer than the highest, or if its block is not stored.
+        """
         if certificate.view <= self.high.view:
             return
         newest = self.tree.get(certificate.block, certificate.height)
@@ -229,7 +240,10 @@ class ChainedReplica(ChainReplica):
             self._on_certified(newest)
 
     def _commit_chain(self, newest: Block, length: int) -> None:
-        """Commit the first of `length` certified blocks that end with `newest`, if each is linked to its parent."""
+        """Apply the commit rule to the chain of `length` certified blocks that ends with `newest`.
+
+        The oldest of these blocks is committed if all of them have consecutive views.
+        """
         first = newest
         for _ in range(min(length - 1, newest.height)):
             parent = self.tree.parent(first)
@@ -239,8 +253,10 @@ class ChainedReplica(ChainReplica):
         self.commit(first)
 
     def _linked(self, child: Block, parent: Block) -> bool:
-        """Return True if the two blocks have consecutive views. Comparing heights is not enough (the Fast-HotStuff
-        attack)."""
+        """Return True if the view of `child` directly follows the view of `parent`.
+
+        Checking only for consecutive heights would be unsafe, as the attack on Fast-HotStuff shows.
+        """
         return child.view == parent.view + 1
 
     def _sound(self, certificate: Certificate) -> bool:
@@ -303,8 +319,10 @@ class ChainedReplica(ChainReplica):
         return self.entered_by is not None and self.high.view != self.view - 1
 
     def _enter(self, view: View, by: TimeoutCertificate | None = None) -> None:
-        """Enter `view` if it is later than the current one, and drop old votes. `by` is the timeout certificate, if
-        any."""
+        """Enter `view` if it is later than the current view, and drop old votes.
+
+        `by` is the timeout certificate that ended the previous view, or None if there is none.
+        """
         if view <= self.view:
             return
         self.view = view

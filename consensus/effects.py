@@ -60,20 +60,22 @@ class Entered(msgspec.Struct, frozen=True):
 
 
 class Held(msgspec.Struct, frozen=True):
-    """Fact: the replica has received this block, complete and valid, and all its ancestors. Measures block
-    propagation."""
+    """A report that the replica has this complete, valid block and all its ancestors; used to measure propagation."""
 
     block: Block
 
 
 class Adopted(msgspec.Struct, frozen=True):
-    """Fact: this block is now the tip on which the replica would build."""
+    """A report that this block is now the head of the chain that the replica would extend."""
 
     block: Block
 
 
 class Speculated(msgspec.Struct, frozen=True):
-    """Fact: this block is speculatively final for the replica. Only an equivocation by its proposer can revert it."""
+    """A report that the replica regards this block as speculatively final.
+
+    The block can be reverted only if its proposer signed two conflicting blocks.
+    """
 
     block: Block
 
@@ -85,7 +87,7 @@ class Committed(msgspec.Struct, frozen=True):
 
 
 class Settled(msgspec.Struct, frozen=True):
-    """Fact: the replica has committed this block on the separate chain of a group. See `consensus/groups.py`."""
+    """A report that the replica committed this block in a subgroup of the committee, which has its own chain."""
 
     members: tuple[ReplicaId, ...]
     group: bytes

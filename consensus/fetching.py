@@ -35,15 +35,15 @@ Item = TypeVar("Item")
 
 
 def block_bytes(block: Block) -> int:
-    """Return the size of a block, header included, as counted against the size limit of an answer."""
+    """Return the size of `block` in bytes, header included, as it counts towards the size limit of a fetch's answer."""
     return HEADER_BYTES + block.payload.size_bytes
 
 
 class Request:
-    """The schedule of one fetch, which may take many answers.
+    """The state of one fetch of missing data: which peer to ask next, when, and for how many bytes.
 
-    At `due_ns`, call `send` and ask the peer that it returns for `max_bytes`. When an answer brings something new,
-    call `answered`.
+    At the time `due_ns`, call `send` to get a peer, and ask that peer for `max_bytes`. Call `answered` whenever an
+    answer brings new data; one fetch may take many answers.
     """
 
     def __init__(self, seat: Seat, source: ReplicaId, due_ns: int) -> None:
@@ -78,7 +78,7 @@ class Request:
             self._sources[peer], self.unanswered = True, 0
 
     def send(self, now_ns: int) -> ReplicaId:
-        """Choose the peer to ask now, and set `due_ns` to the time at which the next one is asked."""
+        """Return the peer to ask for the data now, and set `due_ns` to the time at which this attempt times out."""
         if self._sent_ns:
             longest_ns = max(self._timeout_ns, BACKOFF_DELTAS * self._seat.delta_ns)
             self._timeout_ns = min(2 * self._timeout_ns, longest_ns)
@@ -96,10 +96,12 @@ class Request:
         return peer
 
     def answered(self, peer: ReplicaId, now_ns: int, size_bytes: int, *, complete: bool = False) -> bool:
-        """Adapt size and timeout to an answer from `peer`, and make the next request due now.
+        """Record an answer of `size_bytes` from `peer`, adapt the size limit and timeout, and make the next request
+        due.
 
-        Returns False, and changes nothing, if this answer does not replace the one that is still awaited. `complete`
-        means that the peer had nothing more to send, although the answer is smaller than `max_bytes`.
+        `complete` means that the peer had nothing more to send. Returns False, and changes nothing, if the answer is
+        ignored. An answer is ignored if no request is outstanding, or if it is both short and from a peer that was not
+        asked.
         """
         full = complete or size_bytes >= self.max_bytes
         if peer in self._sent_ns:
@@ -114,7 +116,10 @@ class Request:
         return True
 
     def _adapt(self, peer: ReplicaId, now_ns: int, size_bytes: int, full: bool) -> None:
-        """Set the next request's peer, size and timeout from this answer's size and round trip."""
+        """Choose the next request's peer, size and timeout from the size and round-trip time of the answer from `peer`.
+
+        `full` is True if the peer sent all that was requested, or all that it had.
+        """
         delta_ns, round_trip_ns = self._seat.delta_ns, now_ns - self._sent_ns[peer]
         if self._fastest_ns is None:
             self._fastest_ns, self._turn_ends_ns = round_trip_ns, self._sent_ns[peer] + TURN_DELTAS * delta_ns
@@ -132,7 +137,8 @@ class Request:
         self._timeout_ns = min(max(needed_ns, self._timeout_ns * 7 // 8), TURN_DELTAS * delta_ns)
 
     def _end_turn(self) -> None:
-        """Reset the answer size and the measured round trip, because the next peer is reached by a different route."""
+        """Reset the answer size and the measured round-trip time before switching to another peer, whose
+        route differs."""
         self.max_bytes, self._fastest_ns = MIN_ANSWER_BYTES, None
 
     def _after(self, peer: ReplicaId) -> ReplicaId:
@@ -140,9 +146,10 @@ class Request:
 
 
 class AnswerQuota:
-    """A limit on the bytes that a replica serves to each peer: a leaky bucket twice the size of all its blocks.
+    """A limit on the bytes that a replica sends to each peer in answer to fetches.
 
-    An honest peer needs each block once. The replica must add the size of every block that it stores to `held_bytes`.
+    Each peer has a leaky bucket of twice the size of all stored blocks; an honest peer needs each block only once. The
+    replica must add the size of every block that it stores to `held_bytes`.
     """
 
     __slots__ = ("_delta_ns", "_served", "held_bytes")

@@ -41,9 +41,10 @@ GROUP_PREFIX = "group/"
 
 
 class Within(Message, Generic[Inner], frozen=True, array_like=True):
-    """A wrapper for a message between members of a group. A protocol subclasses it with its group's message types.
+    """A wrapper for a message sent within a subgroup of the committee that runs its own protocol.
 
-    Certificates in `message` number their signers within the group; `signers` gives the same signers' global numbers.
+    A protocol subclasses it to declare the subgroup's message types. Certificates in `message` use the subgroup's own
+    replica numbers. `signers` gives the global numbers of the same signers.
     """
 
     group: bytes
@@ -81,8 +82,10 @@ class Within(Message, Generic[Inner], frozen=True, array_like=True):
 
 
 class Group:
-    """One replica's instance of a protocol that runs in a group. It translates messages and effects in both
-    directions."""
+    """One replica's instance of a protocol that runs among a subset of the replicas.
+
+    It translates messages and effects between the subset's replica numbers and the global ones.
+    """
 
     def __init__(
         self,
@@ -92,11 +95,12 @@ class Group:
         seat: Seat,
         within: Callable[[Message, tuple[ReplicaId, ...]], Message],
     ) -> None:
-        """Create this replica's instance of `protocol` in the group `name` of `members`.
+        """Create this replica's instance of `protocol`, to run among the replicas `members` under the group name
+        `name`.
 
-        `seat` has the replica's global number, and the `payloads` and `parameters` that the group uses.
+        `seat` supplies the replica's global number, its source of transactions and the protocol's parameters.
         `within(message, signers)` wraps a message of `protocol` for sending. Raises `ValueError` for DAG and
-        longest-chain protocols, which have no single irreversible chain on which the members could be compared.
+        longest-chain protocols, because a group needs a single irreversible chain.
         """
         self.members = tuple(members)
         self._name = name
@@ -176,7 +180,7 @@ class Group:
 
 
 def _encode_key(key: str | bytes) -> str:
-    """Encode a persisted key as text. A key left as bytes would be mistaken for a block id of the outer replica."""
+    """Encode a group's storage key as text, because the enclosing replica treats every bytes key as a block id."""
     return f"text/{key}" if isinstance(key, str) else f"bytes/{key.hex()}"
 
 

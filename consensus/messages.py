@@ -43,7 +43,8 @@ class Payload(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def lanes(self) -> tuple[Span, ...]:
-        """Always empty: a plain payload takes transactions in order of arrival, not from lanes."""
+        """An empty tuple. It exists for compatibility with `LanePayload`, whose transactions come from
+        several queues."""
         return ()
 
     def emptied(self) -> Payload:
@@ -53,12 +54,14 @@ class Payload(msgspec.Struct, frozen=True, array_like=True):
 
 @dataclass(frozen=True, slots=True)
 class LanePayload:
-    """A block's transactions when they enter at different replicas: `count` of them, `size_bytes` in total.
+    """A block's transactions when they come from several queues, called lanes: `count` of them, `size_bytes` in total.
 
-    `lanes` has one span for every lane that the chain has used so far, in ascending order, including empty spans. A
-    child can therefore continue where its parent ended, on any branch. `first` is the number of transactions in earlier
-    blocks. This is not a Struct because a union with `Payload` would need a tag, which would change `Payload`'s
-    encoding and digests.
+    Lanes are used when transactions enter at different replicas. `lanes` has a (lane, first transaction, count) triple
+    for every lane that the chain has used so far, in ascending order, even if the count is 0. A child block can
+    therefore continue each lane where its parent ended. `first` is the number of transactions in earlier blocks.
+
+    This class is not a `Struct`: a union with `Payload` would then need a tag, which would change the encoding of
+    `Payload` and all digests.
     """
 
     first: int
@@ -72,7 +75,7 @@ class LanePayload:
         return self.first + self.count
 
     def emptied(self) -> LanePayload:
-        """Return a payload that starts at the same position in every lane but contains no transactions."""
+        """Return a payload without transactions that starts at the same position in every transaction queue (lane)."""
         return LanePayload(self.first, 0, 0, tuple((lane, first, 0) for lane, first, _ in self.lanes))
 
 
@@ -145,8 +148,7 @@ class Message(msgspec.Struct, frozen=True, array_like=True, kw_only=True, tag=Tr
 
     @property
     def payload_count(self) -> int:
-        """The number of transactions in the message that a compact encoding may replace by references; 0 if none may
-        be."""
+        """The number of transactions in this message that can be sent as short references in a compact block."""
         block = self.proposes()
         return 0 if block is None else block.payload.count
 
@@ -172,9 +174,10 @@ class Vote(Message, frozen=True, array_like=True, tag=True):
 
 
 def votes_in(message: Message) -> Iterator[CastVote]:
-    """Return `message.votes()`, tolerating protocols written for 0.2.0 that use the name `votes` for something else.
+    """Return the votes that `message` casts, normally by calling `message.votes()`.
 
-    A message of such a protocol counts as a vote only if it is a `Vote`.
+    Protocols written for Quorbit 0.2.0 may use the name `votes` for something else. Their messages cast a vote only if
+    they are instances of `Vote`.
     """
     if type(message).votes in (Message.votes, Vote.votes):
         return message.votes()
@@ -208,8 +211,7 @@ class Certificate(msgspec.Struct, frozen=True, array_like=True, dict=True):
 
     @cached_property
     def distinct_signers(self) -> int:
-        """The number of different signers. It is cached, because all receivers in a process share one certificate
-        object."""
+        """The number of different replicas that signed this certificate. The value is cached."""
         return len(set(self.signers))
 
     def evidence(self) -> Iterator[Evidence]:
@@ -263,7 +265,10 @@ class TimeoutVote(Message, frozen=True, array_like=True, tag=True):
 
 
 class TimeoutCertificate(Certificate, frozen=True, array_like=True):
-    """Proof that a quorum timed out in one view (DiemBFT v4, section 3.1). `high_views[i]` belongs to `signers[i]`."""
+    """Proof that a quorum timed out in one view (DiemBFT v4, section 3.1).
+
+    `high_views[i]` is the view of the highest certificate that the replica `signers[i]` reported.
+    """
 
     high_views: tuple[View, ...]
 

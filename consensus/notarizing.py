@@ -66,9 +66,10 @@ class Nullification(Certificate, frozen=True, array_like=True):
 
 
 class Chain(msgspec.Struct, frozen=True, array_like=True):
-    """A notarized chain: the certificate of its newest block, and the dummy blocks of the views after that.
+    """Proof of a notarized chain: the certificate of its newest block, and one for each skipped view after that block.
 
-    Chan and Pass, ePrint 2023/463, section 2: a chain has one entry per view, a block or the dummy block ⊥.
+    In Chan and Pass (ePrint 2023/463, section 2) a chain has one entry per view: a block, or the dummy block ⊥ for a
+    skipped view.
     """
 
     notarization: QuorumCertificate
@@ -84,7 +85,11 @@ class Chain(msgspec.Struct, frozen=True, array_like=True):
         yield from self.dummies
 
     def proves(self, quorum: int, stakes: Sequence[int] | None = None) -> bool:
-        """Return True if the newest block and each later view have a quorum. The host has verified the signatures."""
+        """Return True if the chain's newest block and every skipped view after it have certificates with `quorum`
+        votes.
+
+        The signatures are not checked here; the host has verified them.
+        """
         newest = self.notarization
         if newest.view == 0:
             notarized = newest == genesis_certificate(NOTARIZE)
@@ -117,8 +122,8 @@ class Propose(Message, frozen=True, array_like=True, tag=True):
 
 
 class Notarized(Message, frozen=True, array_like=True, tag=True):
-    """A notarized chain, which each replica relays when it enters the next view with it (Simplex, section 2,
-    step 4)."""
+    """A message in which a replica relays the notarized chain that let it enter a new view (Simplex, section 2, step
+    4)."""
 
     chain: Chain
 
@@ -127,7 +132,7 @@ class Notarized(Message, frozen=True, array_like=True, tag=True):
 
 
 class NotarizingPromise(msgspec.Struct, frozen=True):
-    """The state that a replica keeps over a restart, so that it never contradicts itself."""
+    """The voting state that a replica persists, so that it never contradicts its earlier messages after a restart."""
 
     view: View
     voted: View
@@ -174,7 +179,10 @@ class NotarizingReplica(ChainReplica):
 
     @abstractmethod
     def _vote_in_passing(self, newest: QuorumCertificate) -> Vote | None:
-        """Return the vote to send for the notarized block `newest` on advancing past its view, or None for no vote."""
+        """Return the vote to send when this replica leaves a view, or None for no vote.
+
+        `newest` is the certificate of the block that was notarized in that view.
+        """
 
     @abstractmethod
     def _time_out(self) -> None:
@@ -182,13 +190,13 @@ class NotarizingReplica(ChainReplica):
 
     @abstractmethod
     def _on_vote(self, sender: ReplicaId, vote: Vote) -> None:
-        """Count a vote (`_count_to_notarize`, `_count_to_finalize`) or reject it."""
+        """Handle a `vote` from `sender`: count it towards notarizing or finalizing its block, or reject it."""
 
     def _promise(self) -> Persist:
         return Persist("promise", NotarizingPromise(self.view, self.voted, self._proposed, self.nullified, self.chain))
 
     def _recall(self, promise: NotarizingPromise) -> None:
-        """Restore the state that `_promise()` made durable."""
+        """Restore the view, the voting state and the notarized chain from the persisted `promise` after a restart."""
         self.view, self.voted, self._proposed = promise.view, promise.voted, promise.proposed
         self.nullified, self.chain = promise.nullified, promise.chain
 
@@ -290,8 +298,10 @@ class NotarizingReplica(ChainReplica):
             self._on_notarized(sender, Notarized(Chain(certificate)))
 
     def _on_notarized(self, sender: ReplicaId, message: Notarized) -> None:
-        """Advance past a notarized chain that reaches the current view, fetching its newest block first if
-        necessary."""
+        """Handle a peer's notarized chain: if it covers the current view, enter the view after the chain's end.
+
+        If the chain's newest block is missing, it is fetched first.
+        """
         chain = message.chain
         if chain.length < self.view:
             return
@@ -304,7 +314,10 @@ class NotarizingReplica(ChainReplica):
     # Next view
 
     def _enter_with(self, chain: Chain) -> None:
-        """Enter the view after `chain` ends, relay the chain, and vote for its newest block if the protocol says so."""
+        """Enter the first view after the notarized `chain`, and relay the chain to all replicas.
+
+        If the protocol requires it, also vote for the chain's newest block.
+        """
         if chain.length < self.view:
             return
         before, newest = self.chain.notarization, chain.notarization
@@ -364,7 +377,7 @@ class NotarizingReplica(ChainReplica):
 
 
 class NullifyTally(Votes[View, bytes]):
-    """Votes to nullify by view; a certificate is handed out exactly once, when the quorum is reached."""
+    """A counter of votes to skip (nullify) each view. It returns a certificate once, when a view reaches the quorum."""
 
     def add(self, sender: ReplicaId, vote: Nullify) -> Nullification | None:
         """Count one vote; returns the certificate if this vote completes the quorum, otherwise None."""

@@ -26,10 +26,10 @@ def timeout_ns(seat: Seat, default_deltas: float) -> int:
 
 
 def epoch_ns(timeout_ns: int | None, delta_ns: int, default_deltas: float, parameters: BftParameters) -> int:
-    """Return the epoch length of a lock-step protocol: the view timeout, or the block interval if that is longer.
+    """Return the epoch length in ns for a protocol with epochs of fixed duration, such as Streamlet.
 
-    A message that takes exactly Δ must still be in time, so the default is one nanosecond longer than its multiple of
-    Δ.
+    The length is `timeout_ns`, or the scenario's block interval if that is longer. If `timeout_ns` is None, it defaults
+    to `default_deltas` times Δ plus 1 ns. The extra nanosecond lets a message that takes exactly Δ arrive in time.
     """
     length_ns = round(default_deltas * delta_ns) + 1 if timeout_ns is None else timeout_ns
     return max(1, length_ns, round(parameters.block_interval_ms * 1e6))
@@ -48,7 +48,8 @@ class ProposalPace(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, seat: Seat, view_timeout_ns: int) -> ProposalPace:
-        """Build the pace from the seat's parameters, for views that time out after `view_timeout_ns`."""
+        """Build a leader's waiting rule from the protocol parameters in `seat` and the view timeout
+        `view_timeout_ns`."""
         own, patience_ns = seat.parameters, view_timeout_ns // 2
         poll_ns = max(1, min(patience_ns, seat.delta_ns) // 16)
         return cls(round(own.block_interval_ms * 1e6), own.propose_empty, patience_ns, poll_ns)

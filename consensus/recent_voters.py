@@ -39,7 +39,10 @@ blocks."""
 
 @lru_cache(maxsize=4)
 def among_recent_voters(committee: Committee, first: int = 0) -> Elect:
-    """Return the election rule for `committee`. `first` offsets the random seed, as it offsets round-robin leaders."""
+    """Return a function that draws the next leader at random from the signers of a recent certificate.
+
+    Recent proposers are excluded from the draw. `first` is added to the random seed.
+    """
     known: BoundedDict[tuple[BlockId, tuple[ReplicaId, ...]], ReplicaId] = BoundedDict(_CACHE_SIZE)
 
     def elect(block: Block, voters: tuple[ReplicaId, ...], ancestors: Iterable[Block]) -> ReplicaId:
@@ -57,7 +60,7 @@ def among_recent_voters(committee: Committee, first: int = 0) -> Elect:
 
 
 def _recent_proposers(committee: Committee, proposers: Iterable[ReplicaId]) -> set[ReplicaId]:
-    """Return the first distinct `proposers`, stopping before their votes together would exceed f."""
+    """Return the longest prefix of `proposers` whose distinct replicas have at most f votes together, as a set."""
     found: set[ReplicaId] = set()
     votes = 0
     for proposer in proposers:

@@ -47,13 +47,13 @@ class StateMachine(Protocol):
 
 
 class MakeMember(Protocol):
-    """The type of `Seat.member`: a factory for the replica that runs `protocol` in a group of `members`."""
+    """A factory that creates a replica's instance of `protocol` for a subgroup of the committee, the `members`."""
 
     def __call__(self, protocol: type[Replica], seat: Seat, members: Sequence[ReplicaId]) -> StateMachine: ...
 
 
 def honest_member(protocol: type[Replica], seat: Seat, members: Sequence[ReplicaId]) -> StateMachine:
-    """Create a group's replica without any Byzantine wrapper. This is the default of `Seat.member`."""
+    """Create an honest replica of `protocol` for a subgroup of the committee. This is the default of `Seat.member`."""
     return protocol(seat)
 
 
@@ -122,8 +122,10 @@ class PlaneByPlane(msgspec.Struct, frozen=True):
 
 
 class Chained(msgspec.Struct, frozen=True):
-    """The message pattern at zero load in which votes go to the next leader, and `chain` certified blocks in a row
-    commit the first of them."""
+    """The message pattern of HotStuff-like protocols at zero load: votes go to the next leader.
+
+    A block is committed when it is the first of `chain` certified blocks in a row.
+    """
 
     chain: int
     returned: bool = False
@@ -149,10 +151,10 @@ class Dag(msgspec.Struct, frozen=True):
 
 
 class LaneCuts(Dag, frozen=True):
-    """The message pattern in which replicas build parallel chains (lanes), and a rotating leader proposes their tips.
+    """The message pattern of Autobahn: each replica builds its own chain, and a rotating leader orders the chains.
 
-    The leader collects the votes and broadcasts the decision: at once if all have voted, or else after a second phase
-    with a quorum.
+    The leader proposes the newest block of every chain, collects the votes and broadcasts the decision. It decides at
+    once if all replicas have voted, or else after a second phase with a quorum.
     """
 
     certified: bool = False
@@ -172,7 +174,10 @@ NOT_SAID = "not said"
 
 
 class ProtocolFacts(msgspec.Struct, frozen=True, kw_only=True):
-    """Facts about a protocol that are known before any run; `quorbit protocols` prints them and the bounds use them."""
+    """Static properties of a protocol, such as its fault tolerance and message pattern.
+
+    `quorbit protocols` prints them, and the theoretical latency bounds are computed from them.
+    """
 
     name: str
     paper: str = NOT_SAID
@@ -215,7 +220,10 @@ class ProtocolFacts(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def published_verification(self) -> str:
-        """The value that `[compute] verification = "published"` stands for."""
+        """How the published protocol verifies signatures: "aggregate", "batch" or "single".
+
+        A scenario selects this method with `[compute] verification = "published"`.
+        """
         return "aggregate" if self.aggregates else "batch" if self.verifies_in_batches else "single"
 
     @property
@@ -224,11 +232,15 @@ class ProtocolFacts(msgspec.Struct, frozen=True, kw_only=True):
         return self.resilience == 2
 
     def turn_of(self, view: int) -> int:
-        """Return the number of the leader's turn to which `view` belongs. Turns and views both count from 1."""
+        """Return the number of the leader's turn that contains `view`.
+
+        A turn is the `views_per_turn` consecutive views of one leader. Turns and views both count from 1.
+        """
         return 1 + (view - 1) // self.views_per_turn
 
     def leaders(self, first: int = 0) -> Leaders:
-        """Return the protocol's round-robin leader rule, with the first `first` turns skipped."""
+        """Return a function that gives the round-robin leader of a view. `first` shifts the rotation by that many
+        leaders."""
         if first == 0 and self.views_per_turn == 1:
             return round_robin
         return lambda committee, view: round_robin(committee, View(self.turn_of(view) + first))
@@ -279,10 +291,10 @@ class Replica(ABC):
 
     @classmethod
     def turn(cls, committee: Committee, view: int, height: int | None) -> int | None:
-        """Return the number of the leader's turn to which `view` and `height` belong, counted from 1.
+        """Return the position of `view` in the sequence of leaders' turns, counted from 1.
 
-        Normally a turn is `facts.views_per_turn` views. If one view can commit many blocks, as in PBFT, the turn is
-        view + height with views counted from 0; the result is then None if `height` is None.
+        Normally each turn is `facts.views_per_turn` views. In protocols such as PBFT, where one view can commit many
+        blocks, the result is view + height, with views counted from 0. Such protocols return None if `height` is None.
         """
         if "height" not in cls.facts.one_vote_per:
             return cls.facts.turn_of(view)

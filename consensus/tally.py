@@ -18,9 +18,10 @@ MAX_OPEN_SLOTS = 1024
 
 
 def may_open(places: Collection[Collection[ReplicaId]], sender: ReplicaId) -> bool:
-    """Return True if `sender` may open another voting slot. The limit stops a Byzantine replica from exhausting memory.
+    """Return True if a vote from `sender` may start a new vote count, for example for a new view.
 
-    `places` holds the voters of each open slot (a view, for example), in the order in which they voted.
+    `places` holds the voters of each existing count, in the order in which they voted. Each replica may start only a
+    limited number of counts, so that a Byzantine replica cannot exhaust memory.
     """
     return len(places) < MAX_OPEN_SLOTS or sum(next(iter(voters), None) == sender for voters in places) < MAX_OPEN_SLOTS
 
@@ -39,9 +40,9 @@ class Votes(Generic[Slot, VoteValue]):
         """The stake that has voted in each slot. Empty without stakes, because the number of voters then suffices."""
 
     def _count(self, sender: ReplicaId, place: Slot, said: VoteValue) -> dict[ReplicaId, VoteValue] | None:
-        """Record the vote `said` of `sender` in the slot `place`.
+        """Record the vote `said` of `sender` under the key `place`, which identifies the subject, such as a view.
 
-        Returns the slot's votes, sorted by replica, if this vote completes the quorum; otherwise None.
+        If this vote completes a quorum, return all votes under that key, sorted by replica. Otherwise return None.
         """
         votes = self._votes.get(place)
         if votes is None:
@@ -58,7 +59,7 @@ class Votes(Generic[Slot, VoteValue]):
         return dict(sorted(votes.items())) if before < self._quorum <= now else None
 
     def _keep(self, wanted: Callable[[Slot], bool]) -> None:
-        """Drop the votes of every slot for which `wanted` returns False."""
+        """Keep only the votes whose key, such as a view, satisfies the predicate `wanted`."""
         self._votes = {place: votes for place, votes in self._votes.items() if wanted(place)}
         self._staked = {place: votes for place, votes in self._staked.items() if wanted(place)}
 
@@ -98,7 +99,7 @@ class Tally(Votes[_BlockSlot, bytes]):
 
 
 class TimeoutTally(Votes[View, Timeout]):
-    """Timeouts by view; a certificate is handed out exactly once, when the quorum is reached."""
+    """A counter of timeout messages per view. It returns a certificate once, when a view reaches the quorum."""
 
     def add(self, sender: ReplicaId, timeout: Timeout) -> TimeoutCertificate | None:
         """Count one timeout; returns the certificate if it completes the quorum, otherwise None."""
@@ -160,7 +161,10 @@ class Ballot:
 def brought_one_by_one(
     quorum: int, counted: Callable[[Vote], bool], stakes: Sequence[int] | None = None
 ) -> Callable[[Vote], Ballot]:
-    """Return a factory of plain ballots, whose votes are all delivered individually: the default of `Seat.ballots`."""
+    """Return a factory of plain `Ballot` vote counters, weighted by `stakes`. This is the default of `Seat.ballots`.
+
+    A plain ballot needs every vote delivered as a separate message.
+    """
     return Ballot if stakes is None else partial(Ballot, stakes=stakes)
 
 
@@ -171,7 +175,10 @@ class MakeTally(Protocol):
 
 
 class MakeBallots(Protocol):
-    """The type of `Seat.ballots`: it returns a factory that creates a `Ballot` from its first vote."""
+    """The type of `Seat.ballots`: a function that returns a factory of `Ballot` vote counters.
+
+    That factory creates a ballot from the ballot's first vote.
+    """
 
     def __call__(
         self, quorum: int, counted: Callable[[Vote], bool], stakes: Sequence[int] | None = None

@@ -47,12 +47,16 @@ class Committee:
     ) -> Committee:
         """Build the committee of `n` replicas for a protocol that needs n > `resilience`·f.
 
-        The quorum is ⌈(n+f+1)/2⌉ for 3f+1 protocols, so that any two quorums share an honest replica for every n
-        (2f+1 does only when n = 3f+1), and for 5f+1 protocols with `two_rounds` of votes; it is n-f for others. With a
-        `resilience` of 2 replicas may only crash: f is 0, and the quorum a majority. Giving `quorum` overrides it, for
-        repeating published experiments that used another one. With `by_stake`, each replica has as many votes as its
-        weight says, unless all are equal, and n stands for the sum. With `planes`, only the first replica of each has
-        votes.
+        The quorum depends on `resilience`:
+
+        - 2: replicas may only crash, so f is 0 and the quorum is a majority.
+        - 3, or 5 with `two_rounds` of votes: ⌈(n+f+1)/2⌉. Any two such quorums share an honest replica, which 2f+1
+          guarantees only if n = 3f+1.
+        - 5 otherwise: n-f.
+
+        An explicit `quorum` overrides this, for repeating published experiments. With `by_stake` and unequal `weights`,
+        each replica has as many votes as its weight, and n above is their sum. If orbital `planes` are given, only the
+        first replica of each plane has votes.
         """
         if n < 1:
             raise ValueError(f"a committee needs at least one replica, not {n}")
@@ -83,9 +87,10 @@ class Committee:
         return self.votes(self.silenced(faulty, most=lambda size: (size - 1) // 3)) <= self.f
 
     def silenced(self, faulty: Collection[ReplicaId], most: Callable[[int], int]) -> Collection[ReplicaId]:
-        """Return the replicas whose votes are lost if those in `faulty` fail. Without planes, that is `faulty` itself.
+        """Return the replicas whose votes are lost if the replicas in `faulty` fail. Normally that is `faulty` itself.
 
-        With planes, a representative's votes are lost if it fails, or if more than `most(size)` of its plane do.
+        In a committee grouped by orbital plane, only each plane's first replica votes. Its votes are lost if it fails,
+        or if more than `most(size)` replicas of its plane fail, where `size` is the plane's size.
         """
         if not self.planes:
             return faulty
@@ -100,7 +105,8 @@ class Committee:
 
 
 def representative_weights(weights: tuple[float, ...], planes: Planes) -> tuple[float, ...]:
-    """Return `weights` with zero for every replica except the first of each plane, its representative."""
+    """Return `weights` with zeros for all replicas except the first of each orbital plane, which votes for
+    the plane."""
     first = {plane[0] for plane in planes}
     return tuple(weight if replica in first else 0.0 for replica, weight in enumerate(weights))
 

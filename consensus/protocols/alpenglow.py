@@ -128,8 +128,10 @@ class Skip(Message, frozen=True, array_like=True, tag=True):
 
 
 class NotarizeFallback(Message, frozen=True, array_like=True, tag=True):
-    """A vote for a block after an earlier vote in the same slot. A replica may cast several, so this is not a
-    `Vote`."""
+    """A fallback vote for a block, cast by a replica that has already voted differently in the same slot.
+
+    This is not a subclass of `Vote`, because an honest replica may cast several in one slot.
+    """
 
     view: View
     height: Height
@@ -152,7 +154,10 @@ class _MixedCertificate(Certificate, frozen=True, array_like=True):
             raise ValueError("a certificate of mixed votes needs the kind of each")
 
     def _evidence(self, first: Message, second: Message) -> Iterator[Evidence]:
-        """Yield each signer with its signature and the vote that it signed: `first`, or `second` for a fallback."""
+        """Yield (signer, signed vote, signature) for each signer of this certificate.
+
+        The signed vote is `second` if the signer cast a fallback vote, and `first` otherwise.
+        """
         for signer, signature, fallback in zip(self.signers, self.signatures, self.fallbacks, strict=True):
             yield signer, second if fallback else first, signature
 
@@ -179,7 +184,11 @@ class FallbackCertificate(_MixedCertificate, frozen=True, array_like=True):
 
 
 class Certificates(Message, frozen=True, array_like=True, tag=True):
-    """A message that relays certificates: each one when it is first seen, or all of them again in a standstill."""
+    """A message that relays certificates to other replicas.
+
+    A replica relays a certificate when it first sees it, and resends all recent ones if nothing becomes final for a
+    long time.
+    """
 
     notarized: tuple[QuorumCertificate, ...] = ()
     final: tuple[QuorumCertificate, ...] = ()
@@ -230,7 +239,7 @@ class Said(msgspec.Struct, frozen=True):
 
 
 class SlotPromise(msgspec.Struct, frozen=True):
-    """The state that a replica keeps over a restart, so that it never contradicts itself."""
+    """The voting state that a replica persists, so that it never contradicts its earlier messages after a restart."""
 
     said: tuple[Said, ...]
     """The replica's votes in the slots from the last final one on."""
@@ -382,13 +391,19 @@ class Alpenglow(ChainReplica):
         return slot
 
     def _open(self, view: View) -> Slot | None:
-        """Return the state of the slot `view`, creating it if needed; None if the slot is settled or too far ahead."""
+        """Return the state of slot `view`, creating it if needed.
+
+        Returns None if the slot is not later than the last final block's, or is too far in the future.
+        """
         return self._slot(view) if self.tree.final.view < view <= self._newest + MAX_SLOTS_AHEAD else None
 
     # Definition 15: where a window may begin
 
     def _start_ready_windows(self, view: View) -> None:
-        """Start each window that gains a valid parent through a new certificate in the slot `view`."""
+        """Start every leader window that has gained a valid parent block through a new certificate in slot `view`.
+
+        A leader window is one leader's four consecutive slots.
+        """
         first = View(window_start(view) + WINDOW)
         while fresh := [each for each in self._valid_parents(first) if each not in self._parents.get(first, ())]:
             self._parents.setdefault(first, []).extend(fresh)
@@ -396,8 +411,10 @@ class Alpenglow(ChainReplica):
             first = View(first + WINDOW)
 
     def _valid_parents(self, first: View) -> list[BlockRef]:
-        """Return the valid parents of the window starting at `first`: certified blocks followed only by
-        skipped slots."""
+        """Return the blocks on which a leader whose first slot is `first` may build.
+
+        A block qualifies if it is certified and all slots between it and `first` have skip certificates.
+        """
         found: list[BlockRef] = []
         for view in range(first - 1, first - 1 - WINDOW, -1):
             slot = self._slots.get(View(view))
@@ -408,7 +425,10 @@ class Alpenglow(ChainReplica):
         return found + self._parents.get(View(first - WINDOW), [])
 
     def _begin(self, first: View) -> None:
-        """Start the window at slot `first`, which has gained a valid parent (algorithm 1, ParentReady)."""
+        """Start the leader window (four slots) that begins at slot `first`, now that a valid parent block is known.
+
+        This is the event ParentReady in algorithm 1 of the paper.
+        """
         if first > self.view:
             self.view = first
             self.emit(Entered(first, not self._slots[View(first - 1)].certified))
@@ -417,7 +437,7 @@ class Alpenglow(ChainReplica):
         self._lead(first)
 
     def _set_window_timers(self, first: View) -> None:
-        """Set the timeouts of all slots in the window that starts at `first`, unless they are already set."""
+        """Set the timeouts of one leader's four slots, starting at slot `first`, unless they are already set."""
         if first not in self._watched:
             self._watched.add(first)
             for slots in range(1, WINDOW + 1):
@@ -426,9 +446,9 @@ class Alpenglow(ChainReplica):
     # Section 2.7: making blocks
 
     def _lead(self, first: View) -> None:
-        """Schedule the first block of the window at `first`, if this replica leads it.
+        """Schedule the proposal for slot `first`, the first of a leader's four slots, if this replica is that leader.
 
-        The slot is timed from the arrival of the previous slot's block, or from now if there was none.
+        The proposal is due one slot duration after the previous slot's block arrived, or after now if none did.
         """
         if self.leader(first) == self.me and first > max(self._made, self._making or 0):
             before = self._slots[View(first - 1)]
@@ -437,7 +457,8 @@ class Alpenglow(ChainReplica):
             self.emit(SetTimer(_MAKE, max(0, since_ns + self._slot_ns - self.now_ns)))
 
     def _make(self) -> None:
-        """Propose the block of the slot that has just ended, and schedule the next block of the window."""
+        """Propose the block of the slot that has just ended, and schedule the next proposal if this replica still
+        leads."""
         view = self._making
         if view is None or view <= self.tree.final.view:
             self._making = None
@@ -454,10 +475,9 @@ class Alpenglow(ChainReplica):
             self.emit(SetTimer(_MAKE, self._slot_ns))
 
     def _parent_of(self, view: View) -> Block | None:
-        """Return the parent for this leader's block in `view`: its previous block, or a certified one at a window's
-        start.
+        """Return the block that this leader's proposal in slot `view` must extend, or None if it has not arrived yet.
 
-        Returns None if that block has not arrived yet.
+        In the leader's first slot, that is a certified block. In later slots, it is the leader's previous block.
         """
         if view != window_start(view):
             return self._slots[View(view - 1)].proposed
@@ -478,8 +498,8 @@ class Alpenglow(ChainReplica):
                 self._try_to_notarize(block.view)
 
     def _try_to_notarize(self, view: View) -> None:
-        """Vote to notarize the block of slot `view` if its parent is valid, then try the following slots of
-        the window."""
+        """Vote to notarize the block of slot `view` if its parent is valid, and repeat for the same leader's next
+        slots."""
         slot = self._open(view)
         if slot is None or slot.proposed is None or slot.said.voted or not self._has_valid_parent(slot.proposed):
             return
@@ -491,10 +511,10 @@ class Alpenglow(ChainReplica):
             self._try_to_notarize(View(view + 1))
 
     def _has_valid_parent(self, block: Block) -> bool:
-        """Return True if the parent of `block` is valid.
+        """Return True if `block` extends a valid parent.
 
-        In a window's first slot it must be one of the window's certified parents. In later slots it must be the block
-        that this replica voted for in the previous slot.
+        In a leader's first slot, the parent must be a certified block followed only by skipped slots. In later slots,
+        it must be the block that this replica voted for in the previous slot.
         """
         if block.view == window_start(block.view):
             return (block.height - 1, block.parent) in self._parents.get(block.view, ())
@@ -507,7 +527,8 @@ class Alpenglow(ChainReplica):
             self._skip_window(view)
 
     def _skip_window(self, view: View) -> None:
-        """Skip the slots of a window in which this replica has not voted yet."""
+        """Vote to skip the four-slot leader window that contains `view`, except slots in which this replica
+        has voted."""
         first = window_start(view)
         for each in range(first, first + WINDOW):
             slot = self._open(View(each))
@@ -533,7 +554,10 @@ class Alpenglow(ChainReplica):
     # Definition 16: falling back
 
     def _try_fallback_votes(self, slot: Slot) -> None:
-        """Cast the skip-fallback and notarize-fallback votes that the other replicas' votes in `slot` now call for."""
+        """Cast any fallback votes that the votes received in `slot` now require.
+
+        A fallback vote is a second vote, for another block or for skipping, that lets a slot with split votes finish.
+        """
         said = slot.said
         mine = 0 if said.vote is None else slot.notarizing.get(_block_ref(said.vote), 0)
         if not said.voted or said.final or slot.spoken - mine < self._least:
@@ -550,10 +574,10 @@ class Alpenglow(ChainReplica):
                 self._cast_vote(slot, vote, fallbacks=(*slot.said.fallbacks, vote))
 
     def _may_fall_back(self, slot: Slot, named: BlockRef) -> bool:
-        """Return True if this replica has the block `named`, has not voted for it, and knows that its parent is
-        certified.
+        """Return True if this replica may cast a fallback vote for the block `named` in `slot`.
 
-        If the block or the parent's certificate is missing, the slot is marked for a later retry.
+        The replica must have the block, must not have voted for it, and must know that its parent is certified. If the
+        block or the parent's certificate is missing, the slot is marked for a later retry.
         """
         said, (height, name) = slot.said, named
         if any(vote is not None and vote.block == name for vote in (said.vote, *said.fallbacks)):
@@ -646,8 +670,7 @@ class Alpenglow(ChainReplica):
     # Definition 13: certificates, which are relayed when they are new
 
     def _on_certificates(self, sender: ReplicaId, message: Certificates) -> None:
-        """Validate and apply each new certificate in `message`. Valid ones are accepted however far ahead their slot
-        is."""
+        """Validate and apply each new certificate in `message`, even if its slot is far in the future."""
         quorum = self.committee.quorum
         for proof in message.notarized:
             if self._lacks(proof, "notarized"):
@@ -672,8 +695,11 @@ class Alpenglow(ChainReplica):
                 self._finalized(sender, self._slot(proof.view), proof)
 
     def _lacks(self, proof: Certificate, kind: str) -> bool:
-        """Return True if the slot of `proof` is after the last final one and has no certificate in its field `kind`
-        yet."""
+        """Return True if this replica still needs the certificate `proof`, of the `kind` "notarized", "skipped" or
+        "final".
+
+        It is needed if its slot is later than the last final one and has no certificate of that kind yet.
+        """
         slot = self._slots.get(proof.view)
         return proof.view > self.tree.final.view and (slot is None or getattr(slot, kind) is None)
 
@@ -714,8 +740,11 @@ class Alpenglow(ChainReplica):
             self._settle(block)
 
     def _certify(self, sender: ReplicaId, slot: Slot, named: BlockRef, proof: FallbackCertificate | None) -> None:
-        """Mark the block `named` as a valid parent, fetch it if it is missing, and start any window that this
-        enables."""
+        """Record that the block `named` in `slot` is certified, so that later leaders may build on it.
+
+        The block is fetched from `sender` if it is missing. Leader windows that were waiting for a certified parent
+        start.
+        """
         known = named in slot.certified
         slot.certified[named] = proof
         if known:
@@ -738,7 +767,7 @@ class Alpenglow(ChainReplica):
     # Final blocks
 
     def on_held(self, block: Block) -> None:
-        """Resume the steps that waited for `block`: adopting or committing it, fallback votes, and an overdue
+        """Resume the work that waited for `block` to arrive: adopting or committing it, fallback votes, or a late
         proposal."""
         slot = self._slots.get(block.view)
         if slot is not None and _block_ref(block) in slot.certified:
@@ -776,7 +805,8 @@ class Alpenglow(ChainReplica):
             self.emit(SetTimer(_STANDSTILL, self._standstill_ns))
 
     def _resend(self) -> None:
-        """Resend the newest proof of finality, and all certificates and own votes of later slots."""
+        """Rebroadcast the proof of the newest final block, and all certificates and this replica's votes of later
+        slots."""
         later = [slot for slot in self._slots.values() if slot.said.view > self.tree.final.view]
         known = Certificates(
             notarized=tuple(slot.notarized for slot in later if slot.notarized is not None),

@@ -93,13 +93,15 @@ _SLOT, _REPORT, _CONFIRM = "slot ", "report ", "confirm "
 
 
 def _stride(committee: Committee) -> int:
-    """Return the number of view numbers reserved for each slot. It is 1 modulo n, so that slots rotate among the
-    leaders."""
+    """Return the size of the range of view numbers that each consensus slot owns.
+
+    The size is 1 modulo the number of replicas, so that consecutive slots start with consecutive leaders.
+    """
     return committee.n * (2**20 // committee.n) + 1
 
 
 def _decision_bytes(proven: Proven) -> int:
-    """Return the approximate size of a decision in an answer: 40 bytes per hash, and 68 per signer."""
+    """Return the approximate size in bytes of the decision `proven` in a message: 40 per hash and 68 per signer."""
     signers = 0 if proven.certificate is None else len(proven.certificate.signers)
     return 40 * (1 + len(proven.cut.tips)) + 68 * signers
 
@@ -163,11 +165,14 @@ class _Slot:
 
 
 def surviving(reports: Collection[GiveUp], committee: Committee) -> LaneCut | None:
-    """Return the cut that may already be decided according to a quorum's timeout `reports`, or None.
+    """Return the proposal that a new leader must repeat, given a quorum's timeout `reports`, or None if there is none.
 
-    If a quorum has confirmed a cut, one of its honest replicas reports the certificate, and honest replicas have voted
-    for other cuts only in the same or older views. If all have voted for a cut, f+1 honest replicas report that, and at
-    most f report anything else.
+    A proposal must be repeated if it may already be decided. The newest proposal with a reported certificate, or with
+    f+1 reported votes, is chosen. This covers both ways to decide:
+
+    - Slow path: a quorum confirmed the proposal, so an honest replica reports its certificate. Honest votes for other
+      proposals are from the same or older views.
+    - Fast path: all replicas voted for it, so f+1 honest replicas report that vote, and at most f report another.
     """
     survivor, newest = None, View(-1)
     votes: dict[BlockId, list[tuple[View, ReplicaId]]] = {}
@@ -185,8 +190,10 @@ def surviving(reports: Collection[GiveUp], committee: Committee) -> LaneCut | No
 
 
 def _latest_view_with_votes(said: Iterable[tuple[View, ReplicaId]], committee: Committee, votes: int) -> View | None:
-    """Return the latest view v such that the (view, replica) pairs with view ≥ v have at least `votes` votes,
-    or None."""
+    """Return the latest view that replicas with at least `votes` votes in total have reached, or None if there is none.
+
+    `said` lists (view, replica) pairs. A replica counts for its own view and for all earlier views.
+    """
     counted: list[ReplicaId] = []
     for view, replica in sorted(said, reverse=True):
         counted.append(replica)
@@ -222,7 +229,8 @@ class Autobahn(LaneReplica):
 
     @classmethod
     def facts_with(cls, parameters: AutobahnParameters) -> ProtocolFacts:
-        """Return the facts with the message pattern that `optimistic_tips` and `fast_path` select."""
+        """Return Autobahn's static properties, with the message pattern adjusted to `optimistic_tips` and
+        `fast_path`."""
         shape = LaneCuts(certified=not parameters.optimistic_tips, whole=parameters.fast_path)
         return replace(cls.facts, shape=shape)
 
@@ -260,9 +268,10 @@ class Autobahn(LaneReplica):
 
     @classmethod
     def turn(cls, committee: Committee, view: int, height: int | None) -> int:
-        """Return the index of `view` in the rotation of leaders: its slot plus its view number within the slot.
+        """Return the position of `view` in the rotation of leaders.
 
-        For a batch, whose view is its height, that is the height.
+        `view` encodes a consensus slot and a view number within that slot, and the position is their sum. A transaction
+        batch uses its height as its view, which gives that height.
         """
         slot, number = divmod(view, _stride(committee))
         return slot + number
@@ -337,20 +346,26 @@ class Autobahn(LaneReplica):
         return View(slot * self._stride)
 
     def _next_in_chain(self, slot: int) -> int:
-        """Return the slot after the latest decision in the chain of `slot`. A chain is the slots `parallel_slots`
-        apart."""
+        """Return the next slot to decide in the series of slots that contains `slot`.
+
+        Slots run in `parallel_slots` interleaved series. With 4, for example, slots 1, 5, 9, ... form one series.
+        """
         first = (slot - 1) % self.parameters.parallel_slots + 1
         return self._next.get(first, first)
 
     def _may_begin(self, slot: int) -> bool:
-        """Return True if `slot` is the next undecided one of its chain. A chain's promises can thus share one key in
-        the store."""
+        """Return True if `slot` is the next one to decide in its series, the slots that are `parallel_slots` apart.
+
+        Only one slot of a series is active at a time, which lets a series keep its persisted state under one key.
+        """
         return slot == self._next_in_chain(slot)
 
     def _begin(self) -> None:
-        """Begin the next slot of each chain, if the slot before it or a later one was proposed.
+        """Start each consensus slot that is ready to run.
 
-        Chains may be far apart: a Byzantine leader need not wait for the slots before its own.
+        Slots that are `parallel_slots` apart form a series. The next slot of a series is ready once a proposal is known
+        for the preceding slot number, or for a later one. The series may be far apart, because a Byzantine leader need
+        not wait for earlier slots.
         """
         firsts = range(1, min(self.parameters.parallel_slots, self._known.slot + 1) + 1)
         for slot in sorted(map(self._next_in_chain, firsts)):
@@ -370,13 +385,13 @@ class Autobahn(LaneReplica):
         self.emit(SetTimer(f"{_SLOT}{slot}", self._timeout_ns << min(number, MAX_DOUBLINGS)))
 
     def _promise(self, slot: int, **changes: object) -> Promise:
-        """Apply `changes` to this replica's promise for `slot`, persist it, and return it."""
+        """Apply `changes` to this replica's voting state for `slot`, and persist and return the new state."""
         promise = self._slots[slot].promise = replace(self._slots[slot].promise, **changes)
         self.emit(Persist(f"{_SLOT}{slot % self.parameters.parallel_slots}", promise))
         return promise
 
     def _learn(self, cut: LaneCut) -> None:
-        """Record a proposed cut if its slot is the latest known, which may let the next slot begin."""
+        """Record the proposal `cut` unless one of a later slot is known, and start any slot that was waiting for it."""
         if cut.slot >= self._known.slot:
             self._known = cut
             self._begin()
@@ -384,8 +399,10 @@ class Autobahn(LaneReplica):
     # The leader
 
     def _on_lane_growth(self) -> None:
-        """Retry the votes that waited for batches. If this replica owes a proposal, schedule it after this instant's
-        events."""
+        """React to new transaction batches: retry the votes that waited for batches, and schedule any pending proposal.
+
+        The proposal runs after all other events of this instant.
+        """
         for slot, state in self._slots.items():
             if state.waiting is not None:
                 self.handle_later(*state.waiting)
@@ -398,8 +415,11 @@ class Autobahn(LaneReplica):
         return max(promise.given_up, promise.proposed_in) < promise.view == self._first_view(slot)
 
     def _propose(self) -> None:
-        """Propose a cut for the next slot once a quorum of lanes has new batches, and at once for a slot that was
-        skipped."""
+        """Propose each replica's latest batch in the slots that this replica leads.
+
+        The newest slot waits until a quorum of replicas has sent new batches. A slot that a later proposal has
+        overtaken does not wait.
+        """
         tips = self._tips()
         moved = [lane for lane, tip in enumerate(tips) if tip.height > self._known.tips[lane].height]
         last = self._known.slot + 1 if self._covers(moved) else self._known.slot
@@ -411,7 +431,10 @@ class Autobahn(LaneReplica):
         return self.committee.votes([ReplicaId(lane) for lane in lanes]) >= self.committee.quorum
 
     def _tips(self) -> tuple[Tip, ...]:
-        """Return the tip of each lane that this replica may propose: the newest, or the newest certified one."""
+        """Return the batch to propose from each replica's chain of batches.
+
+        With `optimistic_tips` that is the newest batch; otherwise it is the newest one with a proof of availability.
+        """
         return tuple(self.lanes.newest if self.parameters.optimistic_tips else self.lanes.certified)
 
     def _lead(self, slot: int, view: View, tips: tuple[Tip, ...], given_up: tuple[GiveUp, ...] = ()) -> None:
@@ -489,7 +512,7 @@ class Autobahn(LaneReplica):
         return None if surviving(message.given_up, self.committee) in (None, cut) else Reason.WRONG_PARENT
 
     def _follows(self, slot: int, view: View) -> bool:
-        """Return True if this replica may still vote in `view` of `slot`, and enter that view if it is a later one."""
+        """Return True if this replica may still vote in `view` of `slot`. If so, also enter that view if it is new."""
         if slot not in self._slots:
             self._open(slot)
         promise = self._slots[slot].promise
@@ -500,8 +523,10 @@ class Autobahn(LaneReplica):
         return True
 
     def _vote(self, sender: ReplicaId, message: Prepare) -> None:
-        """Vote for the proposed cut if all its batches are known to be available; otherwise fetch them and defer the
-        vote."""
+        """Vote for the proposal in `message` if all batches that it names are known to be available.
+
+        Otherwise fetch the unknown batches, and vote when they have arrived.
+        """
         cut, view, state = message.cut, message.view, self._slots[message.cut.slot]
         unknown = [(lane, tip) for lane, tip in enumerate(cut.tips) if not self.lanes.vouches_for(lane, tip)]
         for lane, tip in unknown:
@@ -524,7 +549,8 @@ class Autobahn(LaneReplica):
             self.emit(Send(sender, Vote(CONFIRM, certificate.view, cut.slot, cut.name)))
 
     def _is_proof(self, cut: LaneCut, certificate: QuorumCertificate, phase: str, votes: int) -> bool:
-        """Return True if `certificate` is for `cut` in `phase`, and its signers have at least `votes` votes."""
+        """Return True if `certificate` is for the proposal `cut` in `phase`, and its signers have at least `votes`
+        votes."""
         about = (certificate.phase, certificate.height, certificate.view // self._stride, certificate.block)
         return about == (phase, cut.slot, cut.slot, cut.name) and certificate.proves(votes, self.committee.stakes)
 
@@ -542,16 +568,20 @@ class Autobahn(LaneReplica):
         self._start_view_timer(slot)
 
     def _give_up(self, slot: int, view: View | None = None) -> None:
-        """Time out in `view` of `slot` (by default the current view): stop voting in it and earlier views, and report
-        that."""
+        """Time out in `view` of `slot`, by default its current view, and broadcast a timeout message.
+
+        The replica no longer votes in that view or in earlier ones.
+        """
         promise = self._slots[slot].promise
         self._promise(slot, given_up=max(promise.given_up, promise.view if view is None else view))
         self._report(slot)
         self._start_view_timer(slot)
 
     def _report(self, slot: int) -> None:
-        """Broadcast this replica's timeout for `slot`, and repeat it every 2Δ until it votes again, in case
-        it is lost."""
+        """Broadcast this replica's timeout message for `slot`.
+
+        The message may be lost, so it is repeated every 2Δ until the replica votes again.
+        """
         state = self._slots.get(slot)
         promise = Promise(View(0), View(-1)) if state is None else state.promise
         seen_in = promise.seen.certificate.view if promise.seen and promise.seen.certificate else View(0)
@@ -591,7 +621,10 @@ class Autobahn(LaneReplica):
             self.emit(Send(sender, FetchCuts(Height(above), Height(slot))))
 
     def _change_view(self, slot: int, state: _Slot) -> None:
-        """Time out too once f+1 replicas have done so in `slot`, and enter the next view once a quorum has."""
+        """Act on the timeout messages received for `slot`.
+
+        After f+1 of them this replica times out too. After a quorum it enters the next view, and proposes if it leads.
+        """
         said = [(each.view, replica) for replica, each in state.gave_up.items()]
         joined = _latest_view_with_votes(said, self.committee, self.committee.f + 1)
         if joined is not None and joined > state.promise.given_up:
@@ -622,8 +655,10 @@ class Autobahn(LaneReplica):
             self._decide(sender, Proven(message.cut, message.certificate))
 
     def _decide(self, source: ReplicaId, proven: Proven) -> None:
-        """Record and persist a decided cut, fetch what it needs from `source`, start the next slots, and commit
-        batches."""
+        """Record and persist the decision `proven`, start the next slots, and commit the batches that are now ordered.
+
+        Missing batches are fetched from the peer `source`.
+        """
         cut = proven.cut
         self.decided[cut.slot] = proven
         self.emit(Persist(f"cut {cut.slot}", proven))
@@ -641,7 +676,11 @@ class Autobahn(LaneReplica):
         self._order()
 
     def _follow_chain(self, source: ReplicaId, proven: Proven) -> None:
-        """Advance the chain of a decided cut, and request the decision that the cut names if it is missing."""
+        """Advance past the slot decided in `proven`, to the slot `parallel_slots` later.
+
+        Each decision refers to the one `parallel_slots` slots earlier. If that one is missing, it is requested from
+        `source`.
+        """
         cut, apart = proven.cut, self.parameters.parallel_slots
         self._quota.held_bytes += _decision_bytes(proven)
         self._next[(cut.slot - 1) % apart + 1] = max(self._next_in_chain(cut.slot), cut.slot + apart)
@@ -672,7 +711,7 @@ class Autobahn(LaneReplica):
             self.emit(Persist("ordered", OrderedBatches(self._count)))
 
     def _forget(self, slot: int) -> None:
-        """Drop the votes of the newly ordered `slot`, and the certificate of a much older slot."""
+        """Free memory after `slot` is committed: drop its votes, and the certificate of a much older slot."""
         for tally in (self._quorums, self._unanimous):
             tally.forget_heights(Height(slot))
         old = self.decided.get(slot - 4 * self.parameters.parallel_slots)
@@ -682,8 +721,11 @@ class Autobahn(LaneReplica):
     # Fetching missing batches and decisions
 
     def _on_reconnect(self, sender: ReplicaId) -> None:
-        """After a disconnection from `sender`, ask it for missed decisions and resend the last batch and any
-        timeouts."""
+        """Catch up after a disconnection from `sender`.
+
+        This replica asks `sender` for missed decisions, and resends its own unacknowledged batch and its timeout
+        messages.
+        """
         if self.now_ns < self._back_ns + 2 * self.delta_ns:
             return
         self._back_ns = self.now_ns

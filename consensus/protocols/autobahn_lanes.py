@@ -61,25 +61,31 @@ class _Missing:
 
 @dataclass(slots=True)
 class _SlowStart:
-    """The limit on a lane's batches while it works off a backlog, which at full size would block a thin link.
+    """A growing limit on the size of a replica's batches, so that a backlog of transactions does not block a slow link.
 
-    As in TCP, it begins small after a restart or a timeout. It doubles until acknowledgements take Δ/4 longer than they
-    did, and then grows slowly.
+    As in TCP, the limit starts small after a restart or a timeout. It doubles until acknowledgements take Δ/4 longer
+    than the fastest one, and then grows slowly.
     """
 
     max_bytes: int = MIN_ANSWER_BYTES
     fastest_ns: float = inf
 
     def grow(self, round_trip_ns: int, delta_ns: int) -> None:
-        """Raise the size limit after a batch was acknowledged within `round_trip_ns`: double it unless
-        queueing shows."""
+        """Raise the batch size limit after a batch was acknowledged within `round_trip_ns`.
+
+        The limit doubles, unless the round trip was over Δ/4 longer than the fastest one; it then grows by a small
+        step.
+        """
         self.fastest_ns = min(self.fastest_ns, round_trip_ns)
         queued = round_trip_ns > self.fastest_ns + delta_ns // 4
         self.max_bytes += MIN_ANSWER_BYTES // 8 if queued else self.max_bytes
 
 
 class HeldLanes:
-    """A replica's store of the batches of all lanes. Every stored batch is also available from other replicas."""
+    """A replica's store of transaction batches, with one chain (lane) of batches per sending replica.
+
+    Every stored batch is also available from other replicas.
+    """
 
     def __init__(self, n: int) -> None:
         self.held: dict[BlockId, Block] = {GENESIS.id: GENESIS}
@@ -115,8 +121,10 @@ class HeldLanes:
             block = self.get(block.parent)
 
     def vouches_for(self, lane: int, tip: Tip) -> bool:
-        """Return True if `tip` is a batch of `lane` that is certainly available: stored here, or proven to be stored by
-        others."""
+        """Return True if the batch that `tip` refers to belongs to replica `lane` and is certainly available.
+
+        A batch is available if it is stored here, or if there is a proof that other replicas store it.
+        """
         block = self.get(tip.block)
         if block is not None:
             return tip == EMPTY or (block.proposer, block.height) == (lane, tip.height)
@@ -124,13 +132,18 @@ class HeldLanes:
         return missing is not None and missing.available
 
     def has_rival(self, block: Block) -> bool:
-        """Return True if a different batch is stored at the lane and height of `block`, and `block` is not being
-        fetched."""
+        """Return True if the batch `block` conflicts with a stored batch of the same sender and height.
+
+        A batch that this replica is fetching never counts as a conflict.
+        """
         taken = (block.proposer, block.height) in self._places
         return taken and self.get(block.id) is None and _claim_of(block) not in self.missing
 
     def note(self, car: Car) -> None:
-        """Store `car`, and update the newest and the certified tip of its lane."""
+        """Store `car`, a message with a new batch and the proof that the previous batch is available.
+
+        This updates the sender's newest batch and its newest batch with such a proof.
+        """
         block = car.block
         self.cars[block.id] = car
         if block.height > self.newest[block.proposer].height:
@@ -139,7 +152,10 @@ class HeldLanes:
             self.certified[block.proposer] = car.before.tip
 
     def add(self, block: Block) -> list[Block]:
-        """Store a batch. Returns the batches that thereby become complete with all their predecessors, lowest first."""
+        """Store the batch `block`.
+
+        Returns the batches that now, for the first time, have all their predecessors stored, lowest first.
+        """
         if self.missing:
             self.missing.pop(_claim_of(block), None)
         self._places.add((block.proposer, block.height))
@@ -156,7 +172,12 @@ class HeldLanes:
         return joined
 
     def lacking(self, tips: Sequence[Tip]) -> list[tuple[ReplicaId, Tip]]:
-        """Return the (lane, tip) pairs of a cut for which an unordered batch is still missing."""
+        """Return the (replica, batch reference) pairs in a proposal that cannot be committed yet because data is
+        missing.
+
+        `tips` names one batch per replica. A pair is returned if that batch or an earlier one of its replica has not
+        arrived.
+        """
         return [
             (ReplicaId(lane), tip)
             for lane, tip in enumerate(tips)
@@ -164,8 +185,10 @@ class HeldLanes:
         ]
 
     def order(self, tips: Sequence[Tip]) -> list[Block]:
-        """Mark the new batches of a cut as ordered, and return them by height, then lane. None of them may be
-        missing."""
+        """Mark all batches up to `tips`, which names one batch per replica, as ordered.
+
+        Returns the newly ordered batches, sorted by height and then by replica. All of them must have arrived.
+        """
         found = []
         for lane, tip in enumerate(tips):
             block = self.held[tip.block] if tip.height > self.ordered[lane] else GENESIS
@@ -195,7 +218,7 @@ class LaneReplica(Replica):
 
     @abstractmethod
     def _on_lane_growth(self) -> None:
-        """React to a lane having grown, for example by voting or proposing."""
+        """React to the arrival of new batches, for example by voting or proposing."""
 
     @abstractmethod
     def _order(self) -> None:
@@ -210,7 +233,7 @@ class LaneReplica(Replica):
         """Schedule the next requests for missing data for the time `at_ns`."""
 
     def _recover_lanes(self, recovered: Recovered) -> None:
-        """Rebuild the lanes from the persisted batches, and request those that were still missing below them."""
+        """Rebuild every replica's chain of batches from the persisted state, and request any missing predecessors."""
         self._last = recovered.get("made")
         if self.now_ns > 0:
             self._slow_start = _SlowStart()
@@ -250,8 +273,8 @@ class LaneReplica(Replica):
     # This replica's own lane
 
     def _grow(self) -> None:
-        """Broadcast the next batch of this replica's lane if the last one is proven available; otherwise resend the
-        last."""
+        """Broadcast this replica's next batch if f+1 votes have acknowledged its last one; otherwise resend the last
+        one."""
         parent, before = GENESIS, None
         if self._last is not None:
             parent = self._last.block
@@ -271,7 +294,10 @@ class LaneReplica(Replica):
         self._send_last()
 
     def _payload(self, parent: Block) -> AnyPayload:
-        """Return the transactions for this replica's next batch: all that fit, except during a slow start."""
+        """Return the transactions for this replica's next batch, which follows the batch `parent`.
+
+        After a restart or a timeout, the batch size is limited and grows gradually.
+        """
         payload, slow = self.payload_for(parent), self._slow_start
         if slow is not None and self._last is not None and not self._repeats:
             slow.grow(self.now_ns - self._made_ns, self.delta_ns)
@@ -281,7 +307,7 @@ class LaneReplica(Replica):
         return payload
 
     def _repeat(self) -> None:
-        """Resend the last batch and begin a slow start, because transactions may have piled up meanwhile."""
+        """Resend this replica's last batch, and limit the size of the next ones in case transactions have piled up."""
         self._repeats += 1
         self._slow_start = _SlowStart()
         self._send_last()
@@ -307,10 +333,10 @@ class LaneReplica(Replica):
                 self._on_lane_growth()
 
     def _is_last_available(self) -> bool:
-        """Return True if f+1 votes have acknowledged this replica's last batch.
+        """Return True if replicas with f+1 votes have acknowledged this replica's last batch.
 
-        Its own acknowledgement never suffices, whatever its stake: the lane would otherwise grow endlessly in zero
-        time.
+        This replica's own acknowledgement never suffices, whatever its stake. Otherwise it could make batches endlessly
+        in zero time.
         """
         others = len(self._acknowledged) > 1 or self.committee.n == 1
         return others and self.committee.votes(self._acknowledged) > self.committee.f
@@ -324,9 +350,10 @@ class LaneReplica(Replica):
             self._add_car(sender, car, self.now_ns + self.delta_ns)
 
     def _add_car(self, sender: ReplicaId, car: Car, ask_ns: int) -> None:
-        """Validate `car` and add its batch to the lane.
+        """Validate the message `car`, which carries a replica's next batch, and store that batch.
 
-        A missing predecessor is requested at `ask_ns`, or at once if the gap is too large to be still in transit.
+        If the previous batch is missing, it is requested at the time `ask_ns`. It is requested at once if the gap is
+        too large for the missing batches to be still in transit.
         """
         block = car.block
         if fault := self._fault_in(car):
@@ -370,15 +397,20 @@ class LaneReplica(Replica):
         self._order()
 
     def _acknowledge(self, block: Block) -> None:
-        """Acknowledge a complete batch, unless a different one of its lane was acknowledged at that height or above."""
+        """Acknowledge the batch `block` to its sender. All its predecessors must have arrived.
+
+        Nothing is sent if a different batch of that sender was acknowledged at the same or a greater height.
+        """
         last = self.lanes.acknowledged[block.proposer]
         if block.height > last.height or block.id == last.block:
             tip = self.lanes.acknowledged[block.proposer] = Tip(block.height, block.id)
             self.emit(Send(block.proposer, Acknowledge(block.proposer, tip)))
 
     def _want(self, lane: ReplicaId, tip: Tip, source: ReplicaId, ask_ns: int, *, available: bool = True) -> None:
-        """Schedule a request for a missing batch at `ask_ns`, first to `source`. It is dropped if the batch arrives
-        earlier."""
+        """Schedule a request to the peer `source`, at the time `ask_ns`, for the missing batch `tip` of replica `lane`.
+
+        `available` is True if the batch is known to exist. The request is dropped if the batch arrives earlier.
+        """
         if self.lanes.get(tip.block) is not None:
             return
         missing = self.lanes.missing.get((lane, tip))
@@ -412,7 +444,8 @@ class LaneReplica(Replica):
         return [self.lanes.missing[claim].request.due_ns for claim in chosen.values()]
 
     def _request(self, claim: Claim) -> None:
-        """Ask the next peer for a missing batch and, if it is known to exist, for the gap below it."""
+        """Ask the next peer for the missing batch `claim`. If it is known to exist, ask for its missing predecessors
+        too."""
         (lane, tip), missing = claim, self.lanes.missing[claim]
         top = self.lanes.top[lane]
         # At or below the top it is on a fork of unknown depth, so each request reaches twice as far down.
@@ -448,8 +481,10 @@ class LaneReplica(Replica):
             self._on_lane_growth()
 
     def _fetch_rest(self, sender: ReplicaId, answer: Batches, claim: Claim, answered: _Missing) -> None:
-        """Continue an answered fetch with the next lower gap of its lane, reusing the request's adapted size and
-        timeout."""
+        """After `answer` has delivered the batch `claim`, request the next lower missing batch of the same replica.
+
+        `answered` is the state of the finished request. Its adapted answer size and timeout are reused.
+        """
         (lane, tip), missing = claim, self.lanes.missing
         gaps = [each for each in missing if each[0] == lane and each[1].height < tip.height and missing[each].available]
         lower = max(gaps, key=lambda each: each[1].height, default=None)

@@ -1,4 +1,7 @@
-"""The messages of Autobahn: those of the lanes, and those of the agreement on cuts."""
+"""Autobahn's messages, for spreading transaction batches and for agreeing on their order.
+
+A lane is one replica's chain of batches. A cut is a proposal that names one batch of every lane.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +31,8 @@ _encode = msgspec.msgpack.Encoder().encode
 
 
 class Tip(msgspec.Struct, frozen=True, array_like=True):
-    """A reference to a batch in a lane, which implicitly includes all earlier batches of that lane."""
+    """A reference to one of a replica's transaction batches, which implicitly includes all that replica's
+    earlier ones."""
 
     height: Height
     block: BlockId
@@ -39,7 +43,8 @@ EMPTY = Tip(GENESIS.height, GENESIS.id)
 
 
 class Acknowledge(Message, frozen=True, array_like=True, tag=True):
-    """A replica's confirmation that it has received the batch `tip` of a lane, and all earlier ones."""
+    """A message confirming that its sender has the batch `tip` of replica `lane`, and all that replica's earlier
+    batches."""
 
     lane: ReplicaId
     tip: Tip
@@ -60,13 +65,16 @@ class Availability(msgspec.Struct, frozen=True, array_like=True):
             raise ValueError("a proof of availability needs one signature per signer")
 
     def evidence(self, lane: ReplicaId) -> Iterator[Evidence]:
-        """Yield each signer with the `Acknowledge` for `lane` that it signed, and its signature."""
+        """Yield (signer, signed `Acknowledge` message, signature) for each signer. `lane` is the batch's sender."""
         for signer, signature in zip(self.signers, self.signatures, strict=True):
             yield signer, Acknowledge(lane, self.tip), signature
 
 
 class Car(Message, frozen=True, array_like=True, tag=True):
-    """A replica's next batch, with the proof that its previous batch is available. A lane's first car has no proof."""
+    """A message with a replica's next transaction batch, and the proof that its previous batch is available.
+
+    A replica's first batch comes without a proof.
+    """
 
     block: Block
     before: Availability | None = None
@@ -75,7 +83,8 @@ class Car(Message, frozen=True, array_like=True, tag=True):
         return self.block
 
     def votes(self) -> Iterator[CastVote]:
-        """Yield the batch as a vote, because an honest replica makes only one batch for each height of its lane."""
+        """Yield the batch as a vote of its sender, so that two different batches at one height count as a
+        double vote."""
         yield "batch", self.block.view, self.block.height, self.block.id
 
     def evidence(self) -> Iterator[Evidence]:
@@ -88,8 +97,7 @@ class Car(Message, frozen=True, array_like=True, tag=True):
 
 
 class FetchBatches(Message, frozen=True, array_like=True, tag=True):
-    """A request for the batch `tip` and the earlier batches of its lane higher than `above`, up to about
-    `max_bytes`."""
+    """A request for the batch `tip` and its predecessors above the height `above`, up to about `max_bytes`."""
 
     tip: Tip
     above: Height
@@ -97,10 +105,10 @@ class FetchBatches(Message, frozen=True, array_like=True, tag=True):
 
 
 class Batches(Message, frozen=True, array_like=True, tag=True):
-    """The answer to a `FetchBatches`: consecutive batches, highest first, with the highest one's car if available.
+    """The answer to a `FetchBatches` request: consecutive batches of one replica, highest first.
 
-    The requester knows the id of the highest batch, which authenticates the others. The car proves that the lane's
-    owner sent it.
+    The requester knows the hash of the highest batch, which authenticates the others. If available, the original signed
+    message (`Car`) of that batch is included, to prove who sent it.
     """
 
     blocks: tuple[Block, ...]
@@ -124,7 +132,7 @@ class Batches(Message, frozen=True, array_like=True, tag=True):
 
 
 class LaneCut(msgspec.Struct, frozen=True, array_like=True, dict=True):
-    """A cut, the value that one slot decides: the tip of each lane."""
+    """The value that one consensus slot decides: a reference to the latest included batch of each replica."""
 
     slot: Height
     before: BlockId
@@ -133,20 +141,25 @@ class LaneCut(msgspec.Struct, frozen=True, array_like=True, dict=True):
 
     @cached_property
     def name(self) -> BlockId:
-        """The cut's hash: 32 bytes of BLAKE2b over all fields."""
+        """The id of this proposal: a 32-byte BLAKE2b hash of all its fields."""
         return BlockId(blake2b(_encode(self), digest_size=32).digest())
 
 
 class Proven(msgspec.Struct, frozen=True, array_like=True):
-    """A cut with its prepare or commit certificate. A decided cut needs none if a later decided cut refers to it."""
+    """A proposal (`cut`) with its prepare or commit certificate.
+
+    A decided proposal may lack the certificate if a later decided proposal refers to it.
+    """
 
     cut: LaneCut
     certificate: QuorumCertificate | None = None
 
 
 class GiveUp(Message, frozen=True, array_like=True, tag=True):
-    """A timeout message: `replica` stops voting in this and earlier views of a slot, and reports the cuts that may be
-    decided."""
+    """A timeout message: `replica` stops voting in this view of a slot and in all earlier ones.
+
+    The message reports the replica's last vote and newest certificate, so that the next leader preserves any decision.
+    """
 
     view: View
     replica: ReplicaId
@@ -165,7 +178,10 @@ class GiveUp(Message, frozen=True, array_like=True, tag=True):
 
 
 class Prepare(Message, frozen=True, array_like=True, tag=True):
-    """A leader's proposal of a cut. After a slot's first view, it carries a quorum's timeouts of the previous view."""
+    """A leader's proposal for a slot, which names one batch of each replica.
+
+    In any view but the slot's first, it also carries a quorum's timeout messages of the previous view.
+    """
 
     view: View
     cut: LaneCut
@@ -186,7 +202,8 @@ class Prepare(Message, frozen=True, array_like=True, tag=True):
 
 
 class Confirm(Message, frozen=True, array_like=True, tag=True):
-    """The leader's proof that a quorum has voted for its cut, which starts the second phase of the slow path."""
+    """The leader's proof that a quorum has voted for its proposal. It starts the second round of votes (the
+    slow path)."""
 
     cut: LaneCut
     certificate: QuorumCertificate
@@ -196,7 +213,7 @@ class Confirm(Message, frozen=True, array_like=True, tag=True):
 
 
 class Commit(Message, frozen=True, array_like=True, tag=True):
-    """The announcement of a decided cut, with the certificate that proves the decision."""
+    """The announcement of a slot's decision, with the certificate that proves it."""
 
     cut: LaneCut
     certificate: QuorumCertificate
@@ -217,7 +234,7 @@ class FetchCuts(Message, frozen=True, array_like=True, tag=True):
 
 
 class Cuts(Message, frozen=True, array_like=True, tag=True):
-    """The answer to a `FetchCuts`, latest slot first; the latest ones carry their proofs."""
+    """The answer to a `FetchCuts` request: decided proposals, latest slot first. The latest ones carry certificates."""
 
     decisions: tuple[Proven, ...]
 

@@ -62,7 +62,10 @@ class HotStuff(ChainedReplica):
         return self.tree.extends(block, self.locked) or justify.view > self.locked.view
 
     def _on_certified(self, newest: Block) -> None:
-        """Lock on a two-chain and commit a three-chain that ends with `newest` (algorithm 5, update)."""
+        """Lock the parent of the newly certified block `newest`, and commit its grandparent if possible.
+
+        The commit requires that the three blocks have consecutive views (the paper's algorithm 5, update).
+        """
         if newest.height < 2:
             return
         middle = self.tree.parent(newest)

@@ -52,14 +52,18 @@ class Jolteon(ChainedReplica):
     )
 
     def _safe(self, block: Block, justify: QuorumCertificate) -> bool:
-        """Return True: a proposal that breaks the voting rule has already been rejected.
+        """Always return True, because a proposal that breaks Jolteon's voting rule is rejected before this is called.
 
-        The rule is (1) r = qc.r + 1, or (2) r = tc.r + 1 and `_covers`.
+        The rule requires a certificate of the previous view for the block's parent. Alternatively, it accepts a timeout
+        certificate of the previous view that reports nothing newer than the parent's certificate.
         """
         return True
 
     def _covers(self, high: QuorumCertificate, gave_up: TimeoutCertificate) -> bool:
-        """Return True if `high` is at least as new as every certificate that the timeouts report (section 3, Vote)."""
+        """Return True if the certificate `high` is at least as new as all those reported in the timeouts `gave_up`.
+
+        This is part of the voting rule in section 3 of the paper.
+        """
         return high.view >= max(gave_up.high_views)
 
     def _on_certified(self, newest: Block) -> None:

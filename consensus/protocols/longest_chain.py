@@ -48,7 +48,7 @@ class Mined(Message, frozen=True, array_like=True, tag=True):
 
 
 def mined(parent: Block, miner: ReplicaId, instant: int, payload: AnyPayload) -> Mined:
-    """Build the message for the block that `miner` finds on `parent`. `instant` counts its mining times from 1."""
+    """Build the message for a block that `miner` has found on `parent`. It is the miner's `instant`-th find, from 1."""
     return Mined(Block(parent.id, Height(parent.height + 1), View(instant), miner, payload))
 
 
@@ -124,8 +124,8 @@ class LongestChain(ChainReplica):
             super().on_timer(timer)
 
     def on_held(self, block: Block) -> None:
-        """Adopt `block` as the tip if its chain is the longest or wins a tie, and commit confirmed blocks
-        (section 5)."""
+        """Switch mining to the new `block` if its chain is the longest or wins a tie, and commit any
+        confirmed blocks."""
         if block.height > self.tip.height:
             self._rivals = 1
         elif block.height < self.tip.height or not self._wins_tie():
@@ -172,8 +172,10 @@ class LongestChain(ChainReplica):
         self.emit(Broadcast(mined(self.tip, self.me, self._instants, self.payload_for(self.tip))))
 
     def _wins_tie(self) -> bool:
-        """Return True if a new block as high as the tip replaces it. With "uniform", the k-th does with probability
-        1/k."""
+        """Return True if the miner should switch to a new chain that is exactly as long as its current one.
+
+        It switches only with `tie_break = "uniform"`, where the k-th chain of equal length wins with probability 1/k.
+        """
         self._rivals += 1
         return self.parameters.tie_break == "uniform" and self._tie_rng.random() * self._rivals < 1
 

@@ -81,8 +81,7 @@ class Minimmit(NotarizingReplica):
     # Voting: lines 9-11 and 19-21
 
     def _has_not_voted(self, view: View) -> bool:
-        """Return True if this replica has neither voted nor nullified in `view` (notarised = ⊥ and nullified
-        = false)."""
+        """Return True if this replica has neither voted for a block in `view` nor voted to skip that view."""
         return view > max(self.voted, self.nullified)
 
     def _cast(self, view: View, height: Height, block: BlockId) -> Vote:
@@ -117,8 +116,10 @@ class Minimmit(NotarizingReplica):
             self.emit(Broadcast(Notarized(self.chain)))
 
     def _contradict(self) -> None:
-        """Nullify the view after having voted in it, if 2f+1 replicas nullified or voted for another block (lines
-        24-28)."""
+        """Vote to skip the current view if the block that this replica voted for can no longer become final.
+
+        That is certain once 2f+1 replicas have voted to skip the view or for another block (the paper's lines 24-28).
+        """
         if self.voted == self.view > self.nullified:
             against = self._nullifying.voters(self.view) | self._notarizing.rivals(self.vote)
             if self.committee.votes(against) >= self._certificate_size:

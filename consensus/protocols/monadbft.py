@@ -55,7 +55,10 @@ Rank = tuple[View, bool, View]
 
 
 class FreshProposal(Proposal, frozen=True, array_like=True, tag=True):
-    """The proposal of a new block, with the certificates that justify its view. Each voter keeps it as its tip."""
+    """The proposal of a new block, with the certificates that justify its view.
+
+    A replica keeps the last proposal that it voted for, called its tip, and reports it when it times out.
+    """
 
     timeout_certificate: TipCertificate | None = None
     refusal: QuorumCertificate | None = None
@@ -66,8 +69,10 @@ class FreshProposal(Proposal, frozen=True, array_like=True, tag=True):
         return "proposal"
 
     def statement(self) -> Message:
-        """Return the signed part: everything except the timeout certificate, so that a tip can be relayed
-        without it."""
+        """Return the part of this proposal that the leader signs: everything except the timeout certificate.
+
+        Replicas can therefore relay the proposal without that certificate.
+        """
         return msgspec.structs.replace(self, signature=b"", timeout_certificate=None)
 
     def certificates(self) -> Iterator[Certificate]:
@@ -76,8 +81,10 @@ class FreshProposal(Proposal, frozen=True, array_like=True, tag=True):
             yield self.refusal
 
     def as_tip(self) -> FreshProposal:
-        """Return this proposal for keeping as a tip, without its timeout certificate if the block is justified
-        otherwise."""
+        """Return this proposal in the form in which a voter keeps it for its timeout messages.
+
+        The timeout certificate is removed if the proposal's other certificates already justify the block.
+        """
         needless = self.refusal is not None or self.justify.view == self.block.view - 1
         return msgspec.structs.replace(self, timeout_certificate=None) if needless else self
 
@@ -88,9 +95,11 @@ class FreshProposal(Proposal, frozen=True, array_like=True, tag=True):
 
 
 class TipTimeoutVote(Message, frozen=True, array_like=True, tag=True):
-    """The signed part of a `TipTimeout`: the view that timed out, and the views of the reported certificate and tip.
+    """The signed part of a timeout message: the view that timed out, and the views of what the sender reports.
 
-    With a tip, `high_view` is that of the certificate that the tip builds on. Without one, `tip_view` is 0.
+    The sender may report its tip, the last uncertified proposal that it voted for. `tip_view` is then the tip's view,
+    and `high_view` the view of the certificate that the tip builds on. Otherwise `tip_view` is 0, and `high_view` is
+    the view of the sender's highest certificate.
     """
 
     view: View
@@ -99,8 +108,10 @@ class TipTimeoutVote(Message, frozen=True, array_like=True, tag=True):
 
 
 class TipCertificate(TimeoutCertificate, frozen=True, array_like=True):
-    """MonadBFT's timeout certificate. It carries the highest reported tip, or the highest certificate if that outranks
-    it."""
+    """MonadBFT's proof that a quorum timed out in one view.
+
+    It carries the newest thing that the quorum reported: an uncertified proposal (a tip) or a certificate.
+    """
 
     tip_views: tuple[View, ...]
     high: QuorumCertificate
@@ -120,7 +131,7 @@ class TipCertificate(TimeoutCertificate, frozen=True, array_like=True):
 
 
 class TipTimeout(Timeout, frozen=True, array_like=True, tag=True):
-    """MonadBFT's timeout message, which also reports the sender's tip if it has one."""
+    """MonadBFT's timeout message. It also reports the sender's tip: the last uncertified proposal that it voted for."""
 
     timeout_certificate: TipCertificate | None = None
     tip: FreshProposal | None = None
@@ -131,7 +142,11 @@ class TipTimeout(Timeout, frozen=True, array_like=True, tag=True):
 
     @property
     def reported(self) -> QuorumCertificate:
-        """The certificate that the sender's tip builds on; without a tip, the sender's highest certificate."""
+        """The certificate that this timeout reports.
+
+        If the timeout carries an uncertified proposal, this is the certificate that the proposal builds on. Otherwise
+        it is the sender's highest certificate.
+        """
         return self.high_certificate if self.tip is None else self.tip.justify
 
     def statement(self) -> TipTimeoutVote:
@@ -159,16 +174,19 @@ class TipTimeout(Timeout, frozen=True, array_like=True, tag=True):
 
 
 def rank(high_view: View, tip_view: View) -> Rank:
-    """Return the sort key of a timeout's report; `tip_view` is 0 if it has no tip.
+    """Return a sort key that orders timeout messages by how recent their reports are.
 
-    Later views rank higher. Within a view a certificate outranks a tip, and tips rank by the certificate that they
-    build on.
+    A timeout reports a certificate of `high_view`, and possibly an uncertified proposal of `tip_view` (0 for none).
+    Later views rank higher. Within one view a certificate outranks a proposal, and proposals rank by `high_view`.
     """
     return (tip_view, False, high_view) if tip_view else (high_view, True, high_view)
 
 
 class Reproposal(Message, frozen=True, array_like=True, tag=True):
-    """A leader's re-proposal, in `view`, of the highest tip in the timeout certificate that opened that view."""
+    """A leader's message that proposes an earlier block again in `view`, after a timeout.
+
+    The block is the newest uncertified proposal reported in the timeout certificate.
+    """
 
     view: View
     timeout_certificate: TipCertificate
@@ -188,7 +206,8 @@ class Reproposal(Message, frozen=True, array_like=True, tag=True):
 
 
 class Recovery(Message, frozen=True, array_like=True, tag=True):
-    """A leader's request for the block of the highest tip, which it lacks. Replicas send the block or a refusal."""
+    """A leader's request for a block that it must propose again but lacks. Replicas send the block or a
+    signed refusal."""
 
     view: View
     timeout_certificate: TipCertificate
@@ -208,8 +227,11 @@ class Advance(Message, frozen=True, array_like=True, tag=True):
 
 
 class MonadPromise(ChainedPromise, frozen=True):
-    """MonadBFT's persisted state: `ChainedPromise`, the tip, and the last refused block with the view of the
-    refusal."""
+    """MonadBFT's persisted voting state.
+
+    It adds to `ChainedPromise` the last proposal voted for, and the last block that the replica refused to endorse,
+    with the view of that refusal.
+    """
 
     entered_by: TipCertificate | None
     tip: FreshProposal | None
@@ -281,7 +303,10 @@ class MonadBft(ChainedReplica):
             self._consider(sender, tip, again.view, again)
 
     def _consider(self, sender: ReplicaId, tip: FreshProposal, view: View, message: FreshProposal | Reproposal) -> None:
-        """Store the block of a well-formed proposal or re-proposal for `view`, and vote for it if that is safe."""
+        """Store the block of the well-formed proposal `tip`, and vote for it in `view` if that is safe.
+
+        `message` carried the proposal, either new or proposed again. It is deferred if the block's parent is missing.
+        """
         block, justify = tip.block, tip.justify
         if not self.holds_or_waits(justify.block, justify.height, sender, message):
             return
@@ -294,8 +319,11 @@ class MonadBft(ChainedReplica):
             self._vote(block, justify)
 
     def _safe(self, block: Block, justify: QuorumCertificate) -> bool:
-        """Return True unless this replica refused a block in this view and `block` is neither that block nor
-        a sibling."""
+        """Return True if this replica may vote for `block`.
+
+        A replica that has refused to endorse a block in this view may vote only for that block, or for another with the
+        same parent. Otherwise any block is allowed.
+        """
         refused = self.refused
         return refused is None or self.refused_in < self.view or block == refused or block.parent == refused.parent
 
@@ -321,8 +349,10 @@ class MonadBft(ChainedReplica):
         return None if gave_up.high.view == justify.view else Reason.UNJUSTIFIED_VIEW
 
     def _fault_in_tip(self, tip: FreshProposal) -> Reason | None:
-        """Return the reason to reject a proposal, whether it arrived directly or embedded as a tip; None if it is
-        valid."""
+        """Return the reason to reject the proposal `tip`, or None if it is valid.
+
+        The proposal may have arrived directly or inside another message.
+        """
         block, justify, gave_up = tip.block, tip.justify, tip.timeout_certificate
         if block.proposer != self.leader(block.view):
             return Reason.WRONG_LEADER
@@ -336,15 +366,18 @@ class MonadBft(ChainedReplica):
         )
 
     def _has_refusal_certificate(self, tip: FreshProposal) -> bool:
-        """Return True if `tip` carries a quorum's valid refusals of the block that it replaces."""
+        """Return True if the proposal `tip` proves that a quorum refused to endorse the block that it replaces."""
         refusal, committee = tip.refusal, self.committee
         if refusal is None or refusal.phase != REFUSE or not refusal.proves(committee.quorum, committee.stakes):
             return False
         return refusal.view == tip.block.view and refusal.block == tip.justify.block
 
     def _without_tip(self, tip: FreshProposal) -> bool:
-        """Return True if the proposal's timeout certificate reports nothing newer than the certificate that it builds
-        on."""
+        """Return True if a timeout of the previous view justifies the new block in the proposal `tip`.
+
+        The timeout certificate must report no uncertified block, and the new block must build on its highest
+        certificate.
+        """
         gave_up = tip.timeout_certificate
         if gave_up is None or gave_up.view != tip.block.view - 1 or gave_up.tip is not None:
             return False
@@ -359,8 +392,10 @@ class MonadBft(ChainedReplica):
         return None if gave_up.view == message.view - 1 and gave_up.tip is not None else Reason.UNJUSTIFIED_VIEW
 
     def _sound(self, certificate: Certificate) -> bool:
-        """Return True if `certificate` has a quorum. A timeout certificate must also carry the highest of its
-        reports."""
+        """Return True if a quorum signed `certificate`.
+
+        A timeout certificate must also contain the newest proposal or certificate that its signers reported.
+        """
         if isinstance(certificate, QuorumCertificate):
             return certificate.phase == PHASE and super()._sound(certificate)
         assert isinstance(certificate, TipCertificate), "there are no others"

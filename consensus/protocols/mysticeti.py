@@ -135,7 +135,8 @@ class Vertex(Message, frozen=True, array_like=True, tag=True, dict=True):
         return self.block
 
     def votes(self) -> Iterator[CastVote]:
-        """Yield the vertex as its author's vote in its round, because an honest replica makes only one per round."""
+        """Yield the vertex as a vote of its author, so that two different vertices in one round count as a
+        double vote."""
         yield "vertex", self.block.view, self.block.height, BlockId(self.name.vertex)
 
     @property
@@ -177,7 +178,7 @@ class Vertices(Message, frozen=True, array_like=True, tag=True):
 
     @property
     def blocks(self) -> tuple[Block, ...]:
-        """The blocks that are sent, as `Ancestors` has them."""
+        """The blocks of the vertices in this message."""
         return tuple(vertex.block for vertex in self.vertices)
 
     @property
@@ -271,16 +272,17 @@ class Committer:
         return self.committee.votes(self.at(number))
 
     def leaders(self, number: int) -> list[ReplicaId]:
-        """Return the distinct leaders of round `number` in slot order; an empty list if the round has no slots."""
+        """Return the distinct leaders of round `number` in commit order; an empty list if the round has no leaders."""
         has_slots = number > 0 and (self.family.every_round or number % self.family.wave == 0)
         return [*dict.fromkeys(self._leader(number + slot) for slot in range(self.slots))] if has_slots else []
 
     def is_settled(self, number: int) -> bool:
-        """Return True if all slots up to and including round `number` are decided."""
+        """Return True if every leader's vertex up to and including round `number` has been committed or skipped."""
         return self._next[0] > number
 
     def decide(self) -> Iterator[Vertex]:
-        """Apply the direct and indirect rules, and yield the leader vertices of the newly committed slots, in order."""
+        """Apply Mysticeti's commit rules to the graph, and yield the newly committed leader vertices in
+        commit order."""
         later: deque[tuple[int, int, Status]] = deque()
         for number in range(self.top, self._next[0] - 1, -1):
             for slot, leader in reversed([*enumerate(self.leaders(number))]):
@@ -304,8 +306,10 @@ class Committer:
                 yield status
 
     def supported(self, vertex: Vertex, number: int, author: ReplicaId) -> VertexId | None:
-        """Return the id of the first vertex of `author` in round `number` that `vertex` reaches by
-        references, or None."""
+        """Return the id of the vertex of `author` in round `number` that `vertex` votes for, or None if there is none.
+
+        A vertex votes for the first such vertex that is found by following its references.
+        """
         known, key = self._support.setdefault(number, {}), (vertex.name.vertex, author)
         if key not in known:
             known[key] = self._find(vertex, number, author)
@@ -320,9 +324,10 @@ class Committer:
         return None
 
     def votes(self, number: int, leader: ReplicaId) -> tuple[int, int]:
-        """Return the votes for and against the slot of `leader` in round `number`.
+        """Return the total votes for and against committing the vertex of `leader` in round `number`.
 
-        They are those of the authors whose vertices in the voting round support a vertex of the slot, and support none.
+        A replica votes for it if the replica's own vertex in the later voting round reaches it through references. The
+        replica votes against if its vertex does not.
         """
         supported = {
             author: {self.supported(vertex, number, leader) is not None for vertex in vertices}
@@ -349,10 +354,10 @@ class Committer:
         return None
 
     def _decide_indirectly(self, later: Iterable[tuple[int, int, Status]], number: int, leader: ReplicaId) -> Status:
-        """Apply the indirect rule to a slot: the first unskipped slot in `later` that is at least a wave later decides
-        it.
+        """Decide from a later leader whether to commit or skip the vertex of `leader` in round `number`.
 
-        Returns None if there is no such slot, or if it is undecided itself.
+        `later` lists the status of later leaders. The first of them that is not skipped and is at least `family.wave`
+        rounds later decides. Returns None if there is no such leader, or if it is undecided itself.
         """
         for anchor_round, _, anchor in later:
             if anchor_round < number + self.family.wave or anchor == SKIPPED:
@@ -422,8 +427,11 @@ class Mysticeti(Replica):
 
     @classmethod
     def facts_with(cls, parameters: DagParameters) -> ProtocolFacts:
-        """Return the facts of the variant `parameters.family`. Variants may tolerate other faults, and have no lower
-        bound."""
+        """Return the static properties of the protocol variant that `parameters.family` selects.
+
+        Variants other than Mysticeti itself may tolerate a different number of faults, and have no theoretical latency
+        bound.
+        """
         if parameters.family == "mysticeti":
             return cls.facts
         return replace(cls.facts, resilience=RESILIENCE.get(parameters.family, 3), shape=Dag())
@@ -569,8 +577,10 @@ class Mysticeti(Replica):
         return tuple([held[each.vertex].name for each in vertex.references]) == vertex.references
 
     def _continues(self, vertex: Vertex) -> bool:
-        """Return True if the block of `vertex` is the child of its author's previous block, which is
-        referenced first."""
+        """Return True if `vertex` continues its author's own chain of blocks.
+
+        Its block must be the child of the author's previous block, whose vertex must be the first reference.
+        """
         first, block = next(iter(vertex.references), None), vertex.block
         own = first is not None and first.author == block.proposer
         last = self.graph.held[first.vertex].block if first is not None and own else GENESIS
@@ -597,8 +607,11 @@ class Mysticeti(Replica):
         self._make()
 
     def _make(self) -> None:
-        """Propose vertices for missed rounds at once, and for the current round when its leaders are in or it has timed
-        out."""
+        """Propose this replica's vertices that are due.
+
+        Vertices for missed rounds are due at once. The current round's vertex is due when the previous round's leader
+        vertices have arrived, or the round has timed out.
+        """
         last = 0 if self._last is None else self._last.name.round
         if last >= self._round:
             return
@@ -617,10 +630,10 @@ class Mysticeti(Replica):
             self.emit(Entered(View(self._round), not self._before_timeout))
 
     def _is_ready_to_propose(self) -> bool:
-        """Return True if there is no need to wait longer before proposing the current round's vertex.
+        """Return True if this replica may propose its vertex for the current round r without waiting for the timeout.
 
-        That is when the previous round's leader vertices have arrived, and the slots of the round before have a quorum
-        for or against them.
+        The leader vertices of round r-1 must have arrived. Each leader of round r-2 must have a quorum of votes for or
+        against it.
         """
         family, before = self.graph.family, self._round - 1
         if not family.awaits_leaders or before == 0:
@@ -643,8 +656,10 @@ class Mysticeti(Replica):
         self.emit(Persist(vertex.name.vertex, vertex), Persist("made", vertex), Broadcast(vertex))
 
     def _unreferenced_vertices(self, number: int) -> Collection[Vertex]:
-        """Return unreferenced vertices from before round `number`, the newest of each other author, for the next vertex
-        to include."""
+        """Return late vertices that this replica's vertex of round `number` should reference.
+
+        For each other author, that is its newest vertex of an earlier round that nothing references yet.
+        """
         came, self._new = self._new, []
         for vertex in came:
             if vertex.name.round > number:
@@ -658,7 +673,7 @@ class Mysticeti(Replica):
     # The order
 
     def _order(self) -> None:
-        """Commit the blocks in the causal history of each newly committed slot, in order."""
+        """Commit the blocks in the causal history of each newly committed leader vertex, in order."""
         count = len(self._blocks)
         for anchor in self.graph.decide():
             for vertex in self._unordered(anchor):
@@ -694,8 +709,10 @@ class Mysticeti(Replica):
             self._evict_waiting()
 
     def _want(self, missing: VertexId, above: Vertex, ask_ns: int) -> _Wanted:
-        """Schedule a fetch of the vertex `missing` from the author of `above`, which references it. Returns the fetch's
-        state."""
+        """Schedule a fetch of the vertex `missing` for the time `ask_ns`, and return the state of that fetch.
+
+        `above` is a vertex that references the missing one. Its author is asked first.
+        """
         name, wanted = above.name, self._wanted.get(missing)
         if wanted is None:
             # An author that shows each replica a different history reveals more with each answer: double the depth.
@@ -717,8 +734,11 @@ class Mysticeti(Replica):
         return waiting
 
     def _evict_waiting(self) -> None:
-        """Evict the newer half of the waiting vertices of the author with most. Any that are needed are
-        fetched again."""
+        """Shrink the buffer of vertices that wait for missing references.
+
+        The author with the most buffered vertices loses the newer half of them. Any that are needed later are fetched
+        again.
+        """
         heaviest = max(self._waits, key=self._waits.__getitem__)
         theirs = [each.name for each in self._waiting.values() if each.name.author == heaviest]
         theirs.sort(key=lambda each: each.round)
@@ -731,8 +751,10 @@ class Mysticeti(Replica):
                 del self._wanted[name]
 
     def _ask(self) -> None:
-        """Request all overdue vertices: whole rounds if this replica is behind, and single vertices near its
-        own round."""
+        """Request the missing vertices that are overdue.
+
+        A replica that is far behind requests whole rounds. Vertices near its current round are requested individually.
+        """
         rounds = self._ask_for_rounds()
         near = [
             (name, wanted)
@@ -760,17 +782,21 @@ class Mysticeti(Replica):
             self._ask_at(min(times_ns))
 
     def _want_other_references(self, wanted: _Wanted) -> None:
-        """Schedule fetches for all missing references of the vertices in `wanted.waiting`, so that they run in
-        parallel."""
+        """Schedule fetches for all missing references of the buffered vertices that wait for the fetch `wanted`.
+
+        These references are then fetched in parallel instead of one after another.
+        """
         for vertex in wanted.waiting:
             for each in vertex.references:
                 if each.vertex not in self.graph.held and each.vertex not in self._spare:
                     self._want(each.vertex, vertex, self.now_ns)
 
     def _ask_for_rounds(self) -> Request | None:
-        """Ask for the rounds between each author's last stored vertex and its first waiting one, if that is due.
+        """Fetch whole rounds of vertices if this replica is far behind, and return the state of that fetch.
 
-        Returns the request, or None unless f+1 authors show that this replica is behind.
+        The replica is behind if f+1 authors have sent vertices of much later rounds; otherwise None is returned. A
+        request is sent only when it is due. For each author, it covers the gap between the last stored and the first
+        buffered vertex.
         """
         first: dict[ReplicaId, View] = {}
         for vertex in self._waiting.values():

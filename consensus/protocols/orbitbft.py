@@ -64,7 +64,10 @@ class InPlane(
     array_like=True,
     tag=True,
 ):
-    """A message of the PBFT instance in which one plane agrees on one block. The group's name is the block's id."""
+    """A message of the PBFT instance in which the replicas of one orbital plane agree on one block.
+
+    The `group` field holds the id of that block.
+    """
 
     height: Height = Height(0)
     """The block's height."""
@@ -79,7 +82,7 @@ class InPlane(
 
 @dataclass(slots=True)
 class PlaneAgreement:
-    """One replica's part in its plane's agreement on a block."""
+    """One replica's state in the PBFT instance in which its orbital plane agrees on one block."""
 
     block: Block
     group: Group | None
@@ -187,8 +190,10 @@ class OrbitBft(Pbft):
     # Among representatives
 
     def emit(self, *effects: Effect) -> None:
-        """Emit `effects`, but send PBFT's broadcasts only to the representatives. Other replicas' votes are
-        not sent."""
+        """Emit `effects`, but restrict broadcasts to the representatives: the first replica of each orbital plane.
+
+        If this replica is not a representative, its broadcast votes are dropped.
+        """
         plane = self._plane
         if plane is None:
             super().emit(*effects)
@@ -200,8 +205,10 @@ class OrbitBft(Pbft):
                 super().emit(Broadcast(effect.message, plane.representatives))
 
     def persist_final(self) -> None:
-        """Persist the final block and drop the plane's old agreements. A representative also sends its plane
-        the proof."""
+        """Persist the newest final block, and drop the orbital plane's agreements on blocks up to it.
+
+        The plane's first replica also sends the commit certificate to the rest of the plane.
+        """
         super().persist_final()
         plane, final = self._plane, self.tree.final.height
         if plane is None:
@@ -215,16 +222,18 @@ class OrbitBft(Pbft):
         plane.forget(final)
 
     def _on_non_voter_view_change(self, sender: ReplicaId, change: ViewChange) -> None:
-        """Answer the view change of a non-voting replica that is behind with the proof of the newest final block."""
+        """Answer a view change from a replica without a vote: if it is behind, send it the newest commit
+        certificate."""
         if change.committed.height < self.committed.height:
             self.emit(Send(sender, StableCheckpoint(self.committed)))
 
     # In the plane
 
     def _is_for_plane(self, plane: OwnPlane, sender: ReplicaId, proposal: PrePrepare) -> bool:
-        """Return True if this replica represents a plane that must still agree on `proposal`.
+        """Return True if this replica must get its orbital plane to agree on `proposal` before voting for it.
 
-        The proposal must come from its view's leader, and its view must not be later than the current one.
+        That applies only to the plane's first replica, and only while the plane has not agreed yet. The proposal must
+        come from its view's leader, and must not be of a future view.
         """
         block, agreement = proposal.block, plane.agreements.get(proposal.block.id)
         return (
@@ -237,7 +246,11 @@ class OrbitBft(Pbft):
         )
 
     def _submit_to_plane(self, plane: OwnPlane, sender: ReplicaId, proposal: PrePrepare) -> None:
-        """Defer `proposal` and start the plane's agreement on its block, unless that agreement has already started."""
+        """Start this orbital plane's agreement on the block in `proposal`, and defer the proposal until the plane
+        agrees.
+
+        An agreement that is already running is not started again.
+        """
         block = proposal.block
         if self.holds_or_waits(block.parent, block.height - 1, sender, proposal):
             plane.deferred[block.id] = sender, proposal
@@ -245,8 +258,10 @@ class OrbitBft(Pbft):
             self._join(plane, block, proposal)
 
     def _join(self, plane: OwnPlane, block: Block, proposal: PrePrepare | None) -> PlaneAgreement | None:
-        """Return the plane's agreement on `block`, starting it if needed; None if the replica may have voted before a
-        crash."""
+        """Return the PBFT instance in which this orbital plane agrees on `block`, starting it if needed.
+
+        Returns None if this replica saw the block before a crash, because it may already have voted on it.
+        """
         if block.id in plane.agreements or block.id in plane.seen_before_crash:
             return plane.agreements.get(block.id)
 
@@ -260,7 +275,8 @@ class OrbitBft(Pbft):
         return agreement
 
     def _on_in_plane(self, plane: OwnPlane, sender: ReplicaId, message: InPlane) -> None:
-        """Store the block that `message` concerns, and pass the message to the plane's agreement on that block."""
+        """Pass `message` to the PBFT instance in which this orbital plane agrees on a block, after storing
+        that block."""
         name, height, proposal = BlockId(message.group), message.height, message.proposal
         if sender not in plane.members or (proposal is not None and not self._is_proposal_of(proposal, name, height)):
             self.reject(sender, Reason.MALFORMED)
@@ -275,15 +291,14 @@ class OrbitBft(Pbft):
             self._apply_plane_effects(plane, agreement, agreement.group.receive(sender, message, self.now_ns))
 
     def _is_proposal_of(self, proposal: PrePrepare, name: BlockId, height: Height) -> bool:
-        """Return True if `proposal` is the leader's, for the block `name` at `height`. This keeps invented
-        blocks out."""
+        """Return True if `proposal` contains the block with the id `name` at `height`, made by its view's leader."""
         block = proposal.block
         return (block.id, block.height, block.proposer) == (name, height, self.leader(proposal.view))
 
     def _apply_plane_effects(self, plane: OwnPlane, agreement: PlaneAgreement, effects: Sequence[Effect]) -> None:
-        """Emit the effects of a plane's PBFT instance, except `Persist`, and stop the instance when it decides.
+        """Emit the `effects` of the PBFT instance within an orbital plane, and stop that instance when it decides.
 
-        Effects after the decision would concern a next block, so they are dropped.
+        `Persist` effects are dropped. So are effects after the decision, because each instance decides only one block.
         """
         for effect in effects:
             if type(effect) is not Persist:

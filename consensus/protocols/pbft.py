@@ -73,7 +73,7 @@ class PrePrepare(Message, frozen=True, array_like=True, tag=True):
 
 
 class Prepared(msgspec.Struct, frozen=True, array_like=True):
-    """A prepared certificate with the header of the block that it certifies: an element of P in section 4.4."""
+    """A block's header with the certificate that a quorum prepared it. View changes carry these (the paper's set P)."""
 
     certificate: QuorumCertificate
     header: Block
@@ -112,10 +112,10 @@ class StableCheckpoint(Message, frozen=True, array_like=True, tag=True):
 
 
 class NewView(Message, frozen=True, array_like=True, tag=True):
-    """The leader's start of a view, with a quorum's view changes (section 4.4).
+    """The message with which a new leader starts its view. It carries a quorum's view change requests (section 4.4).
 
-    The surviving blocks (O in the paper) follow from the view changes, so they are not sent. A replica that relays the
-    message fills in `begun_by` and `begun` with the leader's number and signature.
+    Receivers compute the blocks to propose again (O in the paper) from those requests, so the blocks are not sent. A
+    replica that relays the message puts the leader's number in `begun_by` and the leader's signature in `begun`.
     """
 
     view: View
@@ -147,7 +147,7 @@ class NewView(Message, frozen=True, array_like=True, tag=True):
 
 
 class PbftPromise(msgspec.Struct, frozen=True):
-    """The state that a replica keeps over a restart, so that it never contradicts itself."""
+    """The voting state that a replica persists, so that it never contradicts its earlier messages after a restart."""
 
     view: View
     changing: bool
@@ -268,7 +268,8 @@ class Pbft(ChainReplica):
     # Section 4.2: normal case
 
     def _propose(self) -> None:
-        """Propose the next block, if this replica leads and the window and the block interval allow it."""
+        """Propose the next block if this replica leads, few enough blocks are in flight, and the block interval has
+        passed."""
         if self.leader(self.view) != self.me or self.changing or self._survivors or self._proofs_without_block():
             return
         final = self.tree.final
@@ -336,11 +337,11 @@ class Pbft(ChainReplica):
                 self._on_commit_certificate(sender, certificate)
 
     def _advance(self, height: Height) -> None:
-        """From `height` upwards, vote to commit each block with a quorum of prepares, and commit it on a quorum of
-        commits.
+        """Move the accepted blocks from `height` upwards through PBFT's voting phases.
 
-        These are the paper's predicates prepared and committed-local. Heights are handled in order, so a quorum that
-        votes to commit a block has prepared all below it; `surviving` relies on that.
+        A block with a quorum of prepare votes gets this replica's commit vote. A block with a quorum of commit votes is
+        committed. Heights are handled in order, so a replica votes to commit a block only after preparing all blocks
+        below it. View changes rely on that.
         """
         while self._is_certified(height) and (height == self.tree.final.height + 1 or self._is_prepared(height - 1)):
             block = self.accepted[height]
@@ -389,10 +390,10 @@ class Pbft(ChainReplica):
     # Section 4.4: view changes
 
     def _no_progress(self) -> None:
-        """Handle a request timeout: ask for the next view, or repeat the pending view change until a quorum has joined
-        it.
+        """Handle the timeout that fires when no block was committed in time: ask for the next view.
 
-        Replicas that ask for a later view count towards that quorum. Otherwise two groups could stay apart for ever.
+        If a view change is already pending and no quorum has joined it, the request is repeated instead. Replicas that
+        ask for a later view count towards that quorum; otherwise two groups could stay in different views for ever.
         """
         given_up = [asker for asker, change in self._changes.items() if change.view >= self.view]
         if not self.changing or self.committee.votes(given_up) >= self.committee.quorum:
@@ -419,9 +420,10 @@ class Pbft(ChainReplica):
         return ViewChange(self.view, self.me, self.committed, prepared)
 
     def _on_view_change(self, sender: ReplicaId, change: ViewChange) -> None:
-        """Record a view change, and send proofs to a sender that is behind.
+        """Record the request `change` for a new view, and send proofs of progress to a `sender` that is behind.
 
-        The replica joins a view change once f+1 are ahead. The new leader broadcasts `NewView` once a quorum has asked.
+        This replica joins a view change once f+1 replicas ask for later views than its own. The new leader broadcasts
+        `NewView` once a quorum has asked for its view.
         """
         if change.replica != sender or not self._sound(change):
             self.reject(sender, Reason.WEAK_CERTIFICATE)
@@ -451,10 +453,11 @@ class Pbft(ChainReplica):
                 self.emit(Broadcast(NewView(self.view, tuple(self._changes[asker] for asker in asking))))
 
     def _on_new_view(self, sender: ReplicaId, message: NewView) -> None:
-        """Enter a view that a quorum has asked for and its leader has begun.
+        """Validate the `NewView` message and enter its view.
 
-        The quorum inside proves only that the view may begin. A different quorum may let different blocks survive, so
-        the leader must have signed the choice. Otherwise an attacker could keep the view from committing.
+        The message must contain a quorum's view change requests, and be signed by the view's leader. The leader's
+        signature matters because different quorums may carry over different blocks. Without it, an attacker could keep
+        the view from committing.
         """
         stale = message.view < self.view or (message.view == self.view and not self.changing)
         if stale:
@@ -485,8 +488,10 @@ class Pbft(ChainReplica):
         self._propose()
 
     def _accept_survivors(self, source: ReplicaId) -> None:
-        """Accept the blocks that survived the view change, lowest first. Stop at a missing one and fetch it from
-        `source`."""
+        """Vote to prepare the blocks carried over from the previous view, lowest first.
+
+        This stops at the first missing block, which is fetched from the peer `source`.
+        """
         while self._survivors:
             lowest = self._survivors[0]
             if self.tree.get(lowest.id, lowest.height) is None:
@@ -511,14 +516,17 @@ class Pbft(ChainReplica):
         return certificate.phase == COMMIT and certificate.proves(self.committee.quorum, self.committee.stakes)
 
     def _await_progress(self) -> None:
-        """Start the request timer, which doubles with each consecutive view without a commit (section 4.5.2)."""
+        """Start the timer that triggers a view change. It doubles with each view in a row without a commit (section
+        4.5.2)."""
         self.emit(SetTimer(REQUEST, self._timeout_ns << min(self._doublings, MAX_DOUBLINGS)))
         if self._doublings:
             self.emit(SetTimer(REPEAT, self._timeout_ns))
 
     def _resend(self) -> None:
-        """Resend this replica's messages of the current view, in case they were lost. Runs only while the timer is
-        doubled."""
+        """Resend this replica's messages of the current view, in case they were lost.
+
+        This happens only while repeated views without a commit have doubled the view change timeout.
+        """
         if not self._doublings:
             return
         self.emit(SetTimer(REPEAT, self._timeout_ns))
@@ -540,10 +548,10 @@ class Pbft(ChainReplica):
             self._on_commit_certificate(sender, message.committed)
 
     def _on_commit_certificate(self, sender: ReplicaId, proof: QuorumCertificate) -> None:
-        """Commit a block that a quorum has voted to commit.
+        """Commit the block for which `proof` holds a quorum's commit votes.
 
-        A replica that takes part in the proof's view waits until it has prepared the block too; others commit by
-        the proof alone.
+        If this replica accepted that block in the same view, it waits until it has prepared the block too. Otherwise
+        the proof alone suffices.
         """
         self._proofs[proof.height] = proof
         if proof.view == self.view and not self.changing and self._accepted_id(proof.height) == proof.block:
@@ -565,9 +573,9 @@ class Pbft(ChainReplica):
             self._advance(Height(proof.height + 1))
 
     def _commit_pending(self, give_up_waiting: bool = False) -> bool:
-        """Commit the highest stored block that has a commit certificate but was not accepted here. Returns True if any.
+        """Commit the highest stored block that has a commit certificate, and return True if there was one.
 
-        With `give_up_waiting`, a block that was accepted but never prepared also qualifies.
+        Blocks that this replica has accepted are left to the normal voting phases, unless `give_up_waiting` is True.
         """
         for height in sorted(self._proofs, reverse=True):
             proof = self._proofs[height]
@@ -612,11 +620,12 @@ class Pbft(ChainReplica):
 
 
 def surviving(changes: Iterable[ViewChange]) -> tuple[QuorumCertificate, list[Prepared]]:
-    """Return the newest commit certificate in `changes`, and the prepared blocks above it (min-s and O in section 4.4).
+    """Work out from a quorum's view change requests which blocks a new view must keep (section 4.4).
 
-    At each height, the block prepared in the highest view survives, as long as it extends the block below. Nothing
-    above a gap can have committed, because a replica votes to commit a block only after preparing all blocks between it
-    and the certificate that it reports.
+    Returns the newest commit certificate in `changes`, and the chain of prepared blocks above it. At each height, the
+    block prepared in the highest view is kept, provided that it extends the block below. The chain ends at the first
+    gap. No block above a gap can have committed, because replicas vote to commit a block only after preparing all
+    blocks below it.
     """
     changes = list(changes)
     base = max((change.committed for change in changes), key=lambda certificate: certificate.height)

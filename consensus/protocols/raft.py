@@ -75,8 +75,10 @@ class AppendEntries(Message, frozen=True, array_like=True, tag=True):
 
 
 class LeaderHeartbeat(Message, frozen=True, array_like=True, tag=True):
-    """The leader's heartbeat in the term `view`: its log ends with `tip` and is committed up to `final`
-    (section 5.2)."""
+    """The leader's heartbeat in the term `view` (section 5.2).
+
+    `tip` identifies the last block of the leader's log, and `final` is the height up to which that log is committed.
+    """
 
     view: View
     tip: BlockId
@@ -122,14 +124,13 @@ class Outdated(Message, frozen=True, array_like=True, tag=True):
 
 
 class Behind(Message, frozen=True, array_like=True, tag=True):
-    """A follower's reply to a heartbeat whose tip it lacks. It tells the leader that the follower is alive and
-    fetching."""
+    """A follower's reply to a heartbeat when it lacks the leader's last block. It shows that the follower is alive."""
 
     view: View
 
 
 class RaftPromise(msgspec.Struct, frozen=True):
-    """The state that a replica keeps over a restart, beside its blocks."""
+    """The state that a replica persists besides its blocks: its term, its vote, and the end of its log."""
 
     view: View
     voted_for: ReplicaId | None
@@ -340,8 +341,11 @@ class Raft(ChainReplica):
     # Section 5.3: log replication, the leader
 
     def _propose(self) -> bool:
-        """Propose the next block if this replica leads and the window and block interval allow it. Returns True if it
-        did."""
+        """Propose the next block, and return True if one was proposed.
+
+        The replica must be the leader. Except for a term's first block, it also waits for the block interval and keeps
+        at most `window` blocks uncommitted.
+        """
         begins = self.tip.view < self.view
         in_flight = self.tip.height - self.tree.final.height
         if not self.leads or not (begins or (self.tip == self._proposed and in_flight < self.parameters.window)):
@@ -364,10 +368,10 @@ class Raft(ChainReplica):
         self.emit(Broadcast(message), SetTimer(HEARTBEAT, self._timeout_ns // HEARTBEATS))
 
     def _on_acknowledged(self, sender: ReplicaId, vote: Vote) -> None:
-        """Count a follower's acknowledgement, and commit the block on a majority.
+        """Count a follower's acknowledgement of a block, and commit the block once a majority has acknowledged it.
 
-        Section 5.4.2 holds because each term begins with a block of its own, so every acknowledged block is of this
-        term.
+        Raft allows this only for blocks of the leader's own term (section 5.4.2). Each term begins with a new block, so
+        only such blocks are acknowledged.
         """
         if not self.leads or vote.view != self.view:
             return
@@ -396,8 +400,10 @@ class Raft(ChainReplica):
                 self.emit(Send(leader, Behind(self.view)))
 
     def _follows(self, leader: ReplicaId, view: View) -> bool:
-        """Accept `leader` for the term `view`, entering it if it is new. For an old term, reply `Outdated` and return
-        False."""
+        """Return True and follow `leader` if its term `view` is current or new; a new term is entered first.
+
+        If the term is old, reply with `Outdated` and return False.
+        """
         if view < self.view:
             self.emit(Send(leader, Outdated(self.view)))
             return False

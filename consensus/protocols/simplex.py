@@ -74,7 +74,10 @@ class Simplex(NotarizingReplica):
     # Step 4: finalize votes
 
     def _vote_in_passing(self, newest: QuorumCertificate) -> Vote | None:
-        """Return a finalize vote for the notarized block `newest`, or None if this replica has nullified its view."""
+        """Return a vote to finalize the block that the certificate `newest` notarizes.
+
+        Returns None if this replica has already voted to skip that block's view.
+        """
         if newest.view <= self.nullified:
             return None
         return Vote(FINALIZE, newest.view, newest.height, newest.block)

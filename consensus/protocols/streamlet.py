@@ -61,8 +61,10 @@ _EPOCH = "epoch"
 
 
 class Echo(Message, frozen=True, array_like=True, tag=True):
-    """The certificate and last block of the longest notarized chain, broadcast when a leader proposed on a
-    shorter one."""
+    """A message with the certificate and last block of the sender's longest notarized chain.
+
+    A replica broadcasts it when a leader has proposed on a shorter chain.
+    """
 
     notarization: QuorumCertificate
     block: Block | None = None
@@ -80,7 +82,7 @@ class Echo(Message, frozen=True, array_like=True, tag=True):
 
 
 class StreamletPromise(msgspec.Struct, frozen=True):
-    """The state that a replica keeps over a restart, so that it never contradicts itself."""
+    """The voting state that a replica persists, so that it never contradicts its earlier messages after a restart."""
 
     voted: View
     proposed: View
@@ -124,7 +126,7 @@ class Streamlet(ChainReplica):
         self._votes = seat.tally(seat.committee.quorum, seat.committee.stakes)
 
     def length(self, certificate: QuorumCertificate) -> int:
-        """Return the number of blocks in the chain that `certificate` notarizes. Chains are compared by this."""
+        """Return the number of blocks in the chain that ends with the block notarized by `certificate`."""
         return certificate.height
 
     # Events

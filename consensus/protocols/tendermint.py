@@ -62,7 +62,7 @@ TURNS = 1_000_000
 
 
 class TendermintProposal(Message, frozen=True, array_like=True, tag=True):
-    """⟨PROPOSAL, h, round, v, validRound⟩ (line 19)."""
+    """A leader's proposal of a block for one round: ⟨PROPOSAL, h, round, v, validRound⟩ in line 19 of the paper."""
 
     view: View
     block: Block
@@ -104,7 +104,10 @@ class RoundCertificate(Certificate, frozen=True, array_like=True):
 
 
 class Standing(Message, frozen=True, array_like=True, tag=True):
-    """The sender's progress, with the proofs that let others catch up. It replaces the paper's gossip."""
+    """A status message with the sender's newest certificates, from which lagging replicas catch up.
+
+    It replaces the gossip layer that the paper assumes.
+    """
 
     committed: QuorumCertificate
     polka: QuorumCertificate | None = None
@@ -115,7 +118,7 @@ class Standing(Message, frozen=True, array_like=True, tag=True):
 
 
 class TendermintPromise(msgspec.Struct, frozen=True):
-    """The state that a replica keeps over a restart, so that it never contradicts itself."""
+    """The voting state that a replica persists, so that it never contradicts its earlier messages after a restart."""
 
     view: View
     cast: dict[str, BlockId]
@@ -153,7 +156,7 @@ class TendermintParameters(BftParameters, frozen=True, forbid_unknown_fields=Tru
 
 
 class Tendermint(ChainReplica):
-    """One replica of Tendermint. Names with a subscript p in the paper are attributes here."""
+    """One replica of Tendermint. Its attributes correspond to the per-process variables in the paper's algorithm 1."""
 
     facts = ProtocolFacts(
         name="tendermint",
@@ -231,12 +234,13 @@ class Tendermint(ChainReplica):
 
     @property
     def height(self) -> Height:
-        """h_p: the height to be decided."""
+        """The height that this replica is currently deciding (h_p in the paper)."""
         return self.height_of(self.view)
 
     @property
     def step(self) -> str:
-        """The paper's step_p, which follows from the votes already cast in this round."""
+        """The replica's step in the current round: propose, prevote or precommit. It follows from the votes already
+        cast."""
         return STEPS[len(self.cast)]
 
     # Events
@@ -297,7 +301,11 @@ class Tendermint(ChainReplica):
         self._advance()
 
     def _propose(self) -> None:
-        """Re-propose the valid block, or propose a new one once the block interval allows. Only the leader does so."""
+        """Broadcast this round's proposal if this replica is the leader.
+
+        A block that a quorum prevoted in an earlier round of this height is proposed again. Otherwise a new block is
+        proposed once the block interval allows.
+        """
         if self.leader(self.view) != self.me or self.step != PROPOSE:
             return
         message = self._proposed
@@ -325,7 +333,8 @@ class Tendermint(ChainReplica):
     # Lines 22 to 48: votes in this round
 
     def _advance(self) -> None:
-        """Apply every rule of the current round whose condition now holds, in the order of the paper."""
+        """Take every action that the current round's proposal and votes now allow: prevote, lock, precommit, start
+        timers."""
         proposal = self.proposals.get(self.view)
         if proposal is not None and self.step == PROPOSE:
             self._prevote_on(proposal)
@@ -365,7 +374,10 @@ class Tendermint(ChainReplica):
         return polka.block == proposal.block.id and self._is_valid_value(proposal)
 
     def _lock(self, polka: QuorumCertificate) -> None:
-        """Record the round's polka as the valid one. In the prevote step, also lock on it and precommit (line 36)."""
+        """Record `polka`, a quorum's prevotes for a block in this round, so that later rounds propose that block again.
+
+        If this replica has not precommitted yet, it also locks on the block and precommits it (the paper's line 36).
+        """
         if self.valid is not None and self.valid.view == polka.view:
             return
         self.valid = polka
@@ -383,7 +395,7 @@ class Tendermint(ChainReplica):
     # Lines 49 to 54: a decision, in any round of any height
 
     def _decide(self, source: ReplicaId, proof: QuorumCertificate) -> None:
-        """Commit the block that `proof` shows a quorum has precommitted. If the block is missing, fetch it from
+        """Commit the block for which `proof` holds a quorum's precommits. A missing block is first fetched from
         `source`."""
         if proof.height <= self.tree.final.height:
             return
@@ -444,8 +456,10 @@ class Tendermint(ChainReplica):
         self._advance()
 
     def _has_room(self, leader: ReplicaId) -> bool:
-        """Return True if another proposal of `leader` may be buffered. The limit is per leader, so none can crowd out
-        others."""
+        """Return True if another proposal from `leader` may be buffered.
+
+        The limit applies per leader, so that a Byzantine leader cannot crowd out the proposals of others.
+        """
         return (
             len(self.proposals) < MAX_OPEN_SLOTS
             or sum(self.leader(view) == leader for view in self.proposals) < MAX_OPEN_SLOTS
@@ -490,18 +504,23 @@ class Tendermint(ChainReplica):
     # Catching up, in place of the paper's gossip
 
     def standing(self) -> Standing:
-        """Build a `Standing` from the newest decision, the valid block's polka and the latest quorum of precommits."""
+        """Build a status message with this replica's newest decision, and its latest quorums of prevotes and
+        precommits."""
         return Standing(self.committed, self.valid, self.over)
 
     def _resend(self) -> None:
-        """Broadcast this replica's `Standing`, and its votes of the current round again."""
+        """Broadcast this replica's newest certificates and its votes of the current round, in case messages
+        were lost."""
         votes = [Vote(phase, self.view, self.height, block) for phase, block in self.cast.items()]
         said: list[Effect] = [Broadcast(message) for message in (self.standing(), *votes)]
         self.emit(*said)
 
     def _on_standing(self, sender: ReplicaId, standing: Standing) -> None:
-        """Answer a sender that is behind with this replica's proofs, or catch up from the proofs of one that
-        is ahead."""
+        """Handle a peer's status message `standing`.
+
+        If the peer is behind, reply with this replica's certificates. If the peer is ahead, use its certificates to
+        catch up.
+        """
         if not self._is_valid_standing(standing):
             self.reject(sender, Reason.WEAK_CERTIFICATE)
             return
@@ -518,7 +537,7 @@ class Tendermint(ChainReplica):
         self._advance()
 
     def _is_valid_standing(self, standing: Standing) -> bool:
-        """Return True if each proof in `standing` has the right phase and height, and a quorum of signers.
+        """Return True if each certificate in the status message `standing` has the right phase, height and a quorum.
 
         The host has already verified the signatures.
         """
@@ -550,7 +569,8 @@ class Tendermint(ChainReplica):
         self.emit(Persist("promise", promise))
 
     def _recover_promise(self, recovered: Recovered) -> bool:
-        """Restore the state that was persisted before a crash. Returns False if there is no stored promise."""
+        """Restore the blocks and voting state that were persisted before a crash. Returns False if no voting
+        state was."""
         self.recover_tree(recovered)
         self.view = self.first_view(self.tree.final.height + 1)
         promise: TendermintPromise | None = recovered.get("promise")
@@ -572,7 +592,7 @@ class Tendermint(ChainReplica):
     # Timers
 
     def _start_step_timer(self, step: str) -> None:
-        """Start the timer of a step, once in a round (lines 21, 34 and 47)."""
+        """Start the timeout of `step` (propose, prevote or precommit), unless it was already started in this round."""
         if self._waiting.get(step) != self.view:
             self._waiting[step] = self.view
             self._set_timer(step)
@@ -582,7 +602,7 @@ class Tendermint(ChainReplica):
 
 
 def _stride(committee: Committee) -> int:
-    """Return the difference between the first views of two consecutive heights."""
+    """Return the number of view numbers reserved for the rounds of one height."""
     return TURNS * committee.n + 1
 
 
@@ -600,7 +620,8 @@ EMPTY_BALLOT = Ballot()
 
 
 class Timeouts:
-    """The timeouts of each round: one per step, and the interval at which a replica resends its messages."""
+    """The durations of Tendermint's timers in each round: propose, prevote, precommit, and the resending of
+    messages."""
 
     def __init__(self, seat: Seat) -> None:
         own: TendermintParameters = seat.parameters
@@ -628,5 +649,6 @@ class Timeouts:
         return wait_ns + self._first_ns[timer] + self._growth_ns * round_number
 
     def commit_wait_ns(self, round_number: int) -> int:
-        """Return the time from the start of a round until its proposal is due: `timeout_commit_ms` in round 0."""
+        """Return how long the leader waits before proposing, in ns: `timeout_commit_ms` in round 0, and 0 in later
+        rounds."""
         return 0 if round_number else self._commit_ns
