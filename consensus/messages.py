@@ -148,7 +148,8 @@ class Message(msgspec.Struct, frozen=True, array_like=True, kw_only=True, tag=Tr
 
     @property
     def payload_count(self) -> int:
-        """The number of transactions in this message that can be sent as short references in a compact block."""
+        """The number of transactions in this message that a compact encoding may send as short references; 0
+        if none."""
         block = self.proposes()
         return 0 if block is None else block.payload.count
 
@@ -211,7 +212,10 @@ class Certificate(msgspec.Struct, frozen=True, array_like=True, dict=True):
 
     @cached_property
     def distinct_signers(self) -> int:
-        """The number of different replicas that signed this certificate. The value is cached."""
+        """The number of different replicas that signed this certificate.
+
+        The value is cached, because all receivers in a process share one certificate object.
+        """
         return len(set(self.signers))
 
     def evidence(self) -> Iterator[Evidence]:

@@ -273,8 +273,10 @@ class LaneReplica(Replica):
     # This replica's own lane
 
     def _grow(self) -> None:
-        """Broadcast this replica's next batch if f+1 votes have acknowledged its last one; otherwise resend the last
-        one."""
+        """Broadcast this replica's next batch once its last batch has f+1 acknowledgements, counted by voting weight.
+
+        Until then, resend the last batch.
+        """
         parent, before = GENESIS, None
         if self._last is not None:
             parent = self._last.block

@@ -110,7 +110,8 @@ class TipTimeoutVote(Message, frozen=True, array_like=True, tag=True):
 class TipCertificate(TimeoutCertificate, frozen=True, array_like=True):
     """MonadBFT's proof that a quorum timed out in one view.
 
-    It carries the newest thing that the quorum reported: an uncertified proposal (a tip) or a certificate.
+    It carries the most recent of the quorum's reports, which is either an uncertified proposal (a tip) or a
+    certificate.
     """
 
     tip_views: tuple[View, ...]

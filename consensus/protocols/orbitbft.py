@@ -291,7 +291,10 @@ class OrbitBft(Pbft):
             self._apply_plane_effects(plane, agreement, agreement.group.receive(sender, message, self.now_ns))
 
     def _is_proposal_of(self, proposal: PrePrepare, name: BlockId, height: Height) -> bool:
-        """Return True if `proposal` contains the block with the id `name` at `height`, made by its view's leader."""
+        """Return True if `proposal` contains the block with the id `name` at `height`, made by its view's leader.
+
+        This check keeps other replicas from starting agreements on invented blocks.
+        """
         block = proposal.block
         return (block.id, block.height, block.proposer) == (name, height, self.leader(proposal.view))
 

@@ -333,8 +333,10 @@ class Tendermint(ChainReplica):
     # Lines 22 to 48: votes in this round
 
     def _advance(self) -> None:
-        """Take every action that the current round's proposal and votes now allow: prevote, lock, precommit, start
-        timers."""
+        """Take every action that the current round's proposal and votes now allow, in the order of the paper's rules.
+
+        The actions are prevoting, locking, precommitting and starting timers.
+        """
         proposal = self.proposals.get(self.view)
         if proposal is not None and self.step == PROPOSE:
             self._prevote_on(proposal)
@@ -569,8 +571,7 @@ class Tendermint(ChainReplica):
         self.emit(Persist("promise", promise))
 
     def _recover_promise(self, recovered: Recovered) -> bool:
-        """Restore the blocks and voting state that were persisted before a crash. Returns False if no voting
-        state was."""
+        """Restore the blocks and the voting state after a crash. Returns False if no voting state was persisted."""
         self.recover_tree(recovered)
         self.view = self.first_view(self.tree.final.height + 1)
         promise: TendermintPromise | None = recovered.get("promise")
@@ -592,7 +593,10 @@ class Tendermint(ChainReplica):
     # Timers
 
     def _start_step_timer(self, step: str) -> None:
-        """Start the timeout of `step` (propose, prevote or precommit), unless it was already started in this round."""
+        """Start the timeout of `step` (propose, prevote or precommit), unless it was already started in this round.
+
+        These are lines 21, 34 and 47 of the paper's algorithm.
+        """
         if self._waiting.get(step) != self.view:
             self._waiting[step] = self.view
             self._set_timer(step)
