@@ -1,6 +1,7 @@
-"""`quorbit doctor`: what works on this machine, what is missing, and what to do about it.
+"""`quorbit doctor`: reports what works on this machine, what is missing, and how to fix that.
 
-Each feature is tried out, or checked with its own lookup code, so that the report matches its real behaviour.
+Each check either tries a feature or calls the code with which the feature finds its dependencies. The report therefore
+matches real behaviour.
 """
 
 import platform

@@ -1,4 +1,4 @@
-"""`quorbit emulate`: real programs on a scenario's network."""
+"""`quorbit emulate`: runs the user's own programs over an emulation of a scenario's network."""
 
 import sys
 from collections.abc import Sequence
@@ -125,7 +125,7 @@ def _store(folder: Path, result: "EmulationResult", *, running: bool = False) ->
 
 
 def _print_result(result: "EmulationResult", folder: Path, as_json: bool) -> int:
-    """Print a result; returns the exit code."""
+    """Print an emulation's summary, and any problems on stderr. Returns the command's exit code."""
     if as_json:
         print_json(result.to_dict())
     else:
@@ -145,7 +145,7 @@ def _print_result(result: "EmulationResult", folder: Path, as_json: bool) -> int
 
 
 def _enter_member(name: str, command: Sequence[str], out: Path | None) -> int:
-    """Run a shell or a command at a member of an emulation that runs; returns its exit code."""
+    """Run `command`, or a shell, on the emulated host `name` of a running emulation. Returns the exit code."""
     from quorbit.emulate.running_emulations import enter, running_member
 
     try:
@@ -157,8 +157,10 @@ def _enter_member(name: str, command: Sequence[str], out: Path | None) -> int:
 
 
 def _running_emulation() -> Path:
-    """Return the folder of the emulation that was started here and is running. Raises ValueError unless there is one
-    only."""
+    """Return the output folder of the running emulation that was started from the working directory.
+
+    Raises ValueError if there is no such emulation, or more than one.
+    """
     from quorbit.emulate.running_emulations import running_here
 
     running = [str(folder) for folder in running_here()]

@@ -93,7 +93,7 @@ def fuzz(
 
 
 def _check_length(minutes: float | None, counts: Mapping[str, int | None]) -> None:
-    """Reject counts so large that the campaign would last for weeks, unless `minutes` limits its duration."""
+    """Reject numbers of runs or schedules so large that fuzzing would take weeks, unless `minutes` sets a limit."""
     if minutes is not None:
         if math.isnan(minutes):
             raise typer.BadParameter("nan: must be a number", param_hint="--minutes")
@@ -113,7 +113,10 @@ def _fuzz_protocol(
     out: Path,
     as_json: bool,
 ) -> int:
-    """Fuzz a protocol, print the results, save the shrunk first failure in `out`, and return the exit code."""
+    """Fuzz a protocol, print the results, and return the exit code.
+
+    The first failure is shrunk to a small example and saved in the folder `out`.
+    """
     from quorbit.commands.fuzz_findings import campaign_table, first_failure, protocol_report
     from quorbit.fuzz.campaign import STEPS_PER_SCENARIO, run_campaign
     from quorbit.fuzz.twins.enumeration import has_schedules
@@ -151,9 +154,10 @@ def _fuzz_protocol(
 def _fuzz_engine(
     protocol: str | None, seed: int, runs: int | None, minutes: float | None, out: Path, as_json: bool
 ) -> int:
-    """Fuzz Quorbit itself, print the results, save the shrunk first failure in `out`, and return the exit code.
+    """Fuzz Quorbit itself, print the results, and return the exit code.
 
-    If `protocol` is None, each scenario uses a random built-in protocol.
+    The first failure is shrunk to a small example and saved in the folder `out`. If `protocol` is None, each scenario
+    uses a random built-in protocol.
     """
     from quorbit.commands.fuzz_findings import campaign_table, engine_report, write_failure
     from quorbit.fuzz.engine import DETERMINISM, HASH_SEEDS, run_engine_campaign

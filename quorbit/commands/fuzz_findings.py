@@ -43,8 +43,10 @@ class Failure(TypedDict):
 
 
 def first_failure(campaign: Campaign, out: Path) -> Failure | None:
-    """Shrink the campaign's first failure, write it to the folder `out`, and return its description; None if nothing
-    failed."""
+    """Shrink a fuzzing campaign's first failure to a small example, and write that example to the folder `out`.
+
+    Returns a description of the failure, or None if nothing failed.
+    """
     kinds: dict[str, tuple[str, str, Mapping[int, Outcome | Trial | Stall]]] = {
         "twins": ("twins", "Twins schedule", campaign.twins.failures),
         "aimed": (f"{campaign.seed}-aimed", "aimed schedule", campaign.aimed.failures),
@@ -71,7 +73,10 @@ def first_failure(campaign: Campaign, out: Path) -> Failure | None:
 
 
 def _script_failure(campaign: Campaign, out: Path) -> Failure:
-    """Shrink the first step schedule that failed, and write its script."""
+    """Shrink the first failing step schedule, and write it to the folder `out` as a script that can be replayed.
+
+    A step schedule is an explicit sequence of events, such as message deliveries and timeouts.
+    """
     number = min(campaign.steps.failures)
     script, first = campaign.steps.failures[number]
     print(f"step schedule {number} fails; making it smaller …", file=sys.stderr)
@@ -88,7 +93,7 @@ def _script_failure(campaign: Campaign, out: Path) -> Failure:
 
 
 def write_failure(campaign: Campaign, file: Path, number: int, tables: Tables, trial: Trial) -> Failure:
-    """Write the failing scenario `tables` to `file`, and return the description of the failure."""
+    """Write a failing scenario, given as its TOML `tables`, to `file`. Returns a description of the failure."""
     file.parent.mkdir(parents=True, exist_ok=True)
     write_atomically(file, _scenario_text(campaign, tables, trial))
     return {
@@ -128,7 +133,7 @@ def protocol_report(campaign: Campaign) -> dict[str, object]:
 
 
 def engine_report(campaign: Campaign) -> dict[str, object]:
-    """Return the counts of an engine campaign as a dictionary for JSON output."""
+    """Return the counts of a campaign that fuzzed Quorbit itself, as a dictionary for JSON output."""
     return {
         "seed": campaign.seed,
         "scenarios": campaign.runs,

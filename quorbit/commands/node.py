@@ -1,4 +1,4 @@
-"""`quorbit node`: the same as `python -m quorbit.node`, which reads its own options."""
+"""`quorbit node`: runs one replica as a process. All options are passed on to `python -m quorbit.node`."""
 
 from typing import Any, Final
 

@@ -67,8 +67,10 @@ class ProgressLine:
             self.text = lambda: progress_text(progress)
 
     def each(self, steps: Sequence[_Step], doing: str) -> Iterator[_Step]:
-        """Iterate over `steps` while showing the count done and the estimated time left. Steps should take about
-        equally long."""
+        """Yield the items of `steps`, while showing how many are done and the estimated time left.
+
+        The estimate assumes that all items take about equally long.
+        """
         self.begin(doing)
         began_s = time.monotonic()
         for done, step in enumerate(steps):
@@ -99,7 +101,10 @@ class Forecast:
     """Prints a one-time estimate of a study's remaining time, if that time is long."""
 
     def __init__(self, line: ProgressLine, at_once: int) -> None:
-        """Create a forecast for `at_once` parallel runs. No estimate is printed until that many have finished."""
+        """Create a forecast for a study that executes `at_once` runs in parallel.
+
+        No estimate is printed until at least `at_once` runs have finished.
+        """
         self._line = line
         self._at_once = at_once
         self._said = False

@@ -1,4 +1,4 @@
-"""Collects the protocols' declared facts and parameters, for `quorbit protocols` and the documentation."""
+"""Collects each protocol's declared properties and parameters, for `quorbit protocols` and the documentation."""
 
 import json
 from typing import Any, Final, Literal, get_args, get_origin
@@ -21,7 +21,7 @@ LABELS: Final = {
 
 
 def describe(name: str) -> dict[str, Any]:
-    """Return a protocol's declared facts and the defaults of its parameters, as a dictionary for JSON."""
+    """Return a protocol's declared properties and its default parameters, as a dictionary for JSON output."""
     protocol = load_protocol(name)
     facts = protocol.facts
     return {

@@ -45,7 +45,7 @@ def protocols(
 
 
 def _show_protocol(name: str, as_json: bool) -> int:
-    """Print all facts of one protocol and its parameters."""
+    """Print the declared properties and the parameters of one protocol."""
     from quorbit.commands.protocol_facts import describe, describe_parameters
     from quorbit.node.protocol_menu import load_protocol
 

@@ -68,7 +68,11 @@ def _select_names(ids: Sequence[str]) -> Sequence[str]:
 
 
 def _measure(experiment: "Experiment", workers: int | None) -> tuple["Estimate", list[float | None]]:
-    """Make the experiment's missing runs, warn of each run without a value, and return `Experiment.summarise`."""
+    """Run a published experiment, reusing stored runs, and return the measured mean with its interval.
+
+    If the experiment reproduces a table, the second value lists each cell's error in percent. Prints a warning for each
+    run that gave no value.
+    """
     rows = collect_rows(experiment.name, [[job] for job in experiment.list_jobs()], workers)
     warn(
         [
@@ -81,7 +85,7 @@ def _measure(experiment: "Experiment", workers: int | None) -> tuple["Estimate",
 
 
 def _as_json(experiment: "Experiment", estimate: "Estimate") -> dict[str, Any]:
-    """Return an experiment and its estimate as a JSON object."""
+    """Return an experiment's published value and Quorbit's measured `estimate`, as a dictionary for JSON output."""
     published = experiment.published
     ends = {"from": estimate.low, "to": estimate.high} if estimate.count > 1 else {"from": None, "to": None}
     return {
@@ -105,7 +109,10 @@ def _as_json(experiment: "Experiment", estimate: "Estimate") -> dict[str, Any]:
 
 
 def _format_experiment(experiment: "Experiment", estimate: "Estimate", errors: Sequence[float | None]) -> str:
-    """Format an experiment's table row, followed by its source and the reason for a miss."""
+    """Format a table row that compares an experiment's published value with the measured `estimate`.
+
+    Notes below the row cite the publication and give any known reason for a mismatch.
+    """
     from quorbit.report.number_format import number
     from quorbit.study.metric import Metric
 

@@ -115,7 +115,7 @@ def _check_broker(broker: str) -> None:
 
 
 def _refuse_mqtt(**given: object) -> None:
-    """Raise BadParameter if any of these options, which need `--bus mqtt`, was given."""
+    """Raise BadParameter if any option in `given` is set. The caller passes the options that need `--bus mqtt`."""
     for name, value in given.items():
         if value not in (None, []):
             raise typer.BadParameter("goes with --bus mqtt", param_hint=f"--{name.replace('_', '-')}")
@@ -124,7 +124,7 @@ def _refuse_mqtt(**given: object) -> None:
 def _print_and_store(
     result: "Result", folder: Path, out: Path | None, as_json: bool, *, report: bool, verbose: bool
 ) -> int:
-    """Print a result, write its folder and, with `report`, its HTML report. Returns the exit code."""
+    """Print a run's result, store it in `folder`, and return the exit code. `report` adds the HTML report."""
     if result.partial and out is None:
         folder = folder.with_name(f"{folder.name}-partial")  # do not overwrite a complete run
     with uninterrupted():  # a second Ctrl-C must not lose the result
@@ -264,7 +264,11 @@ def _show_nodes(table: NodesTable | None, view: "LiveView", scenario: "Scenario"
 
 
 def _check_by_hand(world: "World", by_hand: frozenset[int]) -> None:
-    """Reject `--by-hand` replicas that do not exist, or that the scenario crashes: the launcher cannot kill those."""
+    """Validate `--by-hand`, the list of replicas that the user starts manually.
+
+    Each replica must exist. The scenario must not crash it, because Quorbit cannot kill a process that the user
+    started.
+    """
     from quorbit.world.fault_effects import crashes_of
 
     n = len(world.plan.endpoints)

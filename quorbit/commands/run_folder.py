@@ -67,8 +67,10 @@ def link_latest(folder: Path) -> None:
 
 
 def resolve_run_folder(folder: Path) -> Path:
-    """Resolve a RUN argument to a folder. It may be the folder, a link such as `runs/latest`, or a file in
-    the folder."""
+    """Return the run folder that a command's RUN argument refers to.
+
+    The argument may be the folder itself, a link such as `runs/latest`, or a file in the folder.
+    """
     if folder.name == LATEST and folder.is_file():
         with suppress(OSError, ValueError):
             return folder.with_name(folder.read_text(encoding="utf-8").strip())
@@ -112,8 +114,11 @@ def load_run_protocol(result: "Result") -> None:
 
 
 def import_matplotlib() -> None:
-    """Import matplotlib without the `matplotlibrc` of the working directory, which may be a run's folder: matplotlib
-    evaluates expressions in that file, and figures do not use its settings."""
+    """Import matplotlib, ignoring any `matplotlibrc` file in the working directory.
+
+    Matplotlib evaluates expressions in that file, and the directory may be an untrusted run folder. Quorbit's figures
+    do not need the file's settings.
+    """
     if os.path.exists("matplotlibrc"):
         with chdir(Path(__file__).parent):
             import_module("quorbit.report.figures.canvas")
@@ -152,7 +157,10 @@ def read_study_in(folder: Path) -> "Findings | None":
 
 
 def select_in_study(folder: Path, study: "Findings", metrics: str | None, x: str | None = None) -> "Findings":
-    """Apply `--metric` and `--x` to a stored study. Raises BadParameter for an unknown key or missing runs."""
+    """Reanalyse a stored study with the metrics from `--metric` and the x-axis from `--x`.
+
+    Raises BadParameter if a key is unknown or the study's stored runs are missing.
+    """
     from quorbit.study.study_result import reanalyse_stored
 
     try:

@@ -41,7 +41,10 @@ def scenarios(
 
 
 def _list_examples(as_json: bool) -> None:
-    """Print each example's name, running time and question by topic; as JSON, also its expectation and file."""
+    """Print each example's name, running time and question, grouped by topic.
+
+    JSON output also includes each example's expected outcome and its file.
+    """
     examples = all_examples()
     topics = group_by_topic(examples)
     if as_json:

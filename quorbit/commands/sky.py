@@ -1,4 +1,4 @@
-"""`quorbit sky`: the network alone, without a protocol."""
+"""`quorbit sky`: shows a scenario's satellites, links and routes without running a protocol."""
 
 import os
 from collections.abc import Sequence
@@ -120,10 +120,10 @@ def _show_network(
     graph: Path | None,
     as_json: bool,
 ) -> None:
-    """Print the satellites, links and routes at the times `at_s`, or the routes over time among the endpoints
-    `between`.
+    """Print the satellites, links and routes at the times `at_s`.
 
-    Also write the delays as CSV to `delays` and the links as GraphML to `graph`, if those are given.
+    If `between` names endpoints, print instead how the routes between those endpoints change over time. `delays` is an
+    optional CSV file to write the delays to. `graph` is an optional GraphML file to write the links to.
     """
     from quorbit.analysis.station_coverage import watched_s, why_uncounted
     from quorbit.analysis.survey import span_s, survey
@@ -169,8 +169,10 @@ def _show_network(
 
 
 def _check_span(scenario: "Scenario", until_s: float, *, delays: bool) -> None:
-    """Reject a span up to `until_s` that has too many link reconfigurations or, with `delays`, too many delay
-    updates."""
+    """Raise an error if computing the network from time 0 to `until_s` would be too much work.
+
+    The check counts the link reconfigurations in that period. If `delays` is set, it also counts the delay updates.
+    """
     from quorbit.world.resource_estimate import LIFT_LIMIT_HINT, LIMITS_VARIABLE, change_needs, require_resources
 
     interval_s = scenario.network.reconfiguration_interval_s
@@ -252,9 +254,10 @@ def _show_arrivals(scenario: "Scenario", at_s: Sequence[float], places: Sequence
 
 
 def _export_delays(scenario: "Scenario", at_s: Sequence[float], form: str) -> None:
-    """Print the delays between replicas in the format of another testbed.
+    """Print the delays between replicas in the format `form` of another testbed, such as netem.
 
-    They span `at_s` or, if that has at most one time, the rest of the run.
+    The output covers the period from the first to the last time in `at_s`. With fewer than two times, the period lasts
+    until the end of the run.
     """
     from quorbit.report.exports.testbed_delays import TESTBEDS
     from quorbit.world.build import build_world

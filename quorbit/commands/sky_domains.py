@@ -28,9 +28,10 @@ _BY_CONTACTS: Final = (
 def show_domains(
     scenario: Scenario, at_s: float, domains: bool, data: str | None, again: Sequence[object], as_json: bool
 ) -> None:
-    """Print the failure-domain analysis, the data-availability analysis, or both.
+    """Print how many failures stop the chain (`domains`), how many lose erasure-coded data (`data`), or both.
 
-    `again` is the command line that runs the scenario. It is printed with a cut added as a fault.
+    Failures are counted in failure domains: groups that fail together, such as orbital planes. `again` is the command
+    line that runs the scenario. It is printed with an added outage that demonstrates the loss of the quorum.
     """
     coding = _coding_of(data)
     found: dict[str, Any] = {}
@@ -77,7 +78,10 @@ def show_domains(
 
 
 def _coding_of(written: str | None) -> Coding:
-    """Parse the value of `--data`, such as 64/128. None gives the default coding."""
+    """Parse the erasure code given to `--data`: "64/128" means that 64 of 128 pieces suffice.
+
+    Returns the default code if `written` is None.
+    """
     if written is None:
         return Coding()
     needed, _, columns = written.partition("/")
@@ -92,7 +96,10 @@ def _coding_of(written: str | None) -> Coding:
 
 
 def _command_with_cut(world: World, row: Mapping[str, Any], at_s: float, again: Sequence[object]) -> str:
-    """Return the command line that runs the scenario with an extra outage of the domains in `row`'s cut."""
+    """Return the command line `again`, extended by an outage that leaves no quorum connected.
+
+    The outage starts at `at_s`, and disables the failure domains, such as orbital planes, listed in `row["cut"]`.
+    """
     targets = ", ".join(json.dumps(name, ensure_ascii=False) for name in row["cut"])
     window_s = ", ".join(f"{time_s:.12g}" for time_s in (at_s, row["cut_until_s"]) if time_s is not None)
     fault = f'fault.{len(world.scenario.fault)}={{kind="outage", target=[{targets}], window_s=[{window_s}]}}'

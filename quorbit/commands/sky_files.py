@@ -23,8 +23,10 @@ DELAY_COLUMNS: Final = ("source", "target", "at_s", "one_way_ms", "hops", "path"
 
 
 def delay_rows(plan: DelayMap, at_s: Iterable[float]) -> Iterator[DelayRow]:
-    """Yield a row per time and ordered pair of endpoints. The delay is in ms, exact to the ns, or None
-    without a route."""
+    """Yield (source, target, time, delay in ms, hops, route) for each time and each ordered pair of endpoints.
+
+    The delay keeps nanosecond precision. It is None if the pair has no route.
+    """
     replica_at = {endpoint: replica for replica, endpoint in enumerate(plan.endpoints)}
     for instant_s in at_s:
         snapshot = plan.at(round(instant_s * 1e9))

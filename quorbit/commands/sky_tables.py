@@ -30,7 +30,10 @@ begins. A gap is a time without any."""
 
 
 def sky_tables(found: Mapping[str, Any]) -> Group:
-    """Format the result of `survey` as tables: one for its single values, and one for each list of rows."""
+    """Format the overview of a network as terminal tables: general figures, shells, stations, links and routes.
+
+    `found` is the dictionary that `analysis.survey.survey` returns.
+    """
     single = {key: found[key] for key in found if not _is_list(found[key]) and key != "contacts"}
     parts: list[RenderableType] = [_values_table("", single)]
     for key in ("shells", "planes", "conditions", "stations", "handovers", "links"):
@@ -237,8 +240,10 @@ def _values_table(title: str, values: Mapping[str, object]) -> Table:
 
 
 def _rows_table(title: str, rows: Sequence[Mapping[str, object]], title_unit: str = "") -> Table:
-    """Build a table with a column per key of `rows`. `title_unit` is a unit that the title states, so that headings
-    omit it."""
+    """Build a table from dictionaries, with a row for each dictionary and a column for each key.
+
+    If the title already states a unit, pass that unit as `title_unit` to leave it out of the column headings.
+    """
     table = Table(title=title or None, title_justify="left", box=None, pad_edge=False)
     for column, value in rows[0].items():
         words = _heading(column).removesuffix(f", {title_unit}")

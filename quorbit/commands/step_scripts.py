@@ -1,4 +1,7 @@
-"""Replays the step scripts that `quorbit fuzz` writes, for `quorbit run` and `quorbit trace`."""
+"""Replays step scripts for `quorbit run` and `quorbit trace`.
+
+A step script is a file from `quorbit fuzz` that lists the events, such as message deliveries, that reproduce a failure.
+"""
 
 import sys
 from pathlib import Path
@@ -22,7 +25,7 @@ def is_script(file: Path) -> bool:
 
 
 def run_script(file: Path, out: Path | None, as_json: bool, **unused: object) -> int:
-    """Play a script, print its verdict, and return the exit code."""
+    """Replay the fuzzer's script in `file`, print whether any check failed, and return the exit code."""
     from rich.text import Text
 
     excerpt, trial = play_script(file, **unused)
@@ -37,9 +40,9 @@ def run_script(file: Path, out: Path | None, as_json: bool, **unused: object) ->
 
 
 def play_script(file: Path, **unused: object) -> "tuple[Excerpt, Trial]":
-    """Play the step script in `file`, and return its event log and trial.
+    """Replay the fuzzer's script in `file`, and return the event log and the outcome of the checks.
 
-    `unused` holds the command's options that do not apply to scripts. Setting one of them is an error.
+    `unused` holds the command-line options that do not apply to scripts. Raises BadParameter if any of them is set.
     """
     from quorbit.fuzz.steps.cluster import check_script
     from quorbit.fuzz.steps.replay import describe

@@ -134,8 +134,10 @@ def _given_keys(
     metric: str | None,
     over: str | None,
 ) -> dict[str, Any]:
-    """Convert the options that were given to fields of `Study`. Raises BadParameter for a bad `--over` or
-    `--metric`."""
+    """Convert the command-line options that the user gave into a dictionary of `Study` fields.
+
+    Raises BadParameter if `--over` or `--metric` is invalid.
+    """
     from quorbit.study.metric import Metric
     from quorbit.study.repetition import check_over
 
@@ -162,7 +164,10 @@ def _given_keys(
 
 
 def _sweep(path: Path, given: Mapping[str, Any], options: StudyRunOptions) -> int:
-    """Run and compare all variants of a scenario or study file. The options in `given` are merged with the file's."""
+    """Run and compare all variants of the scenario or study file at `path`. Returns the exit code.
+
+    `given` holds the command-line options, which take precedence over the settings in the file.
+    """
     from quorbit.scenario import ScenarioError
     from quorbit.study.plan import plan_study
 

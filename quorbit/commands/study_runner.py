@@ -57,8 +57,10 @@ class StudyRunOptions:
 
 
 def run_planned_study(plan: "Plan", options: StudyRunOptions) -> int:
-    """Run a study, print and store its findings, and return the exit code. After Ctrl-C, complete repetitions
-    are used."""
+    """Run a study, print and store its findings, and return the exit code.
+
+    If Ctrl-C interrupts the study, the findings cover the repetitions that were completed.
+    """
     from quorbit.study.comparison import Comparison
 
     study, sweep = plan.study, plan.sweep
@@ -75,7 +77,7 @@ def run_planned_study(plan: "Plan", options: StudyRunOptions) -> int:
     groups: list[list[Job]] = []
 
     def whole() -> "list[Row]":
-        """Return the rows of all complete repetitions."""
+        """Return the run results of every repetition in which all variants have finished."""
         made = [rows.of(group) for group in groups]
         return [row for group, some in zip(groups, made, strict=True) if len(some) == len(group) for row in some]
 
@@ -110,7 +112,10 @@ def run_planned_study(plan: "Plan", options: StudyRunOptions) -> int:
 
 
 def collect_rows(name: str, groups: "Sequence[Sequence[Job]]", workers: int | None) -> "list[Row]":
-    """Make the runs that the folder of the study `name` lacks, and return the rows of all jobs in order."""
+    """Return the result of each job in `groups`, in order.
+
+    Results stored in the folder of the study `name` are reused. The remaining jobs are run now.
+    """
     folder = STUDIES / name
     check_writable(folder, "--out")
     rows = _rows_in(folder)
@@ -122,8 +127,10 @@ def collect_rows(name: str, groups: "Sequence[Sequence[Job]]", workers: int | No
 
 
 def _search_loads(plan: "Plan", rows: "Rows", execute: "Execute") -> "Plan":
-    """Run the search for the knees of a saturation study, and return the plan with its loads. Other plans are
-    unchanged."""
+    """Search for each variant's maximum sustainable load, and return a study plan with loads around that maximum.
+
+    The plan is returned unchanged unless the study is a saturation study (`--saturate`).
+    """
     from quorbit.study.sweep import run_missing_jobs
 
     def run(jobs: "Sequence[Job]") -> "list[Row]":
@@ -136,7 +143,7 @@ def _search_loads(plan: "Plan", rows: "Rows", execute: "Execute") -> "Plan":
 
 
 def _rows_in(folder: Path) -> "Rows":
-    """Open the rows already stored in a study's folder. Raises BadParameter if they have a newer or unknown format."""
+    """Open the run results stored in a study's folder. Raises BadParameter if their format is newer or unknown."""
     from quorbit.study.stored_study import check_replaceable
     from quorbit.study.sweep import Rows
 
@@ -148,8 +155,10 @@ def _rows_in(folder: Path) -> "Rows":
 
 
 def _store_study(folder: Path, study: "Findings", jobs: "Sequence[Job]", rows: "Rows") -> None:
-    """Write a study's folder, including the scenario of each variant's first failed run, and print follow-up
-    commands."""
+    """Write a study's findings and runs to `folder`, and print the commands that the user can run next.
+
+    If a variant has failed runs, the scenario of its first failed run is saved too.
+    """
     from quorbit.study.run_table import tabulate_runs
     from quorbit.study.stored_study import write_study
 
@@ -172,7 +181,7 @@ def _store_study(folder: Path, study: "Findings", jobs: "Sequence[Job]", rows: "
 
 
 def _repetition_counts(study: "Study") -> Iterator[int]:
-    """Yield the repetition counts at which to check whether `--until` is satisfied."""
+    """Yield the numbers of repetitions after which to check whether the precision asked for by `--until` is reached."""
     yield study.repeat
     if study.until is not None:
         yield from range(study.repeat + _MORE, MOST_REPETITIONS + 1, _MORE)
@@ -200,7 +209,10 @@ def _choose_executor(options: StudyRunOptions) -> "Execute":
 
 
 def _parallel_runs(options: StudyRunOptions, study: "Study") -> int:
-    """Estimate the number of parallel runs. A repetition uses one worker, and a cluster is assumed to have enough."""
+    """Estimate how many runs of a study execute in parallel.
+
+    Each repetition occupies one worker. A cluster is assumed to have a worker for every repetition.
+    """
     workers = study.repeat if options.scheduler is not None else options.workers or os.cpu_count() or 1
     return min(workers, study.repeat)
 
@@ -208,7 +220,7 @@ def _parallel_runs(options: StudyRunOptions, study: "Study") -> int:
 def _run_missing_jobs(
     groups: "Sequence[Sequence[Job]]", rows: "Rows", execute: "Execute", line: ProgressLine, forecast: Forecast
 ) -> None:
-    """Run the jobs that have no row yet, updating the status line and the time forecast."""
+    """Run the jobs that have no stored result yet, updating the status line and the estimate of the time left."""
     from quorbit.study.sweep import run_missing_jobs
 
     total, began_s = sum(map(len, groups)), time.monotonic()
@@ -228,7 +240,7 @@ def check_form(form: str) -> None:
 
 
 def print_comparison(findings: "Findings", form: str) -> None:
-    """Print the warnings on stderr, then the findings in one of `FORMS`."""
+    """Print a study's warnings on stderr, then its findings in the output format `form`, such as "table" or "csv"."""
     from quorbit.study.tables import FORMATS
 
     warn(findings.describe_warnings())

@@ -108,9 +108,10 @@ def _excerpt(
     around: bool,
     line: ProgressLine,
 ) -> "Excerpt":
-    """Return the events that the options select.
+    """Return the events of a run that the options of `quorbit trace` select.
 
-    Without options, return the events that led to the run's failure, or else those of the first final block.
+    If no option is set, return the events that led to the run's failure. If the run did not fail, return the events of
+    its first final block.
     """
     from quorbit.report.replay import RunReplayer
     from quorbit.report.trace.excerpts import Selection, around_failure, excerpt, find_blocks, first_final

@@ -1,4 +1,4 @@
-"""The answer of a run: a one-sentence headline, followed by sentences with the details and caveats."""
+"""Summarises a run in words (its "answer"): a one-sentence headline, then sentences with details and caveats."""
 
 from __future__ import annotations
 
@@ -43,7 +43,10 @@ UNNAMED_CHECKS: Final = frozenset({"something happened", "no double vote", "zero
 
 
 class Answer(NamedTuple):
-    """A headline, split around the figure that pages emphasise, and the sentences that follow it."""
+    """A run's summary in words: a headline, then sentences with details.
+
+    The headline is stored in three parts, so that HTML pages can emphasise the key number in the middle.
+    """
 
     before: str
     figure: str
@@ -66,7 +69,10 @@ class Answer(NamedTuple):
 
 
 def answer(result: Result) -> Answer:
-    """Build the answer of a run. If its scenario has programs, say that the numbers are not theirs."""
+    """Summarise a run in a headline and a few sentences.
+
+    If the scenario lists external programs, a sentence points out that the simulation did not run those programs.
+    """
     found = _describe_run(result)
     if not result.scenario.program:
         return found
@@ -75,10 +81,10 @@ def answer(result: Result) -> Answer:
 
 
 def _describe_run(result: Result) -> Answer:
-    """Describe the first violation if there is one, otherwise the main measurement and the cost of faults.
+    """Summarise a run by its main measurement and the effect of any faults.
 
-    The main measurement is transaction latency if there are clients, the stale rate for a longest chain, and finality
-    in all other runs. An invalid run reports no measurement.
+    The main measurement is transaction latency if there are clients, the stale rate for a longest-chain protocol, and
+    finality otherwise. If the run violated a check or is invalid, the summary reports that instead.
     """
     consensus = result.consensus
     if result.safety.first_violation is not None:
@@ -104,9 +110,10 @@ def _describe_run(result: Result) -> Answer:
 
 
 def describe_propagation(result: Result) -> str:
-    """Say how soon all replicas have received a block.
+    """Return a sentence that says how long a block takes to reach all replicas.
 
-    Returns "" if the answer already covers propagation or reports no time, or if few blocks reached all replicas.
+    Returns "" if the run's summary already covers propagation or reports no timing. Also returns "" if at most half of
+    the blocks reached all replicas.
     """
     consensus, received_ms = result.consensus, result.propagation.t100_ms
     silent = result.safety.first_violation is not None or result.invalid or consensus.finality_ms is None
@@ -127,7 +134,10 @@ def other_violations(result: Result) -> list[str]:
 
 
 def violation_text(violation: str) -> str:
-    """Format a violation, which is stored as "check: sentence". Omit the name for `UNNAMED_CHECKS`."""
+    """Format a violation for display. `violation` has the form "check name: sentence".
+
+    The name is dropped for the checks in `UNNAMED_CHECKS`, because names such as "no double vote" would mislead.
+    """
     check, _, sentence = violation.partition(": ")
     return sentence if check in UNNAMED_CHECKS else violation
 
@@ -166,10 +176,10 @@ def _describe_no_transaction(result: Result) -> Answer:
 
 
 def _describe_unfinished(result: Result, *, also_in_flight: bool) -> str:
-    """Describe the fraction of transactions that is pending or was dropped. Returns "" if that is negligible.
+    """Return a sentence on the fraction of transactions that are still pending or were dropped, or "" if negligible.
 
-    Even a healthy run ends with transactions in flight: at most those submitted within the longest latency, give or
-    take three standard deviations of their count. These are mentioned only with `also_in_flight`.
+    Even a healthy run ends with some pending transactions. The normal number is at most those submitted within the
+    longest latency, plus three standard deviations. A normal number is mentioned only if `also_in_flight` is set.
     """
     workload, latency_ms = result.workload, result.consensus.transaction_latency_ms
     if not workload.submitted or result.scenario.workload.block_bytes is not None:
@@ -202,9 +212,10 @@ def _describe_blocks(result: Result, finality_ms: Summary) -> Answer:
 
 
 def _compare_with_bound(result: Result) -> str:
-    """Return a clause that compares finality with its lower bound.
+    """Return a clause that compares a run's finality with its lower bound, such as ", 12 % above the lower bound".
 
-    Returns "" for a single replica, whose bound is zero, and when blocks that have no valid bound are faster than it.
+    Returns "" if the comparison is meaningless. That is the case if the bound is zero, as for a single replica, or if
+    finality is below a bound that does not apply to those blocks.
     """
     bound, finality_ms = result.bound, result.consensus.finality_ms
     if bound.ok is False and bound.finality_ms is not None and finality_ms is not None:
@@ -221,7 +232,10 @@ def _compare_with_bound(result: Result) -> str:
 
 
 def _ratio_to_bound(result: Result) -> float | None:
-    """Return the median over blocks of finality ÷ lower bound, or the ratio of means if blocks have no own bounds."""
+    """Return the ratio of finality to its lower bound, as the median over all blocks.
+
+    If the run has no per-block bounds, the ratio of the two means is returned.
+    """
     took, bound = (result.blocks[name].to_numpy().astype(np.float64) for name in ("finality_ns", "bound_ns"))
     ratios = took[bound > 0] / bound[bound > 0]
     known = ratios[~np.isnan(ratios)]

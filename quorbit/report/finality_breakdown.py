@@ -1,9 +1,10 @@
 """Splits a run's mean finality into its causes: propagation delay, transmission, queues, CPU, transport, timeouts.
 
-The propagation delay is each block's lower bound. The CPU's part is measured by rerunning the first blocks with
-infinitely fast processors, and the transport's part by rerunning them without a transport. The remainder above the
-bound is attributed to the links. If recomputing the routes would take too long, there are no reruns, and CPU and links
-are reported as one part.
+Each block's lower bound is taken as its propagation delay. The CPU time is measured by rerunning the first blocks with
+infinitely fast processors. The transport's delay is measured by rerunning those blocks without TCP or QUIC. The
+remaining time is attributed to the links.
+
+If recomputing the routes would take too long, nothing is rerun, and CPU and links are reported together.
 """
 
 from __future__ import annotations
@@ -49,8 +50,10 @@ class FinalityParts(NamedTuple):
 
 
 def split_finality(result: Result) -> FinalityParts | None:
-    """Split a run's mean finality into its causes. Returns None if no block has a valid lower bound, or a block beat
-    it."""
+    """Split a run's mean finality into its causes, such as propagation delay, queueing and CPU time.
+
+    Returns None if no block has a valid lower bound, or if any block was faster than its lower bound.
+    """
     if result.bound.ok is False:
         return None
     finality_ns, bound_ns = _blocks_with_valid_bounds(result, apart_from_faults=True)
@@ -79,8 +82,8 @@ def split_finality(result: Result) -> FinalityParts | None:
 def _blocks_with_valid_bounds(result: Result, apart_from_faults: bool = False) -> tuple[FloatArray, FloatArray]:
     """Return the finality and the lower bound in ns of each final block whose lower bound is valid.
 
-    With `apart_from_faults`, blocks that overlap a fault which drops or delays messages are omitted, because bounds
-    ignore such faults. If all blocks overlap one, all are kept.
+    Lower bounds ignore faults that drop or delay messages. If `apart_from_faults` is set, blocks that overlap such
+    faults in time are omitted, unless that would omit every block.
     """
     blocks = result.blocks
     known = pc.and_(blocks["finality_ns"].is_valid(), blocks["bound_ns"].is_valid())
@@ -116,8 +119,11 @@ def _without_transport(scenario: Scenario) -> Scenario:
 
 
 def _share_saved(result: Result, free: Scenario) -> float:
-    """Rerun the first blocks under the scenario `free`, and return the share of the time above the bound that
-    it saves."""
+    """Return the fraction of a run's excess finality that disappears when a source of delay is removed.
+
+    Excess finality is the time above the lower bound. `free` is the scenario without that source, such as CPU time.
+    Only the first blocks are rerun.
+    """
     made = 0
 
     def count(progress: Progress) -> None:

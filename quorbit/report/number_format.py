@@ -39,10 +39,10 @@ def number(value: object, width: float = 0.0) -> str:
 
 
 def known_decimals(value: float, width: float) -> int:
-    """Return the number of decimals up to the first digit that an interval of this `width` leaves uncertain.
+    """Return how many decimals to print for `value`, given the `width` of its confidence interval.
 
-    The value keeps at least two significant digits, and four if it is exact. The result is negative if the value must
-    be rounded to tens or more.
+    The last printed digit is the first uncertain one, but at least two significant digits are kept. An exact value
+    (width 0) keeps four. A negative result means rounding to tens, hundreds and so on.
     """
     if not value:
         return 6
@@ -67,7 +67,10 @@ def time_text(time_ms: float) -> str:
 
 
 def in_unit(time_ms: float | None, unit: TimeUnit, width_ms: float = 0.0) -> str:
-    """Format a time as a bare number in `unit`. `width_ms` limits the digits, as in `number`."""
+    """Convert a time to `unit`, and format the number without the unit's name.
+
+    `width_ms` is the width of the time's confidence interval. If it is given, uncertain digits are rounded away.
+    """
     return number(None if time_ms is None else time_ms / unit.ms, width_ms / unit.ms)
 
 
@@ -85,7 +88,10 @@ def format_time_range(least_ms: float, most_ms: float) -> str:
 
 
 def format_seconds(time_s: float, width_s: float = 0.0) -> str:
-    """Format a duration in seconds, or in a larger unit if it is long, but never in ms. `width_s` is as in `number`."""
+    """Format a duration in seconds, or in a larger unit if it is long, but never in ms.
+
+    `width_s` is the width of the duration's confidence interval. If it is given, uncertain digits are rounded away.
+    """
     return f"{number(time_s, width_s)} s" if unit_of(1e3 * time_s).ms <= SECONDS.ms else format_duration(time_s)
 
 
@@ -105,7 +111,10 @@ def megabytes(size_bytes: float) -> str:
 
 
 def format_targets(targets: Sequence[str], during: str | None) -> str:
-    """Format a fault's targets: `plane/s1/4`, or `all, in the shadow` if the fault depends on the orbital position."""
+    """Format a fault's targets as a comma-separated list.
+
+    `during` is the part of the orbit in which the fault applies, if any. It is appended, as in "all, in the shadow".
+    """
     return ", ".join((*targets, *(() if during is None else (f"in the {during}",))))
 
 
@@ -143,8 +152,11 @@ def _format_prediction(share: float) -> str:
 
 
 def _percent(share: float, width: float) -> str:
-    """Format a fraction in percent, without the % sign, up to the first digit that an interval of `width` makes
-    uncertain."""
+    """Format a fraction as a percentage without the % sign.
+
+    `width` is the width of its confidence interval in percentage points. The last printed digit is the first uncertain
+    one.
+    """
     return f"{100 * share:.{max(0, -math.floor(math.log10(width)))}f}"
 
 

@@ -1,7 +1,7 @@
-"""Stores the parts of a run's report that can only be computed by running its protocol.
+"""Stores "protocol notes": the parts of a run's report that can only be computed by running its protocol.
 
-Rendering a stored run never imports a protocol. For a user's own protocol, these parts are therefore computed when the
-run is written, and stored beside the copy of the protocol.
+Rendering a stored run never imports a user's protocol. For such a protocol, the notes are therefore computed when the
+run is saved, and are stored beside the run's copy of the protocol.
 """
 
 from __future__ import annotations
@@ -54,14 +54,17 @@ class ProtocolNotes(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def stored_notes(result: Result) -> ProtocolNotes | None:
-    """Read the protocol notes stored with a run. Returns None if they are missing, corrupt or from another run."""
+    """Read the report data that was precomputed with a run's protocol and stored in the run's folder.
+
+    Returns None if the data is missing, corrupt or from another run.
+    """
     return _read(result.scenario.consensus.protocol_folder, result.digest)
 
 
 def store_notes(result: Result, folder: Path) -> None:
-    """Compute the protocol notes and write them to a run's `folder`, unless it already has them.
+    """Compute the report data that needs the run's protocol, and write it to `folder` unless it is already there.
 
-    This reruns the first blocks of the run, and a failed run up to its failure. Raises OSError.
+    This reruns the first blocks of the run. A failed run is also rerun up to its failure. Raises OSError.
     """
     kept = folder / PROTOCOL_FOLDER
     if result.partial or _read(kept, result.digest) is not None:  # do not delay the exit after Ctrl-C
@@ -76,9 +79,9 @@ def store_notes(result: Result, folder: Path) -> None:
 
 
 def finality_parts_ms(result: Result) -> Mapping[str, float]:
-    """Return the parts of a run's finality in ms by cause, or {} if they are unknown.
+    """Return a run's finality in ms, split by cause, or {} if the split is unknown.
 
-    Raises ScenarioError if there are no stored notes and the protocol is not loaded.
+    Raises ScenarioError if the split was not stored with the run and the run's protocol is not loaded.
     """
     if (notes := stored_notes(result)) is not None:
         return notes.finality_parts_ms
@@ -87,9 +90,9 @@ def finality_parts_ms(result: Result) -> Mapping[str, float]:
 
 
 def failure_excerpt(result: Result, progress: Callable[[Progress], None] | None = None) -> Excerpt | None:
-    """Return the events that led to a run's first violation, or None if there was none.
+    """Return the events that led to a run's first violation, or None if there was no violation.
 
-    Raises ScenarioError if there are no stored notes and the protocol is not loaded.
+    Raises ScenarioError if the events were not stored with the run and the run's protocol is not loaded.
     """
     notes = stored_notes(result)
     return around_failure(result, progress) if notes is None else notes.failure

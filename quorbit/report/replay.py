@@ -57,7 +57,10 @@ class RunReplayer:
     """Replays a stored run on demand to recover selected events."""
 
     def __init__(self, result: Result, progress: Callable[[Progress], None] | None = None) -> None:
-        """Prepare to replay `result`, reporting to `progress`. Raises ScenarioError as `setup_of` does."""
+        """Prepare to replay the stored run `result`. The callback `progress` receives the progress of each replay.
+
+        Raises ScenarioError if the protocol is not loaded, or if the network cannot be built on this machine.
+        """
         self.result = result
         self._progress = progress
         self.setup = setup_of(result)
@@ -112,7 +115,10 @@ def same_run(stored: Result, repeated: Result) -> bool:
 
 
 def _rows_before(table: Table, time: str, end_ns: int) -> Table:
-    """Return the rows whose column `time` is before `end_ns`, with only the columns that later events cannot change."""
+    """Return the rows of `table` in which the column named `time` is below `end_ns`.
+
+    Only that column and the columns that identify a row are kept, because later events may change the others.
+    """
     from pyarrow import compute
 
     fixed = {"proposed_ns": ["block"], "held_ns": ["row", "replica"], "committed_ns": ["row", "replica"]}[time]

@@ -63,7 +63,10 @@ _BOUND_ROWS = {
 
 
 def bound_table(found: ScenarioBound) -> RenderableType:
-    """Build the tables of `quorbit bound`: single values, then statistics over leaders in one unit."""
+    """Build the two tables that `quorbit bound` prints.
+
+    The first lists single values. The second gives statistics of the lower bound over the possible leaders.
+    """
     reported = [(key, value) for key, value in found.reported() if key not in ("title", "warnings")]
     summaries = [(_BOUND_ROWS.get(key, key), value) for key, value in reported if isinstance(value, Summary)]
     unit = _common_unit([value for _, value in summaries])
@@ -81,7 +84,7 @@ def bound_table(found: ScenarioBound) -> RenderableType:
 
 
 def _single(key: str, value: object) -> tuple[str, str]:
-    """Return the label (with its unit) and the formatted value of one row."""
+    """Return a table label and a formatted value for the result entry `key`. A time's label includes its unit."""
     ms_in_unit = next((unit.ms for unit in (MILLISECONDS, SECONDS) if key.endswith(f"_{unit.name}")), None)
     if isinstance(value, float) and ms_in_unit is not None:
         unit = unit_of(ms_in_unit * value)
@@ -96,9 +99,10 @@ def _common_unit(rows: Sequence[Summary]) -> TimeUnit:
 
 
 def _add_statistics(table: Table, rows: Sequence[tuple[str, Summary]], unit: TimeUnit) -> None:
-    """Add rows of statistics, all with the same number of decimals.
+    """Add rows of statistics to a table, all with the same number of decimals.
 
-    The least precise row decides that number, but the smallest median keeps two significant digits.
+    The least precise row sets the number of decimals. More are used if the smallest median would otherwise have fewer
+    than two significant digits.
     """
     known = [known_decimals(values.p50 / unit.ms, median_width(values) / unit.ms) for _, values in rows]
     smallest = min((values.p50 / unit.ms for _, values in rows if values.p50 > 0), default=10.0)
@@ -151,7 +155,10 @@ def describe_pending(result: Result) -> str:
 
 
 def _with_scope(rows: Mapping[str, Summary | None], reference: Summary | None) -> Iterator[tuple[str, Summary]]:
-    """Yield the rows that have data. Add the block count to the label if it is clearly below that of `reference`."""
+    """Yield (label, statistics) for each entry of `rows` that is not None.
+
+    If an entry covers clearly fewer blocks than `reference` does, its label gets a note such as "(12 blocks only)".
+    """
     expected = 0 if reference is None else reference.count
     for label, values in rows.items():
         if values is not None:
@@ -231,9 +238,9 @@ def _add_blocks(table: Table, result: Result) -> None:
 
 
 def _describe_most_stale_replica(result: Result) -> str | None:
-    """Name the honest replica with the smallest fraction of final blocks.
+    """Return a text that names the honest replica that lost the largest fraction of its proposed blocks to forks.
 
-    Returns None if all replicas are honest, or if no honest block went stale.
+    Returns None if all replicas are honest, or if no honest replica's block went stale.
     """
     honest = result.replicas["honest"].to_numpy(zero_copy_only=False)
     height, final = (result.blocks[name].to_numpy(zero_copy_only=False) for name in ("height", "final"))
@@ -335,7 +342,7 @@ def _add_network(table: Table, result: Result) -> None:
 
 
 def _settings(consensus: Consensus) -> str:
-    """Format Δ, the first timeout and the block interval, whose defaults follow from the contact plan."""
+    """Format a run's timing settings: the delay bound Δ, the timeout of the first view, and any block interval."""
     times_ms = {"Δ": consensus.delta_ms, "first view": consensus.timeout_ms}
     for key, value in consensus.parameters.items():
         name, interval, unit = key.rpartition("_interval_")
@@ -385,7 +392,7 @@ def _of_all_sent(share: float | None) -> str:
 
 
 def _add_load(table: Table, network: NetworkMetrics) -> None:
-    """Add the rows that only links with queues, and gossip, have."""
+    """Add table rows for the components of the one-way delay, the busiest link and gossip, if the run measured them."""
     if network.delays_ms is not None:
         delays = network.delays_ms
         unit = unit_of(delays.one_way or 0.0)
@@ -415,7 +422,7 @@ def _add_load(table: Table, network: NetworkMetrics) -> None:
 
 
 def add_nodes(table: Table, engine: EngineMetrics) -> None:
-    """Add the rows that only runs over real processes have."""
+    """Add table rows on lateness, broker outages and killed nodes, if the replicas ran as real processes."""
     late = engine.lateness_ms
     if late is None:
         return

@@ -84,7 +84,10 @@ def _title(result: Result) -> Text:
 
 
 def status_marks(*, partial: bool, invalid: str | None) -> str:
-    """Return the marks that follow the title of a run that was interrupted, or too late to be valid."""
+    """Return the labels to append to a run's title, or "" if none applies.
+
+    "PARTIAL" means that the run was interrupted. "INVALID" means that the run fell too far behind real time.
+    """
     late = "  INVALID: too late to say anything about its network" if invalid else ""
     return f"{late}{'  PARTIAL: stopped before its end' if partial else ''}"
 

@@ -1,4 +1,4 @@
-"""Computes a study's findings from the rows of its runs."""
+"""Computes a study's findings from the stored results of its runs."""
 
 from __future__ import annotations
 
@@ -36,10 +36,12 @@ def analyse(
     x: str = "",
     notes: Sequence[Caveat] = (),
 ) -> Findings:
-    """Compare the rows by `metric` and by each of `columns`, which maps headings to metrics.
+    """Compare a study's variants and return the findings. Each of `rows` is the summary of one run.
 
-    `x` chooses the x axis: a varied key, or a metric. `notes` are caveats that the rows do not show. Raises ValueError
-    if `x` is neither.
+    `metric` is the main metric, and `columns` maps table headings to further metrics. `over` names the random inputs
+    that the repetitions vary. `notes` are extra caveats that cannot be derived from the runs.
+
+    `x` chooses the x-axis. Raises ValueError if `x` is neither a varied scenario key nor a metric.
     """
     design = design or Design.of_names(row.variant for row in rows)
     x_metric = x if is_metric(x) and all(factor.key != x for factor in design.factors) else ""
@@ -57,7 +59,7 @@ def analyse(
 
 
 def reanalyse(stored: Findings, rows: Sequence[Row], metrics: Sequence[str] = (), x: str = "") -> Findings:
-    """Analyse the rows of a stored study again, with other metrics or another x axis."""
+    """Analyse the runs of a stored study again, with other metrics or another x-axis."""
     columns = name_columns(metrics) if metrics else {name: each.metric for name, each in stored.columns.items()}
     notes = [caveat for caveat in stored.caveats if caveat.kind in ("programs", "knee", "model")]
     metric, x = metrics[0] if metrics else stored.metric, x or (stored.x.metric if stored.x else "")
@@ -72,7 +74,7 @@ def name_columns(metrics: Sequence[str]) -> dict[str, str]:
 
 
 def note_programs(scenarios: Iterable[Scenario]) -> list[Caveat]:
-    """Return a caveat if the scenarios have programs, which a simulation does not run."""
+    """Return a caveat if any scenario lists external programs, because a simulation does not run such programs."""
     with_programs = [each for each in scenarios if each.program]
     if not with_programs:
         return []

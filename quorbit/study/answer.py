@@ -25,7 +25,7 @@ LONGER: Final = 1.1
 
 
 def write_answer(comparison: Comparison) -> list[str]:
-    """Return the sentences of the verdict. The first one is the answer."""
+    """Summarise a comparison of variants in sentences. The first sentence states the main result."""
     return _Writer(comparison).write()
 
 
@@ -91,9 +91,10 @@ class _Writer:
     # Trends
 
     def _describe_trends(self) -> Iterator[str]:
-        """Yield a sentence on each curve's trend, leaving out points that have caveats.
+        """Yield a sentence for each curve that says how the metric changes along the x-axis.
 
-        If no curve has two points without caveats, all points are used, and the sentence includes the caveat.
+        Points with caveats are normally left out. If that leaves no curve with two points, all points are used and the
+        sentence mentions the caveat.
         """
         design = self.design
         curves = [found for group in design.groups() if (found := [one for one in group if self.estimates[one].count])]
@@ -147,8 +148,10 @@ class _Writer:
     # Categories at each level of the other factors
 
     def _compare_across(self, factor: int) -> Iterator[str]:
-        """Yield sentences that compare a factor's levels with all other factors fixed. Values with caveats are
-        excluded."""
+        """Yield sentences that say which value of one varied setting is best while all other settings are fixed.
+
+        `factor` is the index of that setting in the study's design. Results with caveats are left out.
+        """
         design = self.design
         groups = [
             [one for one in group if self.estimates[one].count and not self._doubt(one)]

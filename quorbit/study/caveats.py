@@ -1,7 +1,7 @@
-"""Find the caveats of a study's numbers. This is the only place that decides them; every output renders them.
+"""Finds the caveats of a study: reasons why some of its numbers may mislead. All outputs take them from here.
 
-A time covers only the blocks and transactions that became final. It therefore looks best where a run stopped early or
-dropped most of its load.
+For example, a latency counts only the blocks and transactions that became final. A run that stopped early or dropped
+most of its load can therefore appear to be the fastest.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ FILLED: Final = 0.5
 
 @dataclass(frozen=True)
 class Caveats:
-    """The caveats of one metric."""
+    """The reasons why a study's values of one metric may mislead, and the variants that cannot be ranked."""
 
     found: list[Caveat]
     unranked: dict[str, str]
@@ -48,7 +48,10 @@ class Caveats:
 
 
 def find_caveats(metric: Metric, runs: Runs, design: Design) -> Caveats:
-    """Find the caveats of a metric. If a variant's latency covers only part of a run, it gets the most specific one."""
+    """Find the reasons why a study's values of `metric` may mislead, such as stalled runs or a partitioned network.
+
+    If several reasons explain why a variant's latency covers only part of a run, only the most specific is reported.
+    """
     valid = {name: [row for row in rows if row.ok] for name, rows in runs.items()}
     stopped = dict(_find_stopped(valid)) if metric.among else {}
     unranked = {name: f"stopped after {_format_time(after_s)}" for name, after_s in stopped.items()}
@@ -83,7 +86,11 @@ class _Progress:
 
 
 def _measure_progress(rows: Sequence[Row], key: str, among: OutOf) -> _Progress | None:
-    """Sum the finished and due blocks or transactions over a variant's runs. `key` is the count of finished ones."""
+    """Return the shares of a variant's blocks or transactions that finished, and that had enough time to finish.
+
+    `key` names the metric that counts the finished ones, and `among` describes the total. Returns None if no run
+    finished any.
+    """
     rows = [row for row in rows if row.numbers.get(among.key) and row.numbers.get(key)]
     if not rows:
         return None
@@ -124,9 +131,10 @@ def _describe_incomplete(progress: Mapping[str, _Progress], among: OutOf) -> Ite
 
 
 def _find_stopped(runs: Runs) -> Iterator[tuple[str, float]]:
-    """Yield the variants that stopped in all their runs, with the median time of their last final block in seconds.
+    """Yield (variant name, stop time in seconds) for each variant that stopped finalising blocks in all its runs.
 
-    One run is not enough: it may only pause at its end, for example because the next leaders are down.
+    The stop time is the median time of the last final block. A stall in only some runs does not count, because it may
+    be a mere pause, for example while the next leaders are down.
     """
     made = {name: [row for row in rows if row.last_final_s] for name, rows in runs.items()}
     furthest: dict[int, float] = {}
@@ -138,7 +146,11 @@ def _find_stopped(runs: Runs) -> Iterator[tuple[str, float]]:
 
 
 def _has_stopped(row: Row, furthest: float) -> bool:
-    """Return True if a run ended with a long stall, and another variant continued for more than half of that stall."""
+    """Return True if a run ended in a long stall while another variant kept finalising blocks.
+
+    `furthest` is the latest time at which any variant finalised a block, as a fraction of the run. That time must lie
+    in the second half of the stall.
+    """
     silence = 1 - _last_final_share(row)
     return silence >= STOPPED_TAIL_SHARE and furthest > 1 - silence / 2 and not row.mined  # mining pauses at random
 
@@ -159,7 +171,7 @@ def _describe_stopped(stopped: Mapping[str, float]) -> Iterator[Caveat]:
 
 
 def _find_partitions(runs: Runs) -> Iterator[Caveat]:
-    """Mark longest chains whose miners cannot reach each other: each part then grows a chain of its own."""
+    """Yield a caveat for longest-chain variants in which a network partition makes miners build separate chains."""
     names = [name for name, rows in runs.items() if any(row.mined and _is_partitioned(row.numbers) for row in rows)]
     if names:
         text = "Partitioned: miners cannot all reach each other, so forks come from the partition and not from latency."
@@ -178,7 +190,7 @@ def _is_partitioned(numbers: Numbers) -> bool:
 
 
 def _find_failures(metric: Metric, runs: Runs) -> Iterator[Caveat]:
-    """Mark the variants that have no value in some repetitions, once for each reason."""
+    """Yield caveats for the variants that lack a value of `metric` in some repetitions, one caveat per cause."""
     reasons: dict[str, dict[str, int]] = {}
     repetitions = len({row.repetition for rows in runs.values() for row in rows})
     for name, rows in runs.items():
@@ -202,8 +214,10 @@ def _explain_failure(row: Row, metric: Metric) -> str:
 
 
 def _find_silent_replicas(runs: Runs, design: Design) -> Iterator[Caveat]:
-    """Yield a caveat if some replicas committed nothing while others did, because latencies leave those
-    replicas out."""
+    """Yield a caveat if some replicas committed nothing while others did.
+
+    The measured latencies do not include the replicas that committed nothing.
+    """
     silent = {name: found for name, rows in runs.items() if (found := [row for row in rows if row.never_committed])}
     if silent:
         rows = list(chain.from_iterable(silent.values()))
@@ -217,7 +231,7 @@ def _find_silent_replicas(runs: Runs, design: Design) -> Iterator[Caveat]:
 
 
 def _find_unfilled_blocks(runs: Runs, design: Design) -> Iterator[Caveat]:
-    """Mark the variants whose blocks stay far below their varied `block_max_bytes`."""
+    """If the study varies `block_max_bytes`, yield a caveat for the variants whose blocks stay far below that limit."""
     for index, factor in enumerate(design.factors):
         if factor.key != "workload.block_max_bytes" or not factor.numeric:
             continue
@@ -242,10 +256,7 @@ def _mean_block_bytes(numbers: Numbers) -> float | None:
 
 
 def _find_idle_keys(runs: Runs, design: Design) -> Iterator[Caveat]:
-    """Yield a caveat for levels of a factor that have no effect: their runs have identical digests and latencies.
-
-    Two loads that fill every block give the same digest, but transactions wait longer under the higher one.
-    """
+    """Yield a caveat if varying a setting had no effect, meaning that different values gave identical runs."""
     latency = "consensus.transaction_latency_ms.p50"
     for index, factor in enumerate(design.factors):
         found: dict[tuple[int, ...], list[str]] = {}
@@ -267,7 +278,7 @@ def _find_idle_keys(runs: Runs, design: Design) -> Iterator[Caveat]:
 
 
 def group_warnings(rows: Iterable[Row]) -> list[RunWarning]:
-    """Group the warnings of all runs that differ only in numbers and endpoints."""
+    """Collect the warnings of all runs, and merge warnings whose texts differ only in numbers and endpoint names."""
     groups: dict[tuple[str, int], list[tuple[str, str]]] = {}
     for row in rows:
         seen: list[str] = []

@@ -31,8 +31,10 @@ def is_drawable(findings: Findings) -> bool:
 
 
 def chart_svg(findings: Findings, width_in: float = FULL_IN) -> str:
-    """Render the study's figure as SVG in the page's theme colours. Each width gets its own ids, so one page can embed
-    several."""
+    """Render a study's figure as SVG in the page's theme colours.
+
+    The element ids depend on `width_in`, so that one page can embed the figure at several widths.
+    """
     name = "study" if width_in == FULL_IN else f"study-{width_in * 100:.0f}"
     return themed_svg(chart(findings, width_in), name, findings.title, findings.verdict)
 
@@ -93,7 +95,10 @@ def chart(
 
 
 def _legend_entries(findings: Findings, width_in: float, *, curves: bool) -> dict[str, Line2D]:
-    """Return the legend's sample line for each series and for the theory, by label. A single entry needs no legend."""
+    """Return the legend as a sample line per label: one for each data series, and one for the theoretical prediction.
+
+    A figure with a single entry gets no legend.
+    """
     design, entries = findings.design, {}
     labels = [design.label(group[0], design.others) or "measured" for group in design.groups()]
     for index, label in enumerate(shorten_labels(labels, 1.5 * width_in)[0]):

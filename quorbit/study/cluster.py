@@ -41,10 +41,11 @@ def check_scheduler(address: str) -> None:
 
 
 def on_cluster(groups: Sequence[Sequence[Job]], file: Path, address: str) -> Iterator[None]:
-    """Run groups of jobs on the Dask scheduler at `address`, such as tcp://host:8786, and append their rows to `file`.
+    """Run groups of jobs on a Dask cluster, append each job's result to `file`, and yield after each group.
 
-    Yields after each group. Dask reruns the groups of a worker that dies. If a group kills several workers, its jobs
-    are retried one by one, and a job that still kills its workers gets an error row.
+    `address` is the scheduler's address, such as tcp://host:8786. If a worker dies, Dask reruns its groups. If a group
+    kills several workers, the jobs of that group are retried one by one. A job that still kills its workers is recorded
+    as an error.
     """
     with Client(address) as client:
         groups_of: dict[object, Sequence[Job]] = {}
@@ -73,7 +74,7 @@ def pack(job: Job) -> PortableJob:
 
 
 def run_portable_jobs(parcels: Sequence[PortableJob]) -> list[Row]:
-    """Unpack jobs, run them and return their rows. This function runs on the cluster's workers."""
+    """Unpack jobs and their bundled files on a cluster worker, run the jobs, and return a result row for each."""
     with scratch_folder() as folder:
         try:
             jobs = [Job(one.key, one.variant, one.repetition, _unpack(one, folder)) for one in parcels]

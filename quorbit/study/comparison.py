@@ -49,7 +49,11 @@ class Comparison:
 
     @classmethod
     def of(cls, rows: Sequence[Row], metric: str, over: Sequence[str], design: Design | None = None) -> Comparison:
-        """Compare the rows of a study. Without a design, the variants are categories with the names in the rows."""
+        """Compare a study's variants by `metric`. Each of `rows` is the summary of one run.
+
+        `over` names the random inputs that the repetitions vary. If `design` is None, each variant name in `rows` is
+        treated as a category.
+        """
         design = design or Design.of_names(row.variant for row in rows)
         runs: dict[str, list[Row]] = {name: [] for name in design.variants}
         for row in rows:
@@ -81,7 +85,11 @@ class Comparison:
         return [self._clip_intervals(each, counted[0].estimate) for each in counted]
 
     def find_differences(self, names: Collection[str]) -> set[frozenset[str]]:
-        """Return the pairs of these variants that a paired test tells apart, or whose intervals do not overlap."""
+        """Return the pairs of variants among `names` whose values clearly differ.
+
+        A pair differs if a paired test is significant, or if the two confidence intervals do not overlap. Differences
+        below 1 % do not count.
+        """
         found = self.estimates
         disjoint = {
             frozenset((one, other))
@@ -92,11 +100,11 @@ class Comparison:
         return disjoint | find_differences({name: self.values[name] for name in names})
 
     def within(self, share: float) -> bool:
-        """Tell whether every interval reaches at most this share of its mean to either side."""
+        """Return True if the half-width of each variant's confidence interval is at most `share` times the mean."""
         return all(found.half <= share * abs(found.mean) for found in self.estimates.values() if found.count)
 
     def points(self) -> list[Point]:
-        """Convert the standings to the `Point` records that `study.json` stores, best first."""
+        """Return each variant's result as a `Point` record for `study.json`, best variant first."""
         return [
             Point(
                 name=each.name,
@@ -129,7 +137,10 @@ class Comparison:
         return fmean(values) if values else None
 
     def _pool_shares(self, contender: Contender) -> Contender:
-        """Estimate a rate from the pooled counts of all repetitions, because a single repetition may have few forks."""
+        """Re-estimate a variant's rate, such as its fork rate, from the counts summed over all repetitions.
+
+        A single repetition may have too few events for a good estimate. Metrics that are not rates are left unchanged.
+        """
         if not self.metric.is_share:
             return contender
         keys = [self.metric.key.removesuffix("value") + key for key in ("count", "of")]

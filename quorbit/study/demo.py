@@ -1,4 +1,4 @@
-"""The study of `quorbit demo`, with an answer that compares both the transports and the committees."""
+"""The study that `quorbit demo` runs: finality over fibre and in orbit, with different TCP settings."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ from quorbit.study.row import Row
 
 
 def describe_finality(finality_ms: Mapping[tuple[str, str], float]) -> str:
-    """Compare in one sentence the finalities of the demo's variants, given by committee and transport."""
+    """Return one sentence that compares the finality times of the demo's variants.
+
+    `finality_ms` is keyed by (location, transport), such as ("In orbit", "Tuned TCP").
+    """
     default, tuned = finality_ms["In orbit", "Default TCP"], finality_ms["In orbit", "Tuned TCP"]
     fibre = finality_ms["Over fibre", "Tuned TCP"]
     return (
@@ -24,7 +27,10 @@ def describe_finality(finality_ms: Mapping[tuple[str, str], float]) -> str:
 
 class _DemoPlan(Plan):
     def analyse(self, rows: Sequence[Row], command: str = "") -> Findings:
-        """Return the findings with the demo's answer, and without the advice to give the ideal network a transport."""
+        """Analyse the demo's runs, and replace the generic summary with a sentence written for the demo.
+
+        The warning "this run has no transport" is removed, because the demo includes an ideal network on purpose.
+        """
         findings = super().analyse(rows, command)
         committees, transports = self.design.factors
         finality_ms = {

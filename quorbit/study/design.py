@@ -1,7 +1,8 @@
-"""The design of a study: the factors that it varies, and the level of each factor in each variant.
+"""The design of a study: which settings it varies, and which values they take in each variant.
 
-A design is plain data with its labels, and is stored with the study. Tables, figures and sentences take their rows,
-series and names from it.
+A varied setting is a *factor*, and each of its values is a *level*. A *variant* combines one level of every factor. The
+design is plain data and is stored with the study. Tables, figures and sentences take their layout and labels from the
+design.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ VARIANT: Final = "Variant"
 
 
 class Level(msgspec.Struct, frozen=True):
-    """One value of a factor."""
+    """One value of a setting that a study varies, with its display texts."""
 
     text: str
     """The value as shown in a column under the factor's heading, such as "16"."""
@@ -44,12 +45,12 @@ class Factor(msgspec.Struct, frozen=True):
 
     @classmethod
     def of_names(cls, heading: str, names: Iterable[str]) -> Factor:
-        """Make a factor of named levels."""
+        """Create a factor (one dimension of a study) whose values are the given `names`."""
         return cls(heading, Label(heading), [Level(name, name) for name in dict.fromkeys(names)], named=True)
 
 
 class Design(msgspec.Struct, frozen=True):
-    """The factors of a study, and its variants."""
+    """The settings that a study varies (its factors), and the value that each variant gives to each factor."""
 
     factors: list[Factor]
     variants: dict[str, list[int]]
@@ -67,25 +68,28 @@ class Design(msgspec.Struct, frozen=True):
 
     @classmethod
     def of_names(cls, names: Iterable[str], heading: str = VARIANT) -> Design:
-        """Make the design of variants that only have names."""
+        """Create a design with a single factor, in which each of `names` is one variant."""
         factor = Factor.of_names(heading, names)
         return cls([factor], {level.text: [index] for index, level in enumerate(factor.levels)})
 
     @property
     def axis(self) -> Factor:
-        """The main factor."""
+        """The main factor: the varied setting that forms the rows of tables and the x-axis of curves."""
         return self.factors[self.main]
 
     @property
     def others(self) -> list[int]:
-        """The indices of the other factors."""
+        """The indices of all factors (varied settings) except the one that forms the x-axis."""
         return [index for index in range(len(self.factors)) if index != self.main]
 
     def with_main(self, key: str = "") -> Design:
-        """Choose the main factor by its key, the end of its key or its label. Raise ValueError if none matches.
+        """Return a copy of the design in which the factor (varied setting) named by `key` forms the x-axis.
 
-        The default is the numeric factor with the most levels. A numeric factor with only two levels is chosen only if
-        no factor has more.
+        `key` is a scenario key, the last part of one, or a factor's label. Raises ValueError unless exactly one factor
+        matches.
+
+        Without `key`, the numeric factor with the most values is chosen. A numeric factor with only two values is
+        passed over if any other factor has more.
         """
         if key:
             found = [
@@ -104,14 +108,18 @@ class Design(msgspec.Struct, frozen=True):
         return msgspec.structs.replace(self, main=max(curves, key=sizes.__getitem__, default=[*categories, 0][0]))
 
     def level(self, variant: str, factor: int | None = None) -> Level:
-        """Return a variant's level of a factor, by default of the main one."""
+        """Return the value that a variant gives to one varied setting.
+
+        `factor` is the index of that setting. It defaults to the setting on the x-axis.
+        """
         factor = self.main if factor is None else factor
         return self.factors[factor].levels[self.variants[variant][factor]]
 
     def groups(self, along: int | None = None) -> list[list[str]]:
-        """Group the variants that differ only in the factor `along`, by default the main one.
+        """Group the names of the variants that differ in only one varied setting.
 
-        The groups, and the variants within each group, are sorted by level.
+        `along` is the index of that setting. It defaults to the setting on the x-axis, so that each group is one curve.
+        Groups and their members are sorted in the order of the settings' values.
         """
         along = self.main if along is None else along
         found: dict[tuple[int, ...], list[str]] = {}
@@ -120,12 +128,18 @@ class Design(msgspec.Struct, frozen=True):
         return [found[rest] for rest in sorted(found)]
 
     def label(self, variant: str, factors: Iterable[int] | None = None) -> str:
-        """Name a variant by its levels of some factors, by default of all: "100 kB, no ISLs"."""
+        """Return a variant's display name, which lists the values of its varied settings: "100 kB, no ISLs".
+
+        `factors` has the indices of the settings to include. By default all are included.
+        """
         chosen = range(len(self.factors)) if factors is None else factors
         return ", ".join(self.level(variant, factor).phrase for factor in chosen)
 
     def describe(self, variants: Collection[str]) -> str:
-        """Name a set of variants briefly: "no ISLs" for all with that level. Return "" for all variants."""
+        """Return a short description of a set of variants, or "" if the set holds all variants of the study.
+
+        For example, the set of all variants without inter-satellite links is described as "no ISLs".
+        """
         names = [name for name in self.variants if name in variants]
         used = [sorted({self.variants[name][index] for name in names}) for index in range(len(self.factors))]
         if all(name in variants for name, levels in self.variants.items() if all(map(list.__contains__, used, levels))):
@@ -143,13 +157,16 @@ class Design(msgspec.Struct, frozen=True):
         return text[:1].upper() + text[1:]
 
     def qualify(self, subject: str, clause: str) -> str:
-        """Make a sentence of a clause that is about some variants: "No ISLs: the network is partitioned."."""
+        """Return the sentence "Subject: clause.", such as "No ISLs: the network is partitioned.".
+
+        `subject` names the variants that the clause is about, and may be empty.
+        """
         return f"{self.capitalise(f'{subject}: {clause}' if subject else clause)}."
 
     def crossed(self, heading: str, variants: Mapping[str, tuple[str, str]]) -> Design:
-        """Return this design with an added factor of named levels.
+        """Return a copy of the design with one more factor (dimension of the study), titled `heading`.
 
-        `variants` maps each new variant's name to the old variant's name and the new level.
+        `variants` maps each new variant's name to a pair: the name of the existing variant, and the new factor's value.
         """
         factor = Factor.of_names(heading, (level for _, level in variants.values()))
         texts = [level.text for level in factor.levels]
@@ -159,7 +176,7 @@ class Design(msgspec.Struct, frozen=True):
 
 
 def list_levels(factor: Factor, indices: Sequence[int]) -> str:
-    """List some levels of a factor: "1 and 10 MB", "4 to 128 replicas", "PBFT and Raft"."""
+    """Format the values at `indices` of a varied setting: "1 and 10 MB", "4 to 128 replicas", "PBFT and Raft"."""
     phrases = [factor.levels[index].phrase for index in indices]
     if not factor.numeric:
         return join_words(phrases) if len(phrases) <= MOST_NAMED else f"{phrases[0]} and {len(phrases) - 1} others"

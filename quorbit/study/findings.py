@@ -79,7 +79,7 @@ class Measure(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def points(self) -> dict[str, Point]:
-        """The variants by name."""
+        """Each variant's mean and interval for this metric, by variant name."""
         return {point.name: point for point in self.variants}
 
     @property
@@ -88,14 +88,14 @@ class Measure(msgspec.Struct, frozen=True, kw_only=True):
         return any(point.mean is not None for point in self.variants)
 
     def marked_caveats(self, variant: str) -> list[Caveat]:
-        """Return the caveats that mark a variant's value."""
+        """Return the caveats that put a footnote symbol on a variant's value."""
         return [caveat for caveat in self.caveats if caveat.marked and variant in caveat.variants]
 
     def display(self, name: str) -> tuple[str, DisplayUnit]:
-        """Return the heading and the display unit for this metric's column, which is called `name`.
+        """Return the heading and the display unit of this metric's table column. `name` is the column's name.
 
-        A name chosen by the user may already state the metric's unit, so values are then not rescaled, except to
-        percent.
+        If the user chose the name, it may already state a unit, so the values keep their stored unit. Fractions are
+        still shown in percent.
         """
         label = Metric(self.metric).label
         unit = DisplayUnit.of(label.unit, [point.mean for point in self.variants if point.mean is not None])
@@ -117,7 +117,7 @@ class RunWarning(msgspec.Struct, frozen=True):
 
 
 class Capacity(msgspec.Struct, frozen=True):
-    """The maximum throughput (the knee) and the bottleneck of one curve of a saturation study."""
+    """The maximum throughput of one variant in a saturation study, and the resource that limits that throughput."""
 
     name: str
     label: str
@@ -132,7 +132,10 @@ class Capacity(msgspec.Struct, frozen=True):
 
 
 class Findings(Measure, frozen=True, kw_only=True):
-    """The comparison of a study's variants by its main metric, plus all other data that its outputs show."""
+    """The complete outcome of a study, from which its tables, figures and report are made.
+
+    It holds the comparison of the variants by each metric, the study's design, the warnings and the scenario.
+    """
 
     design: Design
     columns: dict[str, Measure] = {}
@@ -170,7 +173,7 @@ class Findings(Measure, frozen=True, kw_only=True):
 
     @property
     def answer(self) -> str:
-        """The answer in one sentence."""
+        """The study's main result in one sentence."""
         preface = [caveat.text for caveat in self.caveats if caveat.kind == "programs"]
         return next((sentence for sentence in self.sentences if sentence not in preface), self.verdict)
 
@@ -184,8 +187,11 @@ class Findings(Measure, frozen=True, kw_only=True):
 
     @property
     def level_order(self) -> list[int]:
-        """Display order of the main factor's levels: numbers ascending, named variants as written, otherwise best
-        first."""
+        """The order in which to display the values of the study's main varied setting, as indices.
+
+        Numbers are in ascending order. Variants that the user named keep the user's order. Other values are sorted best
+        first.
+        """
         design = self.design
         if design.axis.numeric or (design.axis.named and any(design.values.values())):
             return list(range(len(design.axis.levels)))
@@ -193,24 +199,29 @@ class Findings(Measure, frozen=True, kw_only=True):
 
     @property
     def shown_caveats(self) -> list[Caveat]:
-        """The caveats of all metrics that are shown, the marked ones first."""
+        """The caveats of all displayed metrics. Caveats with a footnote symbol come first."""
         found = [caveat for measure in (*self.shown.values(), *filter(None, [self.x])) for caveat in measure.caveats]
         return sorted(found, key=lambda caveat: not caveat.marked)
 
     @property
     def marks(self) -> dict[str, str]:
-        """The mark of each footnote, by its text. It is the same in all tables and figures of the study."""
+        """A mapping from each footnote's text to its symbol. All tables and figures of the study use these symbols."""
         texts = dict.fromkeys(caveat.text for caveat in self.shown_caveats if caveat.marked)
         return {text: _MARKS[index % len(_MARKS)] * (1 + index // len(_MARKS)) for index, text in enumerate(texts)}
 
     def footnotes(self, *, unmarked: bool = True) -> list[str]:
-        """Return the footnotes, each with its mark in front. If `unmarked` is set, append the caveats that have no
-        mark."""
+        """Return the text of each footnote, preceded by its symbol.
+
+        If `unmarked` is set, the general caveats, which have no symbol, are appended.
+        """
         notes = dict.fromkeys(caveat.text for caveat in self.shown_caveats if unmarked and not caveat.marked)
         return [*(f"{mark} {text}" for text, mark in self.marks.items()), *notes]
 
     def describe_warnings(self) -> list[str]:
-        """Return the warnings about keys without effect and those of the runs, each with the variants concerned."""
+        """Return the study's warnings as sentences, each naming the variants that it concerns.
+
+        The list covers varied keys that had no effect, and the warnings of individual runs.
+        """
         texts = [
             self.design.qualify(self.design.describe(caveat.variants), caveat.summary) if caveat.marked else caveat.text
             for caveat in self.caveats

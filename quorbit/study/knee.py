@@ -1,7 +1,8 @@
-"""The search for the knee: the highest load that a variant sustains, and the resource that limits it.
+"""Searches for the knee, the highest load that a scenario sustains, and for the resource that limits this load.
 
-A first run with full blocks estimates the capacity and the run length. The load then doubles until the chain falls
-behind, and is bisected. The bottleneck is the resource whose doubling raises the throughput of full blocks the most.
+A first run with full blocks estimates the capacity and the necessary run length. The search then doubles the load until
+the chain falls behind, and narrows the result by bisection. To find the bottleneck, it doubles each resource in turn
+and sees which one raises the throughput of full blocks the most.
 """
 
 from __future__ import annotations
@@ -112,9 +113,11 @@ def _run_until_steady(scenario: Scenario) -> Search[tuple[float, float]]:
 
 
 def _startup_s(row: Row, duration_s: float) -> float:
-    """Return the time that a run with full blocks loses at its start, to cold connections or to its first finality.
+    """Estimate the start-up time in seconds of a run with full blocks, for choosing the length of the warm-up.
 
-    At 70 % load, the backlog from that time has drained after 3.3 times as long, which must fit into the warm-up.
+    The estimate is the time lost before throughput is steady, as with cold connections, or the median finality if that
+    is longer. At 70 % load, the start-up backlog is gone after 3.3 times the start-up time, so the warm-up must last
+    that long.
     """
     steady = _throughput(row)
     lost_s = duration_s * (1 - row.numbers["consensus.transactions_per_s"] / steady) if steady else 0.0
@@ -130,7 +133,7 @@ def _has_timeouts(row: Row) -> bool:
 
 
 def _double_each_resource(scenario: Scenario) -> Iterator[tuple[str, Scenario]]:
-    """Yield the name of each resource, with the scenario that has twice as much of it."""
+    """Yield (resource name, scenario) pairs. Each scenario is a copy in which that one resource is doubled."""
     yield "the block size", _scale(scenario, {"block_max_bytes": 2})
     yield "the link rate", _scale(scenario, dict.fromkeys(_RATES, 2))
     costs = [name for name in type(scenario.compute).model_fields if "_us" in name]

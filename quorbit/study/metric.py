@@ -58,8 +58,10 @@ class Metric:
         return self._definition.better in (LESS.which, MORE.which)
 
     def most(self, numbers: Numbers) -> float | None:
-        """Return the largest value that the metric can have in the run with these numbers, or None if it is
-        unbounded."""
+        """Return the largest value that the metric can take in one run, or None if there is no known limit.
+
+        `numbers` holds that run's metrics by key, because the limit may depend on them.
+        """
         limit = self._definition.limit
         if limit is None:
             return None
@@ -77,9 +79,10 @@ class Metric:
 
     @property
     def among(self) -> tuple[tuple[str, OutOf], ...]:
-        """The populations of a metric that covers only finished blocks or transactions.
+        """The counts that show how complete this metric is, if it covers only finished blocks or transactions.
 
-        Each entry pairs the key of the number that finished with a description of the total.
+        Each entry is a pair: the result key that counts the finished items, and a description of the total number of
+        items.
         """
         own = f"{self.key.rpartition('.')[0]}.count"
         return tuple((each.got or own, each) for each in self._definition.among)

@@ -15,9 +15,9 @@ from quorbit.world.replica_placement import choose_members, weights_of
 
 
 def worlds_of(scenario: Scenario) -> Mapping[str, Callable[[Scenario], Scenario]]:
-    """Return, by name, the function that moves a scenario's committee to each of the three networks.
+    """Return three functions by name, which convert a scenario to fibre, to satellite relay and to replicas in orbit.
 
-    Raises ValueError if the committee is not made of stations, or the scenario has too few satellites.
+    Raises ValueError if the replicas are not at ground stations, or if the scenario has too few satellites.
     """
     if any(block.on not in (GROUND, TERRESTRIAL) for block in scenario.committee):
         raise ValueError('--worlds needs a committee of stations: on = "ground" or "terrestrial"')
@@ -68,7 +68,10 @@ def in_orbit(scenario: Scenario) -> Scenario:
 
 
 def _reattach_stations(scenario: Scenario, place: str) -> Scenario:
-    """Return the scenario with its committee on the same stations, attached as `place`: ground or terrestrial."""
+    """Return the scenario with its replicas at the same ground stations, but connected in the way given by `place`.
+
+    `place` is "ground" for radio links to satellites, or "terrestrial" for fibre.
+    """
 
     def there(name: str) -> str:
         kind = {GROUND: "gs", TERRESTRIAL: "net"}[place]

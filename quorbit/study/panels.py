@@ -32,9 +32,9 @@ Place = tuple[float, float, float]
 
 
 def style_of(design: Design, series: int, *, line: bool) -> dict[str, Any]:
-    """Return the colour, marker and dashes of a series. Series remain distinguishable in greyscale.
+    """Return the colour, marker and dash pattern of a data series. The styles remain distinguishable in greyscale.
 
-    If series differ in several factors, the first factor selects the colour and the others the dashes.
+    If the series differ in several settings, the first setting selects the colour and the others select the dashes.
     """
     colour, dashes = series, series // len(SERIES)
     if len(design.others) > 1:
@@ -61,7 +61,10 @@ class Panel:
     measure: Measure
 
     def draw_curves(self, x_scale: AxisScale, y_scale: AxisScale) -> None:
-        """Draw each series as a line along the main factor, against that factor or against the metric `findings.x`."""
+        """Draw the panel's metric as one curve per data series.
+
+        The x-axis shows the metric `findings.x` if that is set, and otherwise the study's main varied setting.
+        """
         axes, design, points = self.axes, self.findings.design, self.measure.points
         heading, unit = self.measure.display(self.name)
         ys = _read_places(self.measure, unit.size)
@@ -79,7 +82,8 @@ class Panel:
         axes.spines["left"].set_visible(True)
 
     def draw_categories(self, names: Sequence[str], scale: AxisScale) -> None:
-        """Draw a row for each level of the main factor, with a point for each series."""
+        """Draw a dot plot with a row for each value of the study's main varied setting, and a dot for each
+        data series."""
         axes, design, order = self.axes, self.findings.design, self.findings.level_order
         heading, unit = self.measure.display(self.name)
         xs, groups = _read_places(self.measure, unit.size), design.groups()
@@ -118,7 +122,7 @@ class Panel:
         return places
 
     def _set_key_axis(self, scale: AxisScale) -> dict[str, Place]:
-        """Scale and label the x-axis for the main factor, and return each variant's position on it."""
+        """Set up the x-axis to show the study's main varied setting, and return each variant's x position."""
         axes, design = self.axes, self.findings.design
         label, levels = design.axis.label, design.axis.levels
         values = [level.number for level in levels if level.number is not None]
@@ -137,7 +141,7 @@ class Panel:
 
 
 def _read_places(measure: Measure, size: float) -> dict[str, Place]:
-    """Return the mean and the interval of each variant that has a value, in a unit of this size."""
+    """Return (mean, low, high) of the confidence interval for each variant that has a value, divided by `size`."""
     places = {}
     for point in measure.variants:
         if (mean := point.mean) is not None:
@@ -162,7 +166,10 @@ def _scale_values(axes: Axes, which: str, places: Sequence[Place], scale: AxisSc
 
 
 def _set_scale(axes: Axes, which: str, values: Sequence[float], log: bool, write: Callable[[float], str]) -> bool:
-    """Set the scale and the ticks of an axis, and return True if it is logarithmic. Values ≤ 0 make it symlog."""
+    """Set the scale and the ticks of the axis `which` ("x" or "y"). Returns True if the scale is logarithmic.
+
+    If `log` is set and only some values are positive, matplotlib's symmetric log scale is used.
+    """
     axis: Axis = axes.xaxis if which == "x" else axes.yaxis
     set_scale = axes.set_xscale if which == "x" else axes.set_yscale
     positive = [value for value in values if value > 0]

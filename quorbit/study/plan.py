@@ -1,4 +1,4 @@
-"""Plans a study: builds its variants and design from a file and options, and later analyses its rows."""
+"""Prepares a study from a file and command-line options, and analyses the results once its runs are done."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class Plan:
         return self.study.metric or next(iter(self.study.metrics), "") or metric_for(self.sweep.variants.values())
 
     def analyse(self, rows: Sequence[Row], command: str = "") -> Findings:
-        """Return the findings of these rows. `command` is the command line that repeats the study."""
+        """Compute the study's findings from the results of its runs. `command` is the command line that repeats it."""
         study, sweep = self.study, self.sweep
         columns = {**name_columns(study.metrics), **study.columns}
         notes = note_programs(sweep.variants.values())
@@ -66,10 +66,9 @@ class Plan:
         return findings if self.knees is None else add_knees(findings, self.knees, rows)
 
     def with_loads(self, run: Callable[[Sequence[Job]], Sequence[Row]]) -> Plan:
-        """Find the knees of a saturation study and return a plan with loads around them. Other plans are returned as
-        is.
+        """Search for each variant's maximum sustainable load, and return a plan that tests loads around that maximum.
 
-        `run` executes jobs and returns their rows.
+        `run` executes jobs and returns their results. A plan that is not for a saturation study is returned unchanged.
         """
         if not self.study.saturate:
             return self
@@ -82,9 +81,10 @@ class Plan:
 
 
 def plan_study(path: Path, given: Mapping[str, Any]) -> Plan:
-    """Plan the study in a file, or a study of a scenario. `given` has fields of `Study` that override the file's.
+    """Prepare a study for running. `path` is a study file or a scenario file.
 
-    Raises ValueError or ScenarioError for a user's mistake.
+    `given` holds `Study` fields from the command line, which override the values in the file. Raises ValueError or
+    ScenarioError for a user's mistake.
     """
     merged = MergedStudy.of(read_study(path), given, str(path))
     study, chosen = merged.study, merged.variants()
@@ -107,9 +107,9 @@ def plan_study(path: Path, given: Mapping[str, Any]) -> Plan:
 
 
 def refuse_programs(scenarios: Iterable[Scenario]) -> None:
-    """Raise ScenarioError if a scenario has programs but names no protocol.
+    """Raise ScenarioError if a scenario lists external programs but names no consensus protocol.
 
-    A study cannot run programs, and would otherwise simulate the default protocol without the user noticing.
+    A study cannot run external programs. Without this check, it would silently simulate the default protocol instead.
     """
     for scenario in scenarios:
         if scenario.program and "protocol" not in scenario.consensus.model_fields_set:

@@ -35,7 +35,7 @@ class Case(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Published(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A published number, the tolerance for a hit, and the value that this release measures."""
+    """A measurement from a publication, the tolerance within which Quorbit should match it, and Quorbit's own value."""
 
     source: str
     """Where the number was published, and what it measures."""
@@ -59,11 +59,11 @@ class Published(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     """The largest allowed difference between a new mean and `ours`."""
 
     def has_moved(self, mean: float) -> bool:
-        """Return True if a mean is no longer our pinned value, or is NaN."""
+        """Return True if `mean` is NaN, or differs by more than the tolerance from this release's recorded value."""
         return not abs(mean / self.ours - 1) <= self.ours_within_percent / 100
 
     def is_hit(self, mean: float) -> bool:
-        """Return True if a mean is within the tolerance of the published number. NaN is a miss."""
+        """Return True if `mean` is within the tolerance of the published number. Returns False for NaN."""
         return abs(mean / self.value - 1) <= self.within_percent / 100
 
 
@@ -89,7 +89,7 @@ class Experiment:
         return cls(name, study, published)
 
     def list_jobs(self) -> list[Job]:
-        """Return one job for each repetition or, for a published table, for each cell."""
+        """Return the runs that the experiment needs: one per repetition, or one per cell if it reproduces a table."""
         study, published, file = self.study, self.published, Path(self.study.scenario)
         if published.cases:
             scenarios = [load_scenario(file, [*study.settings, *case.settings]) for case in published.cases]
@@ -108,9 +108,10 @@ class Experiment:
         return row.numbers.get(self.published.statistic or self.study.metric, math.nan) if row.ok else math.nan
 
     def summarise(self, rows: Sequence[Row]) -> tuple[Estimate, list[float | None]]:
-        """Return the mean over the rows of `list_jobs` and, for a published table, each cell's error in percent.
+        """Return the mean of the experiment's runs, and a list of errors. `rows` has the run results in job order.
 
-        Repetitions of a metric have a geometric mean, as in every study. All other means are arithmetic.
+        If the experiment reproduces a table, the list has each cell's error in percent. Otherwise the list is empty.
+        The mean over repetitions of a metric is geometric, as in every study. All other means are arithmetic.
         """
         values = np.array([self.read_value(row) for row in rows])
         if not self.published.cases:

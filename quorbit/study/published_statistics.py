@@ -1,4 +1,4 @@
-"""Statistics that benchmark programs publish but a result lacks. They are computed from the commits of a run."""
+"""Latency statistics that other benchmarks publish but Quorbit's results lack, computed from a run's commits."""
 
 from __future__ import annotations
 
@@ -40,7 +40,10 @@ class _Commits(Observer):
         self.committed_ns: defaultdict[tuple[int, int, int], list[int]] = defaultdict(list)
 
     def key(self, block: Block) -> tuple[int, int, int]:
-        """Identify a block. A DAG gives a block its height only when it commits it."""
+        """Return a key that identifies a block both when it is proposed and when it is committed.
+
+        For DAG protocols the key ignores the height, because they assign the height only at the commit.
+        """
         return block.proposer, block.view, 0 if self._is_dag else block.height
 
     def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
@@ -51,22 +54,23 @@ class _Commits(Observer):
 
 
 def bucket_median(values_ms: FloatArray) -> float:
-    """Return the median of a histogram with `BUCKETS_MS`, interpolated linearly within its bucket."""
+    """Estimate the median of `values_ms` as Prometheus does, by linear interpolation in the histogram `BUCKETS_MS`."""
     shares = np.searchsorted(np.sort(values_ms), BUCKETS_MS, side="right") / len(values_ms)
     return float(np.interp(0.5, shares, BUCKETS_MS))
 
 
 class Probe(msgspec.Struct, frozen=True):
-    """A statistic over the blocks that are proposed within a window of time."""
+    """Measures one latency statistic over the blocks that are proposed within a time window."""
 
     statistic: Statistic
     window_s: tuple[float, float]
 
     def run(self, scenario: Scenario, world: World) -> tuple[Result, float]:
-        """Run a scenario, and return its result and the statistic in ms.
+        """Run a scenario, and return its result and the latency statistic in ms.
 
-        The statistic is NaN if a block of the window is not committed, because leaving slow blocks out would bias it.
-        Statistics of pairs need every replica's commit, and a scenario without clients and batches.
+        The statistic is NaN if any block in the time window is not committed, because omitting slow blocks would bias
+        it. The `pair_*` statistics cover all (transaction, replica) pairs. They require that every replica commits, and
+        that the scenario has no clients and no batches.
         """
         setup = Setup(world, load_protocol(scenario.consensus.protocol))
         commits = _Commits(isinstance(setup.facts.shape, Dag))

@@ -138,7 +138,10 @@ def rank_variants(
 
 
 def find_differences(values: Mapping[str, Sequence[float | None]]) -> set[frozenset[str]]:
-    """Return the pairs of variants that differ significantly. `values` is as for `rank_variants`."""
+    """Return the pairs of variants that differ significantly.
+
+    `values` maps each variant to its value in each repetition, with None for a missing value.
+    """
     arrays = {name: np.array(row, dtype=np.float64) for name, row in values.items()}
     geometric = not any((row <= 0).any() for row in arrays.values())
     return _significant_pairs({name: np.log(row) if geometric else row for name, row in arrays.items()}, geometric)
@@ -191,8 +194,11 @@ def _geometric_mean_interval(logarithms: FloatArray) -> tuple[float, float, floa
 
 
 def _ratio_interval(differences: FloatArray, mean: float, best: float) -> tuple[float, float, float]:
-    """Return `mean / best` and its interval, computed from the paired differences. NaN if `best` is 0 or has
-    no pairs."""
+    """Return the ratio `mean / best` and the two ends of its confidence interval.
+
+    `differences` are the two variants' differences in each repetition. All three results are NaN if `best` is 0 or
+    `differences` is empty.
+    """
     if not best or not len(differences):
         return math.nan, math.nan, math.nan
     middle, half = mean / best, _half_width(differences) / abs(best)

@@ -1,8 +1,8 @@
-"""Derives the repetitions of a scenario by redrawing its random inputs.
+"""Creates the repetitions of a scenario by drawing its random inputs anew.
 
-A new seed alone changes little but the timing of transactions. Results depend more on the start time, the placement of
-replicas and the first leader, so these are drawn too. A draw depends only on the study's seed, the repetition's number
-and the input's name. It never depends on the variant, which makes paired comparisons possible.
+A new seed alone changes little except the timing of transactions. Results depend more on the start time, the placement
+of replicas and the first leader, so these are drawn too. Each draw depends only on the study's seed, the repetition's
+number and the input's name. All variants therefore get the same draws, which allows paired comparisons.
 """
 
 from __future__ import annotations
@@ -32,7 +32,10 @@ def check_over(names: Iterable[str]) -> None:
 
 
 def with_epochs(scenario: Scenario, start: datetime | None) -> Scenario:
-    """Set the epoch of each Walker shell that has none to `start`, so that a later start moves its satellites."""
+    """Return the scenario with `start` as the orbital epoch of every Walker shell that has no epoch.
+
+    With a fixed epoch, a repetition that starts later finds the satellites further along their orbits.
+    """
     shells = tuple(
         shell.model_copy(update={"epoch": start}) if isinstance(shell, Walker) and shell.epoch is None else shell
         for shell in scenario.shell

@@ -1,4 +1,4 @@
-"""Runs a study's jobs and stores the outcome of each as a row. Local and cluster workers both use this module."""
+"""Runs a study's jobs and stores a summary of each run as a `Row`. Local and cluster workers both use this module."""
 
 from __future__ import annotations
 
@@ -56,7 +56,10 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def _with_cause(found: dict[str, Any]) -> dict[str, Any]:
-    """Migrate a row of release 0.1.0 by deriving the field `outside` from its error text."""
+    """Upgrade a run summary from release 0.1.0 by adding the field `outside`, derived from the error text.
+
+    That field is True if the machine caused the failure, for example by running out of memory.
+    """
     error = found.get("error", "")
     causes = (PROCESS_DIED, "MemoryError", "Unable to allocate ", " of memory, and ")
     return {**found, "outside": not found["ok"] and any(cause in error for cause in causes)}
@@ -111,9 +114,9 @@ def read_row(line: bytes, file: Path) -> Row | None:
 
 
 def run_jobs(jobs: Sequence[Job], file: Path | None = None) -> list[Row]:
-    """Run jobs in order and return their rows. Consecutive jobs with the same network reuse its `World`.
+    """Run jobs in order and return a summary row for each. Consecutive jobs with the same network build it only once.
 
-    If `file` is given, each row is appended to it as soon as its run ends.
+    If `file` is given, each row is appended to the file as soon as its run ends.
     """
     world: World | None = None
     rows = []
@@ -136,8 +139,7 @@ def error_row(job: Job, why: str, *, outside: bool) -> Row:
 
 
 def _is_outside(error: BaseException) -> bool:
-    """Return True if an error was caused by the machine, such as lack of memory, and not by the scenario or
-    protocol."""
+    """Return True if the machine caused an error, as with lack of memory, rather than the scenario or the protocol."""
     if isinstance(error, ProtocolError):
         return isinstance(error.__cause__, MemoryError)
     return isinstance(error, (MemoryError, NoMemoryError, OSError))

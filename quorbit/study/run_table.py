@@ -34,9 +34,10 @@ def tabulate_runs(rows: Sequence[Row], jobs: Sequence[Job], design: Design) -> p
 
 
 def tabulate_factors(design: Design, variants: Sequence[str]) -> dict[str, pa.Array]:
-    """Return the factor columns for a list of variants: typed values for each varied key, names for named variants.
+    """Return table columns that describe the given variants, with one column for each setting that the study varies.
 
-    A key is null in named variants that do not set it. Values of mixed types, lists and tables stay TOML text.
+    Values keep their type, except that lists, tables and columns of mixed types are TOML text. A value is null if the
+    variant does not set that key. A set of named variants gives a column of their names.
     """
     columns = {}
     keys = dict.fromkeys(key for values in design.values.values() for key in values)

@@ -1,6 +1,6 @@
-"""A saturation study: latency against achieved throughput, at loads around each variant's knee.
+"""A saturation study: measures latency against throughput at loads around each variant's maximum (the knee).
 
-The search only decides the loads. What follows is an ordinary study, with the load as one more factor.
+A search first finds each knee. An ordinary study then runs with the load as one more varied setting.
 """
 
 from __future__ import annotations
@@ -35,7 +35,11 @@ _EXCESS: Final = 0.02
 
 
 def check_saturable(scenarios: Sequence[Scenario], design: Design, x: str) -> None:
-    """Raise ScenarioError or ValueError if the load of a study cannot be raised."""
+    """Raise ScenarioError or ValueError if a study's settings conflict with `--saturate`.
+
+    That option chooses the load itself and puts throughput on the x-axis. For example, the scenarios must have no
+    clients.
+    """
     if x not in ("", THROUGHPUT):
         raise ValueError(f"x = {x}: a saturation study has the throughput on its x axis; leave x out")
     if any(RATE in values or "workload.block_bytes" in values for values in design.values.values()):
@@ -51,7 +55,10 @@ def check_saturable(scenarios: Sequence[Scenario], design: Design, x: str) -> No
 
 
 def cross_with_loads(sweep: Sweep, old: Design, knees: Mapping[str, Knee]) -> tuple[Sweep, Design]:
-    """Return the sweep and design in which every variant runs at each of the `LOADS`, relative to its own knee."""
+    """Extend a study so that each variant runs at several loads. Returns the new sweep and design.
+
+    The loads are the multiples `LOADS` of the variant's maximum sustainable load, which `knees` holds.
+    """
     label = Label("Load", PERCENT)
     levels = [Level(label.value(share), f"{label.value(share)} of the knee", share) for share in LOADS]
     kept = [index for index, factor in enumerate(old.factors) if len(factor.levels) > 1]
@@ -91,7 +98,10 @@ def find_knees(sweep: Sweep, run: Callable[[Sequence[Job]], Sequence[Row]]) -> d
 
 
 def add_knees(findings: Findings, knees: Mapping[str, Knee], rows: Sequence[Row]) -> Findings:
-    """Return findings whose answer states each variant's maximum throughput, with caveats on loads at or above it."""
+    """Return a copy of `findings` that states each variant's maximum throughput.
+
+    Results measured at or above that maximum get a caveat, because a backlog builds up there.
+    """
     design = findings.design
     points = {point.name: point for point in Comparison.of(rows, THROUGHPUT, findings.over, design).points()}
     capacities = []

@@ -33,7 +33,7 @@ PAGE_FILE: Final = "report.html"
 
 
 def _with_ends(found: dict[str, Any]) -> dict[str, Any]:
-    """Migrate a study of 18 December 2026, which stored the half-width of each interval instead of its ends."""
+    """Upgrade a study stored in the format of 18 December 2026, by converting interval half-widths to interval ends."""
     variants = []
     for variant in found["variants"]:
         mean, half = variant["mean"], variant["half"]
@@ -44,7 +44,7 @@ def _with_ends(found: dict[str, Any]) -> dict[str, Any]:
 
 
 def _with_design(found: dict[str, Any]) -> dict[str, Any]:
-    """Migrate a study of release 0.2.0, which had neither a design nor caveats."""
+    """Upgrade a study stored by release 0.2.0, by adding the fields for its design and caveats."""
     variants = found["variants"]
     if found["varied"] and all(variant["at"] is not None for variant in variants):
         lines = len({variant["line"] for variant in variants}) > 1
@@ -104,7 +104,10 @@ def read_stored_study(folder: Path) -> Findings | None:
 
 
 def check_replaceable(folder: Path) -> None:
-    """Raise `NewerFormatError` if a later release has written the study in a folder; a broken one may be replaced."""
+    """Raise `NewerFormatError` if a later release wrote the study in `folder`, to prevent overwriting it.
+
+    A corrupt study raises no error and may be overwritten.
+    """
     try:
         read_stored_study(folder)
     except NewerFormatError:
@@ -130,10 +133,11 @@ def has_mismatched_runs(folder: Path, study: Findings) -> bool:
 
 
 def write_study(folder: Path, study: Findings, runs: Table, scenarios: Mapping[str, str]) -> Path | None:
-    """Write a study's findings, its table of `runs`, and `scenarios`, which maps file names to TOML text.
+    """Write a study's findings, its table of runs, and scenario files to `folder`. Raises OSError.
 
-    Older files of the same study are replaced, and an outdated page is deleted. If the folder holds a different study,
-    its files move to a subfolder, whose path is returned. Raises OSError.
+    `scenarios` maps file names to TOML text. Older files of the same study are replaced, and an outdated HTML report is
+    deleted. If the folder holds a different study, that study is moved to a subfolder, and the subfolder's path is
+    returned.
     """
     from pyarrow import parquet
 
@@ -149,7 +153,10 @@ def write_study(folder: Path, study: Findings, runs: Table, scenarios: Mapping[s
 
 
 def _layout_keys(findings: Findings) -> dict[str, Any]:
-    """Return the keys that earlier releases wrote for their page and figure. Only other programs read them now."""
+    """Return the legacy entries of `study.json` that describe the layout of the table and the figure.
+
+    Quorbit no longer reads these entries. They are kept for external programs.
+    """
     design, (table, *_) = findings.design, make_tables(findings)
     variants = [
         msgspec.to_builtins(point)
@@ -161,9 +168,10 @@ def _layout_keys(findings: Findings) -> dict[str, Any]:
 
 
 def _back_up_earlier_study(folder: Path, unfinished: Path, study: Mapping[str, Any]) -> Path | None:
-    """Back up a different study found in `folder`, and delete the page unless the results are unchanged.
+    """Prepare `folder` for writing `study`: if the folder holds a different study, back that one up.
 
-    Returns the path of the backup, or None if none was needed.
+    The old HTML report is deleted unless the results are unchanged. Returns the path of the backup, or None if no
+    backup was needed.
     """
     try:
         stored = read_stored_study(folder)

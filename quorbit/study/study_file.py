@@ -84,8 +84,10 @@ def read_study(file: Path) -> Study:
 
 
 def unread_warnings(file: Path) -> list[str]:
-    """Return a warning if a study file has keys outside `[study]`, which look like scenario settings but are
-    ignored."""
+    """Return a warning if a study file has keys outside its `[study]` table.
+
+    Such keys look like scenario settings, but they are ignored.
+    """
     tables = _tables_in(file)
     if "study" not in tables or len(tables) == 1:
         return []

@@ -1,4 +1,4 @@
-"""Command-line options of a study: how they merge with its file, and which of them would have no effect."""
+"""Merges command-line options into a study file's settings, and finds the options that would have no effect."""
 
 from __future__ import annotations
 
@@ -29,10 +29,10 @@ class MergedStudy:
 
     @classmethod
     def of(cls, study: Study, given: Mapping[str, Any], file: str) -> MergedStudy:
-        """Merge `set` and `vary` key by key; any other option replaces the file's value.
+        """Merge the command-line options `given` into the `study` that was read from `file`.
 
-        A key that the command line sets or varies is no longer varied as the file says. Raises ValueError for a key
-        that is varied twice.
+        `--set` and `--vary` override the file only for the scenario keys that they name. Any other option replaces the
+        file's value entirely. Raises ValueError if a key is varied twice.
         """
         sets, varies = given.get("settings", ()), given.get("vary", ())
         own = [Setting.read(each, f"{file}: set") for each in study.settings]
@@ -71,10 +71,10 @@ class MergedStudy:
         return variants_of(self.study.vary, self.study.named_variants)
 
     def scenario_of(self, variant: Variant) -> Scenario:
-        """Load the scenario of a variant with the shared settings applied.
+        """Load a variant's scenario, applying both the variant's own values and the settings that all variants share.
 
-        A shared setting inside a varied table or list is applied after the variant's values, unless the variant sets
-        that key itself.
+        Shared settings normally come first. If the variant replaces a whole table or list, shared settings inside it
+        come afterwards, so that they are not lost. A key that the variant sets itself always keeps the variant's value.
         """
         varied = [_key(key, self._tables) for key, _ in variant.values]
         before, after = list[Setting](), list[Setting]()
@@ -85,7 +85,7 @@ class MergedStudy:
         return load_scenario(self.study.scenario, (*before, *variant.settings, *after))
 
     def _gives(self, variant: Variant, key: Key) -> bool:
-        """Tell whether a variant has a value for a key, by itself or within a table or list."""
+        """Return True if a variant sets the scenario key `key`, either directly or as part of a table or list."""
         for written, text in variant.values:
             varied = _key(written, self._tables)
             with suppress(ValueError):  # loading the variant reports it
@@ -96,8 +96,10 @@ class MergedStudy:
         return False
 
     def unused(self, given: Mapping[str, Any], over: Sequence[str]) -> Iterator[str]:
-        """Yield a warning for each option or setting that has no effect. `over` lists the inputs that
-        repetitions vary."""
+        """Yield a warning for each command-line option or study setting that has no effect.
+
+        `over` names the random inputs that each repetition draws anew, overwriting any setting for them.
+        """
         variants, varied = self.variants(), _flatten(self.study.vary)
         for each in given.get("settings", ()):
             if all(self._gives(variant, _key(each, self._tables)) for variant in variants):
@@ -116,7 +118,10 @@ def _flatten(varied: Sequence[Varied]) -> list[str]:
 
 
 def _has(value: object, key: Key) -> bool:
-    """Tell whether nested tables and lists have a key. An entry of a list is named as in `--set`."""
+    """Return True if the nested tables and lists in `value` contain the path `key`.
+
+    The path refers to list entries in the same way as `--set` does.
+    """
     if not key:
         return True
     if isinstance(value, list):
@@ -128,9 +133,10 @@ def _has(value: object, key: Key) -> bool:
 
 
 def _drawn_as(key: Key, *, varied: bool) -> str | None:
-    """Return the `--over` name of the random input that overwrites `key` in each repetition, or None.
+    """Return the name of the random input, such as "leader", whose draw would overwrite the scenario key `key`.
 
-    A seed that all variants share is not overwritten: it seeds the repetitions.
+    Returns None if there is no such input. The key `seed` counts as overwritten only if the study varies it (`varied`).
+    A fixed seed is instead used to draw the repetitions.
     """
     match key:
         case ("consensus", "first_leader"):
@@ -151,7 +157,10 @@ def _tables(scenario: str, settings: Sequence[Setting]) -> Mapping[str, Any]:
 
 
 def _key(written: str, tables: Mapping[str, Any]) -> Key:
-    """Normalise the key of `key=value`: shell.planes, shell[0].planes and shell.s1.planes are shell.0.planes."""
+    """Return the key of the setting `key=value` in canonical form.
+
+    For example, shell.planes, shell[0].planes and shell.s1.planes all become the path shell.0.planes.
+    """
     first, *rest = written.partition("=")[0].strip().replace("[", ".").replace("]", "").split(".")
     entries = tables.get(first)
     if rest and isinstance(entries, list) and not rest[0].isdecimal():

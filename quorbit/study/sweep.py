@@ -1,7 +1,7 @@
-"""Generates the jobs of a study, one per variant and repetition, and tracks which of them have stored rows.
+"""Generates a study's jobs, one per variant and repetition, and tracks which jobs already have stored results.
 
-All variants of one repetition run in order in the same worker, so that they can share a network. Rows are looked up by
-cache key, so an interrupted sweep resumes where it stopped.
+All variants of one repetition run in order on the same worker, so that they can share a network. Results are looked up
+by cache key, so an interrupted study resumes where it stopped.
 """
 
 from __future__ import annotations
@@ -30,10 +30,11 @@ It yields periodically so that the caller can show progress.
 
 @dataclass(frozen=True)
 class Sweep:
-    """The scenarios of a study by variant name, and the random inputs (`over`) that its repetitions vary.
+    """The scenarios that a study runs, from which the jobs of each repetition are generated.
 
-    `finish` has a function per variant that is applied after the random draw, for changes that depend on the
-    satellites' positions.
+    `variants` maps variant names to scenarios. `over` names the random inputs, such as the start time, that each
+    repetition draws anew. `finish` optionally has a function per variant that adjusts the scenario after the draw, for
+    changes that depend on the satellites' positions.
     """
 
     variants: dict[str, Scenario]
@@ -47,7 +48,10 @@ class Sweep:
         over: Sequence[str] = (),
         finish: Mapping[str, Callable[[Scenario], Scenario]] | None = None,
     ) -> Sweep:
-        """Create a sweep that varies the inputs in `over`, or the default ones, where they apply to any scenario."""
+        """Create a sweep whose repetitions draw the random inputs named in `over`, such as "start" or "leader".
+
+        An empty `over` selects the default inputs. Inputs that affect none of the scenarios are dropped.
+        """
         varied = [what for what in over or OVER if any(_is_variable(what, one) for one in variants.values())]
         if "start" in varied or "season" in varied:
             variants = {name: with_epochs(one, start_of(one)) for name, one in variants.items()}
@@ -75,10 +79,10 @@ def _is_variable(what: str, scenario: Scenario) -> bool:
 
 
 class Rows:
-    """The rows in a study's `runs.jsonl`, by cache key. Truncated lines are skipped.
+    """The run results stored in a study's `runs.jsonl`, indexed by cache key. Truncated lines are skipped.
 
-    Existing rows of runs that failed for an external reason, such as a killed process, are ignored so that those runs
-    are retried. Raises `NewerFormatError` for a later release's file, and ValueError for a file of another kind.
+    Earlier runs that failed for an external reason, such as a killed process, are ignored so that they are retried.
+    Raises `NewerFormatError` if a later release wrote the file, and ValueError if the file is of another kind.
     """
 
     def __init__(self, file: Path) -> None:
@@ -107,8 +111,10 @@ class Rows:
         return key in self._rows
 
     def of(self, jobs: Sequence[Job]) -> list[Row]:
-        """Return the rows of the finished jobs. Variants with identical runs get the same row, each under its
-        own name."""
+        """Return the stored result of each job in `jobs` that has finished.
+
+        If several variants have identical runs, each gets a copy of the one result, labelled with its own variant name.
+        """
         return [
             msgspec.structs.replace(self._rows[job.key], variant=job.variant, repetition=job.repetition)
             for job in jobs
@@ -117,7 +123,7 @@ class Rows:
 
 
 def run_missing_jobs(groups: Sequence[Sequence[Job]], rows: Rows, execute: Execute) -> Iterator[int]:
-    """Run all jobs that have no row yet, periodically yielding the number of jobs that are done."""
+    """Run all jobs that have no stored result yet, periodically yielding the number of jobs that are done."""
 
     def missing() -> list[list[Job]]:
         return [[job for job in group if job.key not in rows] for group in groups]

@@ -138,7 +138,11 @@ def _format_values(findings: Findings, name: str, measure: Measure) -> tuple[str
 
 
 def _format_details(findings: Findings) -> dict[str, dict[str, Cell]]:
-    """Return the columns beside a single metric: the ratio to the best or the theory, and the costs per block."""
+    """Return the extra columns of a table that shows only one metric, as cells by heading and variant.
+
+    The first column is the theoretical prediction if the varied setting is numeric, and otherwise the ratio to the best
+    variant. The others give the block interval, and the messages and bytes per block.
+    """
     columns = {}
     if findings.design.axis.numeric:
         unit = findings.display(findings.label)[1]

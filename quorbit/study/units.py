@@ -48,8 +48,10 @@ class DisplayUnit(NamedTuple):
 
 
 def rescale_label(label: Label, values: Sequence[float]) -> tuple[Label, float]:
-    """Switch a key's label to a larger time unit if all its values are round in it. Returns the label and the
-    divisor."""
+    """Switch a label to a larger time unit, such as from ms to s, if all `values` are round numbers in that unit.
+
+    Returns the label, and the number by which to divide the values.
+    """
     unit = DisplayUnit.of(label.unit, values) if label.unit in _MS_PER else DisplayUnit(1.0, label.unit)
     if unit.size > 1 and all(round(value / unit.size, 1) == value / unit.size for value in values):
         return replace(label, unit=unit.name), unit.size

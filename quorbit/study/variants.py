@@ -92,7 +92,10 @@ def design_of(variants: Sequence[Variant], labels: Mapping[str, str] = MappingPr
 
 
 def _make_factor(key: str, texts: Sequence[str], own_label: str | None) -> tuple[Factor, list[str]]:
-    """Build the factor of a varied key. Also returns the values as written, in the order of the factor's levels."""
+    """Build the `Factor` that describes a varied scenario key and its values, which are given as `texts`.
+
+    Also returns `texts` in the order that the factor uses, which is ascending for numbers.
+    """
     label = replace(label_of(key), text=own_label) if own_label else label_of(key)
     values = {text: parse_value(text) for text in texts}
     numbers = {text: value for text, value in values.items() if isinstance(value, int | float)}
@@ -110,7 +113,10 @@ def _make_factor(key: str, texts: Sequence[str], own_label: str | None) -> tuple
 
 
 def _read_levels(together: Sequence[str]) -> list[Variant]:
-    """Read the values of keys that change together. The first key names the levels."""
+    """Parse `key=a,b,c` settings that vary together, and return one variant for each position in their value lists.
+
+    Each variant is named after its value of the first key.
+    """
     lists = [[(key, value) for value in values] for key, values in map(_read_values, together)]
     if len(set(map(len, lists))) != 1:
         raise ValueError("keys that vary together need the same number of values")
@@ -118,8 +124,10 @@ def _read_levels(together: Sequence[str]) -> list[Variant]:
 
 
 def _name_value(key: str, value: str) -> str:
-    """Return the variant name for a value in JSON and CSV: text stands alone (`pbft`), a number gets its key (`count
-    10`)."""
+    """Return the name that JSON and CSV output use for the variant that sets `key` to `value`.
+
+    A text value is used alone, as in "pbft". A number follows the last part of the key, as in "count 10".
+    """
     return value.strip('"') if re.match(r'"?[a-zA-Z]', value) else f"{key.split('.')[-1]} {value}"
 
 

@@ -41,7 +41,10 @@ def on_all_cores(groups: Sequence[Sequence[Job]], file: Path, workers: int | Non
 
 
 def _start_context() -> BaseContext:
-    """Start a fork server that has loaded the simulator or, where the system has none (Windows), choose `spawn`."""
+    """Return the multiprocessing context for workers: a fork server that has the simulator preloaded.
+
+    Systems without fork servers, such as Windows, use `spawn`.
+    """
     if "forkserver" not in multiprocessing.get_all_start_methods() or not can_block_signals():
         return multiprocessing.get_context("spawn")
     from multiprocessing import forkserver

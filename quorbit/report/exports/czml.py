@@ -41,8 +41,10 @@ Packet = dict[str, Any]
 
 
 def czml_packets(result: Result) -> list[Packet]:
-    """Return the packets of a run's CZML document. Raises ValueError for a laboratory network, which has no
-    positions."""
+    """Return the packets of a run's CZML document.
+
+    Raises ValueError if the network is defined only by delays, so that its nodes have no positions.
+    """
     if result.scenario.network.laboratory:
         raise ValueError("the members of a laboratory have no place on Earth, so Cesium has nothing to show")
     world = result.sky
@@ -136,7 +138,10 @@ def _mark_committee(places: Mapping[str, Packet], result: Result, start: datetim
 
 
 def _newest_blocks(result: Result) -> list[list[tuple[int, int]]]:
-    """Return, for each replica, the (time in ns, block row) of each reception that raised its highest known height."""
+    """Return, for each replica, a list of the moments at which it received a block higher than all earlier ones.
+
+    Each entry is (time in ns, the block's row number in `result.blocks`).
+    """
     height = result.blocks["height"].to_numpy()
     held = result.arrivals.filter(result.arrivals["held_ns"].is_valid())
     row, replica, held_ns = (held[name].to_numpy() for name in ("row", "replica", "held_ns"))
@@ -197,7 +202,10 @@ def _line_geometry(one: Packet, other: Packet) -> Packet:
 
 
 def _pairs(result: Result) -> tuple[list[tuple[str, str]], IntArray]:
-    """Return the undirected links, and the index of each directed link among them, int64[links]."""
+    """Merge the two directions of each link in `result.links`.
+
+    Returns the list of undirected endpoint pairs, and an array that gives each directed link's index in that list.
+    """
     numbers: dict[tuple[str, str], int] = {}
     both = zip(result.links["from"].to_pylist(), result.links["to"].to_pylist(), strict=True)
     row_of = [numbers.setdefault((min(pair), max(pair)), len(numbers)) for pair in both]

@@ -44,9 +44,10 @@ def export_run(result: Result, file: Path) -> None:
 
 
 def loaded_graph(result: Result) -> nx.Graph:
-    """Return the network graph at the start of a run, with each link's total `messages` and `bytes` in both directions.
+    """Return the network graph at the start of a run, with the run's total traffic on each link.
 
-    Links that were set up later have no length or delay. Endpoints of a laboratory network have no position.
+    The attributes `messages` and `bytes` sum both directions. Links that were set up later have no length or delay.
+    Endpoints have no position if the network is defined only by delays.
     """
     import networkx as nx
 

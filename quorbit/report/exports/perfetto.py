@@ -57,7 +57,10 @@ def trace_of(result: Result) -> dict[str, Any]:
 
 
 def _block_slices(result: Result, names: list[str]) -> Mapping[int, list[Slice]]:
-    """Return each replica's slices from receiving a block to committing it. An uncommitted block gets a marker."""
+    """Return, for each replica, a time interval per block that lasts from the block's reception to its commit.
+
+    A block that the replica never committed gets a marker instead.
+    """
     about = [
         {"view": view, "proposer": proposer, "transactions": transactions}
         for view, proposer, transactions in _rows(result.blocks, "view", "proposer", "transactions")
@@ -91,7 +94,10 @@ def _faults(result: Result) -> Iterator[Slice]:
 
 
 def _tracks(process: int, thread: int, name: str, slices: Iterable[Slice]) -> Iterator[TraceEvent]:
-    """Yield the events for a process's slices, putting each slice on the first free thread from `thread` upwards."""
+    """Yield the trace events that draw `slices` (time intervals) in one process of the trace viewer.
+
+    Slices on one thread must not overlap, so each slice goes to the first free thread numbered `thread` or higher.
+    """
     free_ns: list[int] = []
     for each in sorted(slices, key=lambda each: (each.begin_ns, each.end_ns)):
         lane = next((lane for lane, until_ns in enumerate(free_ns) if until_ns <= each.begin_ns), len(free_ns))

@@ -58,8 +58,10 @@ def _rows(name: str, table: pyarrow.Table) -> list[Row]:
 
 
 def _numbers(result: Result) -> Iterator[Row]:
-    """Yield rows for the run's answer and for each value of `result.json` except the scenario, with unit and
-    meaning."""
+    """Yield spreadsheet rows for a run's summary text and for each value in `result.json`, except the scenario.
+
+    Each value comes with its unit and meaning.
+    """
     yield "", answer(result).text
     meanings = {definition.key: definition for definition in definitions(Result)}
     for key, value in result.reported():

@@ -18,10 +18,11 @@ if TYPE_CHECKING:
 class BlockTimes:
     """Proposal, reception and commit times of a run's blocks.
 
-    proposed_ns   int64[blocks]
-    base          bool[blocks, replicas], the replicas that are counted: honest and up at the proposal
-    held_ms       float64[blocks, replicas], time from proposal to reception; infinite for never
-    committed_ms  float64[blocks, replicas], time from proposal to commit; infinite for never
+    `proposed_ns` has the proposal time of each block. The other arrays have a row per block and a column per replica:
+
+        base          True if the replica counts for the block, because it is honest and was up at the proposal
+        held_ms       time from proposal to reception; infinite if the block never arrived
+        committed_ms  time from proposal to commit; infinite if the block was never committed
     """
 
     proposed_ns: IntArray
@@ -55,9 +56,11 @@ def _counted_replicas(result: Result, proposed_ns: IntArray) -> BoolArray:
 
 
 def times_to_reach_shares(times_ms: FloatArray, base: BoolArray, shares: FloatArray) -> FloatArray:
-    """Return the time at which each share of the replicas in `base` was reached, float64[blocks, shares].
+    """Return the time that each block took to reach each given fraction (`shares`) of the replicas.
 
-    For a block with m such replicas, this is the ⌈share·m⌉-th smallest of their times.
+    `times_ms` and the mask `base` have a row per block and a column per replica. Only replicas selected by `base`
+    count. If m replicas count, the time for a share is the ⌈share·m⌉-th smallest. The result has a row per block and a
+    column per share.
     """
     ascending = np.sort(np.where(base, times_ms, np.inf), axis=1)
     rank = np.ceil(shares * base.sum(axis=1, keepdims=True) - 1e-9).astype(np.int64)

@@ -129,7 +129,8 @@ def styled(draw: Callable[Arguments, Drawn]) -> Callable[Arguments, Drawn]:
 def save_figure(figure: Figure, file: Path) -> str:
     """Save a figure as PDF, SVG or PNG, according to the file's suffix. The output is reproducible byte for byte.
 
-    Returns the characters that no installed font has, which appear as boxes. SVG stores text, so it has none.
+    Returns the characters that appear as boxes because no installed font has them. For SVG the result is empty, because
+    the viewer renders the text.
     """
     form = file.suffix[1:].lower()
     date = {"pdf": "CreationDate", "svg": "Date"}.get(form)
@@ -228,10 +229,10 @@ def _extend_bottom(figure: Figure, axes: Axes, more_in: float) -> None:
 
 
 def label_lines(axes: Axes, lines: Sequence[Line2D]) -> None:
-    """Write each line's label beside it, where it covers no other label or line.
+    """Write each line's label next to the line, in a position where it covers no other label or line.
 
-    If there is no free position, the x-axis is extended. If that fails too, a legend is used instead, with one entry
-    for all lines of the same style.
+    If there is no such position, the x-axis is extended to make room. If that fails too, a legend is drawn instead, in
+    which lines of the same style share an entry.
     """
     limits = axes.get_xlim()
     for _ in range(1 + MAX_WIDENINGS):
@@ -275,7 +276,7 @@ def _place_labels(axes: Axes, texts: Sequence[Text], tracks: Sequence[FloatArray
 
 
 def _sample_line(axes: Axes, line: Line2D) -> FloatArray:
-    """Sample points along a line, in pixels, as float64[points, 2]."""
+    """Return points sampled along a plotted line, as an array of (x, y) rows in pixels."""
     corners = line.get_path().vertices if line.get_drawstyle() == "default" else _steps(line)
     corners = axes.transData.transform(corners)
     parts = [np.linspace(one, other, 24) for one, other in pairwise(corners)]
@@ -290,10 +291,10 @@ def _steps(line: Line2D) -> FloatArray:
 def _best_place(
     text: Text, track: FloatArray, boxes: Sequence[Bbox], tracks: Sequence[FloatArray]
 ) -> tuple[float, Bbox]:
-    """Return the cost and the box of the best position for a label along its line.
+    """Find the best position for the label `text` next to its line. Returns the cost and the label's bounding box.
 
-    A cost of 1 or more means that the label covers something. `boxes` is the axes' frame followed by the labels that
-    are already placed.
+    `track` holds points along that line, and `tracks` holds the points of all lines. `boxes` holds the frame of the
+    axes, followed by the labels already placed. A cost of 1 or more means that the label covers something.
     """
     figure = text.get_figure()
     assert figure is not None

@@ -41,7 +41,10 @@ CAPTION: Final = (
 
 @styled
 def event_timeline(result: EmulationResult, event: str, width_in: float = FULL_IN) -> Figure:
-    """Draw the latency of `event` for each key, such as a block, against the time of the key's first log event."""
+    """Plot the latency of the log event `event` for each key, over the time of an emulation.
+
+    A key is the subject of a log line, such as a block. The x-axis shows when the key was first logged.
+    """
     figure, axes = new_figure(width_in, 2.5)
     at_s, took_ms = event_durations(result, event)
     unit, clock = unit_of(took_ms.max()), clock_unit(result.lasted_s)
@@ -63,10 +66,10 @@ def event_timeline(result: EmulationResult, event: str, width_in: float = FULL_I
 
 
 def event_durations(result: EmulationResult, event: str) -> tuple[FloatArray, FloatArray]:
-    """Return the start times and latencies of all keys, such as blocks, for which `event` was logged.
+    """Return two arrays with a row for each key (such as a block) for which programs logged `event`.
 
-    The start is the time in seconds of the key's first log event, float64[keys]. The latencies are in ms, for the
-    first, median and last node, float64[keys, 3].
+    The first array has the time in seconds at which the key was first logged. The second has three columns: the latency
+    in ms from then until the first, the median and the last node logged `event`.
     """
     rows = sorted(later_rows(rows_in(result.log_events))[event], key=lambda row: (row.key, row.after_ns))
     at_s, took_ms = [], []

@@ -139,10 +139,11 @@ def carried_by_few(result: Result) -> bool:
 
 
 def _busiest(result: Result, directed: Mapping[tuple[str, str], float]) -> set[tuple[str, str]]:
-    """Return the busiest 10 % of all directed inter-satellite links, as counted by `network.busiest_lasers_share`.
+    """Return the busiest 10 % of the directed inter-satellite links. `directed` has the traffic of each used link.
 
-    The result's tables omit idle links, so the size of that set is derived from its share of the bytes. If the share is
-    100 %, the busiest 10 % of the links that carried traffic are returned instead.
+    Idle links count towards the total but are not stored. The busiest links are therefore taken until their share of
+    the bytes reaches `network.busiest_lasers_share`. If that share is 100 %, the busiest 10 % of the used links are
+    returned instead.
     """
     order = sorted(directed, key=lambda pair: (-directed[pair], pair))
     if carried_by_few(result):
@@ -171,9 +172,9 @@ def _lay_out_shell(result: Result, shell: str, satellites: Iterable[str]) -> She
 
 
 def _link_segments(chart: LaserMap) -> tuple[FloatArray, IntArray]:
-    """Return the segments to draw, float64[lines, 4] as x0, y0, x1, y1, and the index of each segment's link.
+    """Return the line segments that draw the map's links, and the index of the link that each segment belongs to.
 
-    A link that wraps around the map has two segments, one stub at each edge.
+    Each segment is a row x0, y0, x1, y1. A link that wraps around the map has two short segments, one at each edge.
     """
     ends = np.array([[*chart.sky.place[one], *chart.sky.place[other]] for one, other in chart.lasers], dtype=np.float64)
     laser = np.arange(len(ends))

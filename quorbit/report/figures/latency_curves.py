@@ -73,8 +73,11 @@ def finality(result: Result, width_in: float = HALF_IN) -> Figure:
 
 
 def _merge_similar_curves(curves: Mapping[str, FloatArray], least: float) -> dict[str, FloatArray]:
-    """Return the curves to draw, by label. The first or last replica's curve is merged into the median's if they differ
-    by less than `least` everywhere."""
+    """Return the finality curves to draw, by label, merging curves that are nearly identical.
+
+    The curve of the first or last replica is merged into the median replica's curve if the two differ by less than
+    `least` everywhere.
+    """
     median = curves["median"]
     own = {name for name in ("first", "last") if name in curves and np.abs(curves[name] - median).max() >= least}
     same = [name for name in ("first", "median", "last") if name in curves and name not in own]
@@ -121,7 +124,10 @@ def finality_summary(result: Result) -> str:
 
 @styled
 def propagation(result: Result, width_in: float = HALF_IN) -> Figure:
-    """Draw the share of replicas that have received a block against time: the median and middle 90 % of blocks."""
+    """Plot the fraction of replicas that have received a block against the time since its proposal.
+
+    The plot shows the median over all blocks, and the range of the middle 90 % of blocks.
+    """
     figure, axes = new_figure(width_in, 2.5)
     curves = propagation_curves(result)
     light = propagation_delay_curves(result)
@@ -146,10 +152,10 @@ def propagation(result: Result, width_in: float = HALF_IN) -> Figure:
 
 
 def propagation_curves(result: Result) -> dict[str, FloatArray]:
-    """Return a block propagation curve for each class of location, such as orbit or ground.
+    """Return a block propagation curve for each class of replica location, such as orbit or ground.
 
-    A curve is float64[shares, 4]: a share of the replicas, then the 5th, 50th and 95th percentile of the time in ms
-    that blocks took to reach that share.
+    Each curve is an array with four columns. The first is a fraction of the replicas. The others are the 5th, 50th and
+    95th percentile of the time in ms that blocks took to reach that fraction.
     """
     times = block_times(result)
     curves = {
@@ -160,10 +166,11 @@ def propagation_curves(result: Result) -> dict[str, FloatArray]:
 
 
 def propagation_delay_curves(result: Result) -> dict[str, FloatArray]:
-    """Return lower bounds for `propagation_curves`, computed for a sample of blocks.
+    """Return lower bounds on the time that blocks take to reach the replicas, as a curve per class of location.
 
-    They count only the propagation delay of the fastest routes, or the wait for contacts. The result is empty if the
-    run has no satellites, or too many replicas or satellites.
+    The bounds are computed for a sample of blocks. They count only the propagation delay of the fastest routes, or the
+    wait for contacts. The curves have the format of `propagation_curves`. The result is empty if the run has no
+    satellites, or too many replicas or satellites.
     """
     if not result.scenario.shell or len(result.replicas) > MAX_BOUND_REPLICAS or not can_recompute_routes(result):
         return {}
@@ -185,10 +192,10 @@ def _replicas_by_location(result: Result) -> dict[str, BoolArray]:
 
 
 def _percentiles_over_blocks(times_ms: FloatArray, base: BoolArray) -> FloatArray:
-    """Return rows of a share of the replicas in `base` and the 5th, 50th and 95th percentile of the time to reach it.
+    """Return how long blocks took to reach growing fractions of the replicas selected by the mask `base`.
 
-    The percentiles are over the blocks that reached the share. Shares that fewer than half of the blocks reached are
-    omitted.
+    Each row holds a fraction, then the 5th, 50th and 95th percentile of the time, over the blocks that reached that
+    fraction. A fraction is omitted if fewer than half of the blocks reached it.
     """
     steps = evenly_spaced_indices(int(base.sum(axis=1).max(initial=1)), MOST_STEPS)
     shares = (np.array(steps) + 1) / (steps[-1] + 1)

@@ -81,7 +81,10 @@ def messages(result: Result, width_in: float = FULL_IN, block: int | None = None
 
 
 def default_block(result: Result, log: MessageLog) -> int:
-    """Return the index in `log` of the block to show by default: the median one, or the slowest if the run failed."""
+    """Return the index in `log` of the block that the message diagram shows by default.
+
+    This is the block with the median latency, or the slowest block if the run failed.
+    """
     took_ms = log.end_ms if is_mined(result) else _median_ms(log)
     if not result.ok:
         return int(np.where(np.isfinite(took_ms), took_ms, -1.0).argmax())
@@ -105,9 +108,10 @@ def _find_recorded_block(result: Result, log: MessageLog, row: int) -> int:
 
 
 def lane_order(log: MessageLog, chosen: int) -> IntArray:
-    """Return the lane of each slot of the log, int64[lanes + 1], in order of receiving the block.
+    """Return each replica's vertical position in the message diagram, in the order of receiving the block `chosen`.
 
-    A proposer that has no lane of its own uses the top lane.
+    The array has an entry for each of `log.replicas`, plus a last entry for a proposer that is not among them. That
+    proposer is drawn at the top position.
     """
     place = np.zeros(len(log.replicas) + 1, dtype=np.int64)
     place[np.argsort(log.held_ms[chosen, :-1], kind="stable")] = np.arange(len(log.replicas))

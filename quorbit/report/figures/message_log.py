@@ -114,7 +114,10 @@ def _slots(replicas: IntArray, of: IntArray) -> IntArray:
 def _block_timings(
     result: Result, rows: IntArray, replicas: IntArray
 ) -> tuple[FloatArray, FloatArray, FloatArray, FloatArray]:
-    """Compute the fields `begin_ms`, `end_ms`, `held_ms` and `final_ms` of a `MessageLog`."""
+    """Compute the times that the message diagram needs for the blocks in `rows`, as fields of a `MessageLog`.
+
+    These are each block's proposal time, the length of time shown, and each replica's reception and commit time.
+    """
     times = block_times(result)
     proposer = result.blocks["proposer"].to_numpy()[rows]
     slots = np.column_stack((np.tile(replicas, (len(rows), 1)), proposer))

@@ -25,10 +25,10 @@ _SCRIPTS: Final = (_HERE.with_name("globe") / "columns.js", _HERE / "message_pic
 
 
 def message_picker(result: Result) -> str:
-    """Return the HTML of the block slider, with the data of all recorded blocks and the script that redraws the
-    diagram.
+    """Return the HTML of the slider that selects which block the message diagram shows.
 
-    The result is empty if fewer than two blocks were recorded. Without JavaScript the slider stays hidden.
+    The HTML includes the data of all recorded blocks and the script that redraws the diagram. It is empty if fewer than
+    two blocks were recorded. Without JavaScript the slider stays hidden.
     """
     if not result.recorded.messages:
         return ""
@@ -48,7 +48,11 @@ def message_picker(result: Result) -> str:
 
 
 def _data(result: Result, log: MessageLog, chosen: int) -> tuple[dict[str, Any], str]:
-    """Return the data for the slider's script: settings with the column manifest, and the packed columns in base64."""
+    """Return the data that the block slider's JavaScript needs to redraw the message diagram.
+
+    The first value is a dictionary of settings, including the layout of the arrays. The second is the packed arrays in
+    base64.
+    """
     step_ms = float(np.median(log.end_ms)) / STEPS or 1.0
     endpoints = np.array(result.replicas["endpoint"].to_pylist())
     proposer = result.blocks["proposer"].to_numpy()[log.rows]

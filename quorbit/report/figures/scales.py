@@ -81,7 +81,10 @@ def format_axis_ticks(axis: Axis, unit: TimeUnit | None = None) -> None:
 
 
 def limits_for_equal_values(low: float, high: float) -> tuple[float, float] | None:
-    """Return axis limits 5 % around values that are almost equal. Returns None if matplotlib's defaults will do."""
+    """Return axis limits with a 5 % margin if `low` and `high` are almost, but not exactly, equal.
+
+    Otherwise return None, because matplotlib's default limits are adequate.
+    """
     return (0.95 * low, 1.05 * high) if 0 < high - low < EQUAL_TOLERANCE * high else None
 
 
@@ -94,7 +97,8 @@ def with_unit(axis: Axis, unit: TimeUnit, text: str) -> str:
 def set_time_range(axes: Axes, low: float, typical: float, high: float, unit: TimeUnit | None = None) -> float:
     """Set the x-axis to cover `low` to `high`, on a logarithmic scale if `high` is far above `typical`.
 
-    Returns the width of the range in data units; on a logarithmic axis, as measured at its lower end.
+    Returns the width of the range in data units. For a logarithmic axis, this is the width of a linear axis with the
+    same resolution at `low`.
     """
     format_axis_ticks(axes.xaxis, unit)
     if low > 0 and high > LOG_SCALE_RATIO * typical:

@@ -190,10 +190,11 @@ def blocks_summary(result: Result) -> str:
 
 
 class Tree(NamedTuple):
-    """The layout of a run's block tree, with one array element per block.
+    """The layout of a run's block tree for drawing, with one array element per block.
 
-    `parent` is the parent's row, or -1 for the genesis block. Lane 0 is the main chain. `stale` marks the blocks that
-    `consensus.stale_blocks` counts: not final, and no higher than the highest final block.
+    `parent` is the index of the block's parent, or -1 for the genesis block. A lane is a vertical position, and lane 0
+    holds the main chain. `stale` is True for blocks that are not final and are no higher than the highest final block,
+    as in `consensus.stale_blocks`.
     """
 
     at_s: FloatArray
@@ -260,7 +261,10 @@ def block_tree(result: Result) -> Tree:
 
 
 def _lanes(at_s: FloatArray, parent: IntArray, main: BoolArray) -> IntArray:
-    """Assign each block a lane, int64[blocks]. A side branch takes the nearest lane that is free when it begins."""
+    """Return each block's vertical position (lane) in the drawing of the block tree.
+
+    The main chain has lane 0. Each side branch takes the nearest lane that is free when the branch begins.
+    """
     lane = np.zeros(len(at_s), dtype=np.int64)
     busy_until: dict[int, float] = {}
     continued: set[int] = set()

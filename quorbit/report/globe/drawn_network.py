@@ -47,9 +47,10 @@ class LinkLifetimes(NamedTuple):
     extra_ns: IntArray
 
     def rows_at(self, ends: IntArray, before_ns: IntArray) -> IntArray:
-        """Return the row of the last link set up before `before_ns[i]` between the endpoints `ends[i]`, or -1 if none.
+        """For each pair of endpoints `ends[i]`, find their latest link that was set up before the time `before_ns[i]`.
 
-        `ends` is int64[k, 2]; `before_ns` and the result are int64[k].
+        Returns each such link's row in this table, or -1 if there is no such link. `ends` has two columns of endpoint
+        indices.
         """
         ends, begin_ns = np.concatenate((self.ends, ends)), np.concatenate((self.begin_ns, before_ns))
         asked = np.arange(len(ends)) >= len(self.ends)
@@ -64,13 +65,15 @@ class LinkLifetimes(NamedTuple):
 
 
 class DrawnNetwork:
-    """The endpoints and links that the globe draws. The network must not be a laboratory network.
+    """The endpoints and links that the globe draws. The network must have positions, not just delays.
 
-    names    endpoint names: satellites first, then ground endpoints
-    at       int64[replicas + clients], the endpoint index of each replica, then of each client
-    relays   bool[endpoints], True for endpoints that forward messages
-    links    link lifetimes; None if there are too many to draw
-    every_s  interval at which the links were sampled; 0 if every change is included
+    The fields are:
+
+        names    endpoint names: satellites first, then ground endpoints
+        at       the endpoint index of each replica, then of each client
+        relays   for each endpoint, True if it forwards messages
+        links    link lifetimes; None if there are too many to draw
+        every_s  interval at which the links were sampled; 0 if every change is included
     """
 
     def __init__(self, world: World, until_ns: int) -> None:
@@ -144,7 +147,10 @@ class DrawnNetwork:
 
 
 class _LinkSnapshot(NamedTuple):
-    """The links at one time, as int64[links] arrays sorted by `code` = first end * endpoint count + second end."""
+    """The links that exist at one moment, as integer arrays with one element per link.
+
+    The arrays are sorted by `code`, which encodes a link's two endpoint indices as first * endpoint count + second.
+    """
 
     code: IntArray
     kind: IntArray

@@ -92,13 +92,16 @@ class SceneServer(ThreadingHTTPServer):
             super().handle_error(request, client_address)
 
     def count(self, what: str) -> None:
-        """Count a page request ("pages") or the end of a scene stream ("told")."""
+        """Increment a counter: `what` is "pages" when the page is served, or "told" when an update stream ends."""
         with self._changed:
             self._served[what] += 1
             self._changed.notify_all()
 
     def wait_for_pages(self, expected: int) -> None:
-        """Wait, with a timeout, until the scene streams of all served pages, and at least `expected`, have ended."""
+        """Wait until the update stream of every served page has ended, or until a timeout expires.
+
+        At least `expected` streams must end, even if fewer pages have been served so far.
+        """
         with self._changed:
             self._changed.wait_for(
                 lambda: self._served["told"] >= max(expected, self._served["pages"]), FINAL_SCENE_TIMEOUT_S
@@ -147,10 +150,13 @@ class _Request(BaseHTTPRequestHandler):
 
 
 class LiveView:
-    """Live globe of one run. Scenes are built between simulation events, and only while a browser is watching."""
+    """Shows a run in progress on a globe in the browser.
+
+    Updates (scenes) are built between simulation events, and only while a browser is watching.
+    """
 
     def __init__(self, world: World) -> None:
-        """Start the server. Raises ValueError for a laboratory network, see `why_no_globe`."""
+        """Start the web server. Raises ValueError if the network is defined only by delays and has no positions."""
         if (why := why_no_globe(world.scenario)) is not None:
             raise ValueError(why)
         self.visitors = 0
@@ -200,7 +206,10 @@ class LiveView:
         self._server.publish(scene_of(result, self._world), over=True)
 
     def _seen(self, ledger: Ledger, disturbances: Sequence[Disturbance]) -> SceneRun:
-        """Copy the run's data so far from the ledger. Link loads and finality times are only known at the end."""
+        """Return a snapshot of the blocks and events recorded so far, for drawing on the globe.
+
+        The snapshot has no link loads or finality times, because those are computed only when the run ends.
+        """
         most = MOST_ARRIVALS // ledger.n
         # Copy the arrays, because the ledger cannot grow while a view of them exists.
         blocks, proposed_ns = ledger.blocks[:most], ledger.proposed_ns[:most].copy()

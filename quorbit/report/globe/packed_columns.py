@@ -64,9 +64,9 @@ class PackedColumns:
         self.add(name, _coded(values / scale, kind), scale=scale, none=NO_VALUE[kind])
 
     def add_coded_rows(self, name: str, values: FloatArray) -> None:
-        """Add non-negative float64[rows, columns], quantised with one scale factor per row. NaN means "missing".
+        """Add a 2-D array of non-negative floats, quantised with a separate scale factor per row. NaN means "missing".
 
-        With one factor per row, a block that arrived a minute late does not reduce the precision of the others.
+        Separate factors prevent a huge value in one row from reducing the precision of the other rows.
         """
         largest = np.nanmax(values, axis=1, initial=0.0)
         steps = np.where(largest > 0, largest, 1.0) / LARGEST_CODE["u2"]

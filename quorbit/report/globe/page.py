@@ -48,7 +48,10 @@ _HERE: Final = Path(__file__).parent
 
 
 def globe_page(result: Result) -> str:
-    """Return the HTML of a run's globe. Raises ValueError for a laboratory network, see `why_no_globe`."""
+    """Return an HTML page that shows a run on an interactive globe.
+
+    Raises ValueError if the network is defined only by delays and has no positions to draw.
+    """
     return render_scene_page(scene_of(result))
 
 

@@ -89,7 +89,10 @@ def why_no_globe(scenario: Scenario) -> str | None:
 
 
 class SceneRun(NamedTuple):
-    """The data of a finished or running run that a scene shows, as tables in the format of a result."""
+    """The blocks, link loads and events of a run that the globe shows. The run may still be in progress.
+
+    The tables have the same format as those of a `Result`.
+    """
 
     until_s: float
     honest: BoolArray
@@ -116,9 +119,10 @@ def empty_table(name: str) -> Table:
 
 
 def scene_of(result: Result, world: World | None = None) -> Scene:
-    """Build the scene of a finished run. Pass `world` to reuse a network that is already built.
+    """Build the data that the globe needs to draw a finished run.
 
-    Raises ValueError for a laboratory network.
+    Pass `world` to reuse a network that is already built. Raises ValueError if the network is defined only by delays
+    and has no positions to draw.
     """
     if (why := why_no_globe(result.scenario)) is not None:
         raise ValueError(why)
@@ -134,9 +138,10 @@ class SceneBuilder:
     def __init__(
         self, world: World, until_s: float, *, alone: bool = False, notes: ProtocolNotes | None = None
     ) -> None:
-        """Prepare the first `until_s` seconds. With `alone`, the scene shows only the network, without replicas.
+        """Prepare the positions and links that the globe shows for the first `until_s` seconds.
 
-        `notes` are the protocol notes of a stored run.
+        If `alone` is set, the globe shows only the network, without replicas. `notes` holds the protocol details that
+        were saved with a stored run.
         """
         start = world.scenario.start
         assert start is not None, "element sets decide it where the scenario does not"
@@ -174,8 +179,10 @@ class SceneBuilder:
 
 
 def shown_s(world: World, until_s: float, proposed_ns: IntArray) -> float:
-    """Return how many seconds of a run the globe shows: all `until_s`, unless the browser would need too much
-    memory."""
+    """Return how many seconds of a run the globe shows.
+
+    This is `until_s`, or less if showing the whole run would need too much memory in the browser.
+    """
     places = len(world.constellation) if world.constellation is not None else 1
     keyframes = MAX_POSITIONS // min(places, MOST_DRAWN)
     too_late_ns = np.sort(proposed_ns)[MOST_ARRIVALS // max(1, len(world.plan.endpoints)) :][:1]
@@ -219,10 +226,10 @@ def _times_s(fault: Fault, episodes: Episodes, until_ns: int) -> list[list[float
 
 
 def _endpoints_to_draw(world: World, network: DrawnNetwork) -> IntArray:
-    """Return the sorted indices of the endpoints to draw.
+    """Return the sorted indices of the endpoints that the globe draws.
 
-    Above `MOST_DRAWN` satellites, these are the ground endpoints, the hosts of replicas and clients, and every n-th
-    plane.
+    Normally all endpoints are drawn. With more than `MOST_DRAWN` satellites, only every n-th orbital plane is drawn,
+    plus all ground endpoints and all hosts of replicas and clients.
     """
     places = np.arange(len(network.names))
     if network.satellites <= MOST_DRAWN or world.constellation is None:
@@ -298,8 +305,10 @@ def _add_loads(columns: PackedColumns, run: SceneRun, links: LinkLifetimes, name
 
 
 def _link_endpoints(links: Table, names: Sequence[str]) -> IntArray:
-    """Return the sorted endpoint indices of each row of `links`, int64[rows, 2]; -1 for an endpoint that is
-    not drawn."""
+    """Return the two endpoint indices of each link in the table `links`, in ascending order, as a two-column array.
+
+    An endpoint that is not drawn has the index -1.
+    """
     number = {name: place for place, name in enumerate(names)}
     ends = [[number.get(name, -1) for name in links[end].to_pylist()] for end in ("from", "to")]
     return np.sort(np.array(ends, dtype=np.int64).T, axis=1)

@@ -73,7 +73,10 @@ def emulation_page(result: EmulationResult, folder: Path) -> str:
 
 
 def _figure(result: EmulationResult, event: str, place: int) -> Markup:
-    """Render the latency timeline of one kind of log event as SVG. `place` makes its ids unique."""
+    """Render the latency timeline of one kind of log event as SVG.
+
+    `place` is the figure's number on the page, which keeps the SVG's element ids unique.
+    """
     figure = event_timeline(result, event)
     return Markup(themed_svg(figure, f"event-{place}", event, event_summary(result, event)))
 
@@ -120,17 +123,17 @@ def _pair_table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> Table:
 
 
 def headline(result: EmulationResult) -> str:
-    """Return an emulation's title: the programs, the number of members, and the duration."""
+    """Return an emulation's title, which names the programs, the number of emulated hosts, and the duration."""
     names = " and ".join(dict.fromkeys(program.name for program in result.programs))
     members = len({program.member for program in result.programs})
     return f"{names} at {counted(members, 'member')}, {format_duration(float(f'{result.lasted_s:.3g}'))}"
 
 
 def answer_from_events(result: EmulationResult) -> str:
-    """Answer the scenario's question with the latency of each log event, as its range from p5 to p95.
+    """Return a sentence that gives the latency of each kind of log event, from its 5th to its 95th percentile.
 
-    Latency is measured from the first event with the same key, such as a block. Returns "" if there is no question or
-    no such event, or if the run is invalid.
+    Latency is measured from the first log event about the same subject, such as a block. Returns "" if the scenario
+    asks no question, if no latencies were measured, or if the run is invalid.
     """
     if not result.scenario.question or result.invalid:
         return ""
@@ -143,10 +146,10 @@ def answer_from_events(result: EmulationResult) -> str:
 
 
 def answer_from_last_lines(result: EmulationResult) -> str:
-    """Answer the scenario's question by merging the programs' last log lines, with each number replaced by its range.
+    """Merge the last log lines of all programs into one line, in which each number is replaced by its range.
 
-    Returns "" if the lines differ in more than their numbers, if there is no question, or if the run failed or is
-    invalid.
+    The line serves as the answer to the scenario's question. Returns "" if there is no question, if the run failed or
+    is invalid, or if the lines differ in more than their numbers.
     """
     if not result.scenario.question or result.failed or result.invalid:
         return ""
@@ -173,7 +176,10 @@ def _last_log_lines(result: EmulationResult) -> list[str]:
 
 
 def program_rows(result: EmulationResult) -> list[tuple[str, str, str, str]]:
-    """Return rows of member, program name, CPU time and last log line. For many programs, only some of each name."""
+    """Return a table row for each program: its host's number, its name, its CPU time and its last log line.
+
+    If there are many programs, only a few with each name are listed.
+    """
     kinds = Counter(program.name for program in result.programs)
     most, seen, rows = MOST_PROGRAMS // max(1, len(kinds)), Counter[str](), []
     for program in result.programs:
@@ -191,7 +197,7 @@ def event_latency_header(result: EmulationResult) -> list[str]:
 
 
 def event_latency_rows(result: EmulationResult) -> list[list[str]]:
-    """Return a row for each pair of members, with their network delay and the median latency of each log event."""
+    """Return a table row for each pair of emulated hosts: their network delay and each log event's median latency."""
     units, pairs = _event_units(result), dict.fromkeys((way.source, way.target) for way in result.event_ways)
     found = {(way.source, way.target, way.event): way for way in result.event_ways}
     rows = []
@@ -209,7 +215,10 @@ def _event_units(result: EmulationResult) -> dict[str, TimeUnit]:
 
 
 def pair_rows(result: EmulationResult) -> list[tuple[str, ...]]:
-    """Return rows of packets, MB and delay for each directed pair of members, limited to the `MOST_PAIRS` busiest."""
+    """Return a table row of packets, MB and delay for each directed pair of emulated hosts.
+
+    Only the `MOST_PAIRS` busiest pairs are listed.
+    """
     chosen = sorted(result.pairs, key=lambda pair: -pair.packets)[:MOST_PAIRS]
     return [
         (pair.source, pair.target, number(pair.packets), number(pair.bytes / 1e6), f"{pair.delay_ms:.2f}")
@@ -219,8 +228,10 @@ def pair_rows(result: EmulationResult) -> list[tuple[str, ...]]:
 
 
 def emulation_facts(result: EmulationResult) -> Iterator[tuple[str, str]]:
-    """Yield (label, text) rows for an emulation's other facts: readiness, packets, lateness, losses, faults
-    and exits."""
+    """Yield (label, text) rows for the summary of an emulation.
+
+    The rows give the start-up time, the packet count, how late packets were, packet losses, faults and exit codes.
+    """
     if (pairs := len({(way.source, way.target) for way in result.event_ways})) > MOST_PAIRS:
         yield "events", f"those of {MOST_PAIRS} of {pairs:,} pairs are shown"
     if len(result.pairs) > MOST_PAIRS:

@@ -58,7 +58,7 @@ _PATTERN: Final = re.compile("|".join(rf"\b({term.pattern})\b" for term in TERMS
 
 
 class Glossary:
-    """Links the terms in the text of one page, and records which of them the page must define."""
+    """Turns technical terms in a page's text into links to their definitions, and records which terms were used."""
 
     def __init__(self) -> None:
         self._used: set[Term] = set()

@@ -154,7 +154,10 @@ def _verdict(result: Result) -> str:
 
 
 def _finality_parts(result: Result) -> list[dict[str, Any]]:
-    """Return the parts of finality that are large enough to show, each with its label and explanation."""
+    """Return the causes of a run's finality time, such as propagation or queueing, for the report page.
+
+    Each entry has a label, an explanation and a time in ms. Negligible causes are omitted.
+    """
     parts, words = finality_parts_ms(result), _PARTS
     if result.network.storage is not None:
         words = words | _STORE_AND_FORWARD_PARTS

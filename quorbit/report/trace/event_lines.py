@@ -33,7 +33,10 @@ class Line(NamedTuple):
 
 
 class _Group(NamedTuple):
-    """Key by which events are merged into a line: their wording, their recipients and the observing replica."""
+    """The key by which events are merged into one line.
+
+    Events are merged if they have the same wording, the same recipients and the same observing replica.
+    """
 
     phrase: Phrase
     to: frozenset[int] | None
@@ -43,10 +46,11 @@ class _Group(NamedTuple):
 def format_events(
     happenings: Sequence[ReplicaEvent], setup: Setup, *, votes_known: bool, hearers: Collection[int] = ()
 ) -> list[Line]:
-    """Format events as lines, merging equal events of different replicas. A gap longer than Δ starts a new line.
+    """Format events as lines of text. Equal events of different replicas share a line.
 
-    Set `votes_known` if the events include all votes; a line then says which replicas miss a quorum. Messages from
-    other replicas to `hearers` are reported when they arrive.
+    Equal events that are further apart than the delay bound Δ get separate lines. Set `votes_known` if the events
+    include all votes, so that a line can say which replicas get no quorum. `hearers` are the replicas whose viewpoint
+    is shown: messages to them appear at the time of arrival.
     """
     n, name_of = setup.committee.n, setup.view_name
     to_all = {phrase(each.what, name_of) for each in happenings if isinstance(each.what, Vote) and each.to is None}
@@ -111,7 +115,10 @@ def _format_replicas(happenings: Sequence[ReplicaEvent]) -> str:
 
 
 def _describe_delivery(group: _Group, happenings: Sequence[ReplicaEvent], setup: Setup, votes_known: bool) -> str:
-    """Return a clause that says which replicas miss a message or, for broadcast votes, which ones reach a quorum."""
+    """Return a clause that names the replicas that a message did not reach, or "" if there is nothing to report.
+
+    For broadcast votes with `votes_known` set, the clause instead says which replicas received a quorum.
+    """
     if group.hearer is not None:
         return ""
     if isinstance(happenings[0].what, Vote) and group.to is None and votes_known:
@@ -123,7 +130,10 @@ def _describe_delivery(group: _Group, happenings: Sequence[ReplicaEvent], setup:
 
 
 def _count_votes(votes: Sequence[ReplicaEvent], setup: Setup) -> str:
-    """Return a clause that says which replicas get a quorum of these votes, or "" if all do. Votes in flight count."""
+    """Return a clause that says which replicas receive a quorum of these votes, or "" if all replicas do.
+
+    Votes that are still in transit count as received.
+    """
     committee, needed = setup.committee, setup.facts.certificate_size(setup.committee)
 
     def enough(some: Iterable[ReplicaEvent]) -> bool:

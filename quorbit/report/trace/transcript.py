@@ -52,7 +52,10 @@ class ReplicaEvent:
 
     @property
     def kind(self) -> Hashable:
-        """Key of the event's kind. A transcript of the latest events keeps one event per replica and kind."""
+        """A hashable key for the kind of event, such as a vote's phase or a message's type.
+
+        It is used to keep only the latest event of each kind per replica.
+        """
         if isinstance(self.what, str):  # a restart must not hide the crash before it
             return self.what
         if isinstance(self.what, Vote):
@@ -70,7 +73,10 @@ class ReplicaEvent:
 
 
 class TwinTracker:
-    """The Byzantine twins of a run, and the partitions that their schedule imposes on honest replicas."""
+    """Tracks a run's twins: Byzantine replicas that run as two copies with one identity.
+
+    It also knows the network partitions that the twins' schedule imposes on honest replicas.
+    """
 
     def __init__(self, setup: Setup) -> None:
         self._twins: set[int] = set()
@@ -82,13 +88,13 @@ class TwinTracker:
                     self._rounds = Rounds(adversary.schedule, setup.protocol, setup.committee)
 
     def copy(self, envelope: Envelope) -> int | None:
-        """Return which copy of a twin sent the envelope, 1 or 2, or None if the sender is not a twin."""
+        """Return which of a Byzantine twin's two copies sent a message, 1 or 2, or None if the sender is not a twin."""
         return 1 + envelope.second_copy if envelope.sender in self._twins else None
 
     def is_blocked(self, envelope: Envelope, listener: int, due_ns: int) -> bool:
-        """Return True if the twins' schedule blocks this message between two honest replicas.
+        """Return True if a scheduled partition keeps this message between two honest replicas from reaching `listener`.
 
-        See `consensus.byzantine.twins_schedule`.
+        The partitions come from the schedule of a Twins attack, see `consensus.byzantine.twins_schedule`.
         """
         message = envelope.message
         if self._rounds is None or isinstance(message, Fetch | Ancestors) or {envelope.sender, listener} & self._twins:
@@ -144,8 +150,11 @@ class Transcript(Observer):
         return bool(changes) and changes[-1][2] == CRASHED
 
     def _keep(self, happening: ReplicaEvent) -> ReplicaEvent | None:
-        """Record an event if the filter accepts it. Returns the stored event, which may be an equal earlier one, or
-        None."""
+        """Record an event and return the stored record, or return None if the filter rejects the event.
+
+        If only the latest events are kept, a repeated event is counted in its earlier record, and that record is
+        returned.
+        """
         if not self._wanted(happening):
             return None
         happening.last_ns = happening.at_ns

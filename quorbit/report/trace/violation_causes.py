@@ -52,8 +52,10 @@ def _shortened(lines: list[Line], most: int) -> list[Line]:
 
 
 def _block_event_lines(replayer: RunReplayer, violation: Violation) -> list[Line]:
-    """Return lines for the proposals, votes and commits of a violation's blocks, and for the timeouts of
-    their views."""
+    """Return log lines for the proposals, votes and commits of the blocks involved in a violation.
+
+    Timeouts in the views of those blocks are included.
+    """
     assert violation.at_s is not None, "what is about blocks happens at a time"
     until_ns = round(violation.at_s * 1e9)
     lineage = _lineage(replayer, violation.blocks, until_ns)
@@ -83,7 +85,10 @@ def _block_event_lines(replayer: RunReplayer, violation: Violation) -> list[Line
 
 
 def _lineage(replayer: RunReplayer, blocks: Collection[str], until_ns: int) -> dict[str, tuple[int, int]]:
-    """Return the proposal time in ns and the view of `blocks` and of the descendants that may have committed them."""
+    """Return (proposal time in ns, view) by block hash, for `blocks` and their relevant descendants.
+
+    A descendant is relevant if it may have caused one of `blocks` to be committed.
+    """
     result = replayer.result
     columns = (result.blocks[name].to_pylist() for name in ("block", "parent", "height", "proposed_ns", "view"))
     decided_by = _decided_by(replayer, until_ns)
@@ -101,10 +106,10 @@ def _lineage(replayer: RunReplayer, blocks: Collection[str], until_ns: int) -> d
 
 
 def _decided_by(replayer: RunReplayer, until_ns: int) -> Callable[[int, int], int]:
-    """Return a function from a block's row and height to the height of the last descendant that may have committed it.
+    """Return a function that gives the height of the highest descendant that may have caused a block's commit.
 
-    Descendants matter because committing a block commits its ancestors, and because chained protocols commit a block
-    once later blocks confirm it.
+    The function takes the block's row in `result.blocks` and its height. A descendant can cause a commit in two ways:
+    committing a block also commits its ancestors, and chained protocols commit a block once later blocks confirm it.
     """
     setup, result = replayer.setup, replayer.result
     on_it = min(_confirmation_depth(setup), _GENERATIONS)
@@ -147,7 +152,10 @@ def _last_event_lines(replayer: RunReplayer, violation: Violation) -> list[Line]
 
 
 def _fault_lines(fault: FaultReport, begin_s: float, end_s: float) -> Iterator[Line]:
-    """Yield a line for each period of a fault that overlaps the time window. Crashes are skipped: they are events."""
+    """Yield a log line for each active period of a fault that overlaps the time from `begin_s` to `end_s`.
+
+    Crash faults yield nothing, because crashes already appear in the log as events of the replicas.
+    """
     if FAULTS[fault.kind].stops_nodes:
         return
     what = fault.kind if fault.behaviour is None else f"{fault.kind} behaviour ({fault.behaviour})"
