@@ -1,4 +1,5 @@
-"""Compares the measured finality of each block with its zero-load lower bound."""
+"""Compares the measured finality of each block with its lower bound: the time that propagation delays alone
+would need."""
 
 from __future__ import annotations
 
@@ -100,12 +101,13 @@ class BoundComparison(ReportPart, frozen=True, kw_only=True):
 
 @dataclass(frozen=True, eq=False)
 class BlockBounds:
-    """The lower bound and the measured finality of each final block.
+    """The lower bound and the measured finality of each final block. Every field has one entry per block.
 
-    `rows`         int64[blocks], rows of the ledger
-    `bound_ns`     int64[blocks], lower bound on the time until the median live replica commits; `FAR` without a
-    route `measured_ns`  int64[blocks], the measured time `incident`     the event, such as a view change, that
-    exempts each block from the check; "" for none
+    - `rows`: the block's row in the `Ledger`.
+    - `bound_ns`: the least possible time from proposal to commit, at the median of the replicas that are honest and up.
+      It is `FAR` (never) if messages have no route.
+    - `measured_ns`: the measured time from proposal to that commit.
+    - `incident`: an event, such as a view change, that exempts the block from the check against its bound; "" for none.
     """
 
     rows: IntArray
@@ -119,7 +121,11 @@ NO_BLOCKS = BlockBounds(_NONE, _NONE, _NONE, incident=())
 
 
 def compare(setup: Setup, metrics: BlockMetrics) -> tuple[BoundComparison, BlockBounds]:
-    """Compute the `bound` part of a result, and the bounds of individual blocks if the network model has them."""
+    """Compare a run's measured finality with its lower bound.
+
+    Return the `bound` part of the result, and the bound of each final block. The second value is empty if the run has
+    no bound or its delays are random.
+    """
     if isinstance(setup.facts.shape, Lottery):
         forks, stale = _predict_fork_rates(setup, metrics) or (None, None)
         return _no_bound("a longest chain has only probabilistic finality", forks, stale), NO_BLOCKS
@@ -158,7 +164,10 @@ def _no_bound(why: str, forks: Prediction | None = None, stale: Prediction | Non
 
 
 def bounds_of_blocks(setup: Setup, metrics: BlockMetrics) -> BlockBounds:
-    """Compute the lower bound of every block that the median live replica has committed."""
+    """Compute the lower bound on the finality of each final block.
+
+    A block counts as final once half of the replicas that were honest and up at its proposal have committed it.
+    """
     ledger, plan = metrics.ledger, earliest_arrivals(setup.world, metrics.duration_ns)
     rows, measured_ns = metrics.finality_ns
     start_ns = ledger.proposed_ns[rows]
@@ -209,8 +218,11 @@ def _dag_rounds(setup: Setup, ledger: Ledger) -> DagRounds | None:
 
 
 def _proposals(setup: Setup, ledger: Ledger, rows: IntArray, final_ns: IntArray, epoch_ns: int | None) -> Proposals:
-    """Describe the blocks in `rows` for the bound: proposal times, leaders, and the replicas that were up before
-    `final_ns`."""
+    """Collect the proposal times, leaders and participating replicas of the blocks in the ledger's `rows`.
+
+    A replica participates in a block if it was up at any time between the proposal and `final_ns`, when the block
+    became final.
+    """
     start_ns = ledger.proposed_ns[rows]
     epochs = 1 + int((final_ns - start_ns).max()) // epoch_ns if epoch_ns else 0
     turns = range(1, turns_needed(setup.facts, epochs))
@@ -224,8 +236,11 @@ def _proposals(setup: Setup, ledger: Ledger, rows: IntArray, final_ns: IntArray,
 
 
 def _leader_schedule(setup: Setup, ledger: Ledger) -> Leaders:
-    """Return a function that gives the leader of each view. With dynamic election, it gives the view's actual proposer
-    if there was one."""
+    """Return a function that gives the leader of each view.
+
+    If leaders are elected during the run, the function gives the replica that actually proposed in the view. For a view
+    without a proposal, it uses the fixed rotation.
+    """
     in_turn = setup.config.leaders(setup.protocol)
     if setup.config.elect is None:
         return in_turn
@@ -236,8 +251,11 @@ def _leader_schedule(setup: Setup, ledger: Ledger) -> Leaders:
 def _incidents(
     setup: Setup, ledger: Ledger, rows: IntArray, proposals: Proposals, final_ns: IntArray, missed: BoolArray
 ) -> list[str]:
-    """Name, for each block, the incident between its proposal and its finality that exempts it from the bound; "" for
-    none."""
+    """Return, for each block, the reason to exempt it from the check against its lower bound; "" if there is none.
+
+    A reason is an event between proposal and finality that the bound does not model: Byzantine behaviour, a view
+    change, a fetched ancestor, or a `missed` DAG round.
+    """
     start_ns = ledger.proposed_ns[rows]
     misbehaving = np.zeros(len(rows), dtype=np.bool_)
     for adversary in setup.config.adversaries:
@@ -259,7 +277,8 @@ def _incidents(
 
 
 def _next_view_change_ns(ledger: Ledger, rows: IntArray) -> IntArray:
-    """Return, for each block, the time of the first view change into a view after the block's own, int64[blocks]."""
+    """Return, for each block in the ledger's `rows`, the time of the first view change to a view later than the
+    block's."""
     views = np.array(sorted(ledger.view_changes_ns), dtype=np.int64)
     changed_ns = np.array([*(ledger.view_changes_ns[view] for view in views.tolist()), FAR], dtype=np.int64)
     first_ns = np.minimum.accumulate(changed_ns[::-1])[::-1]
@@ -268,8 +287,10 @@ def _next_view_change_ns(ledger: Ledger, rows: IntArray) -> IntArray:
 
 
 def _check_block_bounds(bounds: BlockBounds) -> BoundComparison:
-    """Check that no block was faster than its bound, except after an incident, and summarise the ratios to
-    the bound."""
+    """Check that no block became final faster than its lower bound, and summarise the ratios of measured time to bound.
+
+    The check skips blocks with an incident, such as a view change, that the bound does not model.
+    """
     known = bounds.bound_ns < FAR
     bound_ns, ratios = bounds.bound_ns[known], _ratios(bounds.measured_ns[known], bounds.bound_ns[known])
     incidents = [incident for incident in bounds.incident if incident]
@@ -343,7 +364,10 @@ def _check_against_samples(setup: Setup, ledger: Ledger, difference_ns: float, s
 
 
 def _why_not_comparable(setup: Setup, ledger: Ledger) -> str:
-    """Return the reason why the run's mean finality may differ from the Monte-Carlo mean, or "" if there is none."""
+    """Return why the run's mean finality cannot be compared with the Monte-Carlo estimate of its lower bound.
+
+    Return "" if the two can be compared.
+    """
     if ledger.view_changes_ns:
         return "there were view changes"
     if unsupported := setup.features.outside(MONTE_CARLO_SUPPORTS):
@@ -361,10 +385,10 @@ def _why_not_comparable(setup: Setup, ledger: Ledger) -> str:
 
 
 def _predict_fork_rates(setup: Setup, metrics: BlockMetrics) -> tuple[Prediction, Prediction] | None:
-    """Predict the fork rate and the stale rate of a longest chain. Return None if there is no mean delay.
+    """Predict a longest chain's fork rate and stale-block rate from the mean delay between miners.
 
-    With queues or relayed broadcasts, the mean delay is the run's measured propagation time. Otherwise it comes from
-    the network model.
+    If links have queues or broadcasts are relayed, that delay is the run's measured propagation time. Otherwise it
+    comes from the network model. Return None if the delay is unknown, for example because some miner is unreachable.
     """
     network = setup.world.network
     interval_s = protocol_parameters(setup.scenario, setup.protocol).block_interval_s

@@ -1,4 +1,5 @@
-"""Computes earliest arrival times in store-and-forward networks, where messages wait for contacts."""
+"""Computes earliest arrival times in store-and-forward networks, where a message waits until a link becomes
+available."""
 
 from __future__ import annotations
 
@@ -11,24 +12,34 @@ from quorbit.network.routes.contacts import ContactPlan
 
 
 class ContactArrivals:
-    """An `Arrive` function for store-and-forward networks: it gives each message's earliest arrival over the contact
-    plan."""
+    """A callable that gives the earliest arrival times of messages in a store-and-forward network.
+
+    It searches the contact plan, which lists the periods in which each link is available.
+    """
 
     def __init__(self, plan: ContactPlan) -> None:
         self._delays = ContactDelays(plan)
         self._members = len(plan.members)
 
     def steps(self, times_ns: IntArray) -> IntArray:
-        """Return step 0 for every time. Unlike `PlanArrivals`, a contact plan is not divided into steps."""
+        """Return 0 for every time, because this class treats the whole run as a single period.
+
+        The method exists for compatibility with `PlanArrivals`, which splits a run into periods of constant delay.
+        """
         return np.zeros(len(times_ns), dtype=np.int64)
 
     def within(self, first: int, last: int, times: int = 0) -> ContactArrivals:
-        """Return this object, which covers all times. The arguments only mirror `PlanArrivals.within`."""
+        """Return this object unchanged, because it is valid at all times.
+
+        The arguments are ignored. They exist for compatibility with `PlanArrivals.within`.
+        """
         return self
 
     def __call__(self, sent_ns: IntArray, source: IntArray, target: IntArray) -> IntArray:
-        """Return the earliest arrival times of messages that can leave `source` for `target` at `sent_ns`; `FAR` for
-        never."""
+        """Return the earliest arrival time at `target` of each message that is ready at `source` at `sent_ns`.
+
+        A message that cannot arrive gets the sentinel time `FAR`.
+        """
         # Search once per sender and send time, regardless of the number of receivers.
         times_ns, time = np.unique(sent_ns, return_inverse=True)
         message = source * len(times_ns) + time.reshape(sent_ns.shape)

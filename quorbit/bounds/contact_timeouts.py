@@ -1,4 +1,7 @@
-"""Derives defaults for Δ, the view timeout and the block interval from the contacts of a store-and-forward network."""
+"""Derives default timing settings for store-and-forward networks from their contacts (periods in which a link is up).
+
+The settings are the assumed maximum message delay Δ, the view timeout and the block interval.
+"""
 
 from __future__ import annotations
 
@@ -55,9 +58,10 @@ INTERVALS: Final = (*PACES, MINING_INTERVAL)
 
 
 def setup_of(world: World, protocol: type[Replica]) -> Setup:
-    """Build a run's `Setup`, deriving unset timing parameters from the network's contacts if it has any.
+    """Build the `Setup` (the resolved settings) for running `protocol` on `world`.
 
-    Raises `ScenarioError` if some replicas can never reach each other and the scenario does not set Δ.
+    In a store-and-forward network, timing settings that the scenario omits are derived from the times at which links
+    are up. Raises `ScenarioError` if the delay bound Δ must be derived but some replicas can never reach each other.
     """
     if world.network.contacts is None:
         return Setup(world, protocol)
@@ -83,8 +87,11 @@ def setup_of(world: World, protocol: type[Replica]) -> Setup:
 
 
 def _warn_if_too_short(world: World, timeout_ms: float | None) -> Iterator[str]:
-    """Yield warnings if the run, Δ or the timeout is shorter than the longest wait for a contact, or the run is shorter
-    than one view."""
+    """Yield a warning for each time setting that is too short for a store-and-forward network.
+
+    The run's duration, the delay bound Δ and the view timeout must each cover the longest time that a message waits for
+    a link. The run must also last at least one view timeout.
+    """
     consensus, duration_s = world.scenario.consensus, world.scenario.duration_s
     longest_s = longest_wait_s(world)
     if longest_s is None:
@@ -117,7 +124,10 @@ def _warn_if_too_short(world: World, timeout_ms: float | None) -> Iterator[str]:
 
 
 def _warn_of_lost_contacts(scenario: Scenario, found: Mapping[str, float]) -> Iterator[str]:
-    """Yield a warning if Δ was derived from the intact network's contacts although faults remove some of them."""
+    """Yield a warning if the delay bound Δ was derived from the fault-free network, but faults may prolong delays.
+
+    `found` has the timing settings that were derived, by name.
+    """
     kinds = dict.fromkeys(each.kind for each in scenario.fault if bound_ignores(each.kind, each.behaviour, waits=True))
     if kinds and "delta_ms" in found:
         yield (
@@ -128,7 +138,7 @@ def _warn_of_lost_contacts(scenario: Scenario, found: Mapping[str, float]) -> It
 
 
 def _warn_of_few_blocks(scenario: Scenario, consensus: Consensus, protocol: type[Replica]) -> Iterator[str]:
-    """Yield a warning if the run is expected to end before a longest chain is deep enough for any block to be final."""
+    """Yield a warning if a longest-chain run is probably too short for its first block to get enough confirmations."""
     interval_s = float(str(consensus.parameters.get(MINING_INTERVAL, 0)))
     deep = getattr(protocol_parameters(scenario, protocol), "confirmations", 1)
     if scenario.duration_s < deep * interval_s:
@@ -139,9 +149,10 @@ def _warn_of_few_blocks(scenario: Scenario, consensus: Consensus, protocol: type
 
 
 def contact_row(world: World, protocol: type[Replica]) -> dict[str, object]:
-    """Summarise a network's contacts and the timing parameters derived from them, as JSON data for `quorbit sky`.
+    """Return the JSON data that `quorbit sky` shows for a store-and-forward network.
 
-    Δ is None if some replicas can never reach each other and the scenario does not set it.
+    The data has statistics of the contacts (periods in which a link is up) and the timing settings derived from them.
+    The delay bound `delta_s` is None if the scenario omits it and some replicas can never reach each other.
     """
     longest_s, plan = longest_wait_s(world), contacts_until(world, wait_horizon_ns(world))
     consensus, delta_s = world.scenario.consensus, None
@@ -166,8 +177,11 @@ def _interval_ms(parameters: Mapping[str, object]) -> float:
 
 
 def derive_timing(world: World, protocol: type[Replica]) -> Mapping[str, float]:
-    """Derive the timing settings that the scenario omits (Δ, timeout, block interval) from the contacts. Return them by
-    key."""
+    """Derive the timing settings that a store-and-forward scenario omits, and return them by name.
+
+    The settings are the delay bound Δ, the view timeout and the block interval. They follow from the times at which
+    links are up.
+    """
     consensus, longest_s = world.scenario.consensus, longest_wait_s(world)
     parameters = protocol_parameters(world.scenario, protocol)
     facts = protocol.facts_with(parameters)
@@ -194,11 +208,10 @@ def derive_timing(world: World, protocol: type[Replica]) -> Mapping[str, float]:
 def slowest_decision_s(
     world: World, protocol: type[Replica], facts: ProtocolFacts, longest_wait_s: float
 ) -> float | None:
-    """Return the longest time from a proposal to its commit by a quorum, if only waiting for contacts delays it. Return
-    None if some proposal is never committed.
+    """Return the longest time from a proposal until a quorum commits it, in a store-and-forward network without load.
 
-    The result is within a factor of `TIMEOUT_MARGIN` of the true maximum, unless the search budget `SEARCH_BUDGET`
-    runs out.
+    Return None if some proposal is never committed. The value is found by a search. It is within a factor of
+    `TIMEOUT_MARGIN` of the true maximum, unless the search exhausts `SEARCH_BUDGET`.
     """
     over_ns, committee = wait_horizon_ns(world), committee_of(world, protocol)
     plan = contacts_until(world, over_ns + round(MAX_DECISION_STEPS * longest_wait_s) * SECOND_NS)
@@ -207,7 +220,7 @@ def slowest_decision_s(
     ends_ns = np.unique([0, *(contact.end_ns for contact in plan.contacts if contact.end_ns < over_ns)])
 
     def committed_ns(views: IntArray, starts_ns: IntArray) -> IntArray:
-        """Return the times at which a quorum commits the blocks that these views' leaders propose at `starts_ns`."""
+        """Return, for each view, when a quorum commits the block that the view's leader proposes at `starts_ns`."""
         leaders = [[round_robin(committee, View(view + turn)) for turn in turns] for view in views.tolist()]
         up: BoolArray = np.ones((len(views), committee.n), dtype=np.bool_)
         proposals = Proposals(starts_ns, np.array(leaders, dtype=np.int64), up)
@@ -222,11 +235,13 @@ def slowest_decision_s(
 def _search_longest_ns(
     committed_ns: Callable[[IntArray, IntArray], IntArray], starts_ns: IntArray, views: IntArray, most: int
 ) -> int:
-    """Find the longest decision time over all start times by bisection, to a factor of `TIMEOUT_MARGIN`, trying
-    about `most` proposals at most.
+    """Search by bisection for the longest time from a proposal to its commit, over all `views` and start times.
 
-    A later proposal is never decided earlier. A proposal between two start times therefore takes at most from the first
-    start to the second one's decision. Intervals are halved while this upper limit exceeds the longest time found.
+    `committed_ns(views, starts_ns)` gives the commit times. The search stops once it is within a factor of
+    `TIMEOUT_MARGIN` of the maximum, or has evaluated about `most` proposals.
+
+    A later proposal is never committed earlier. For start times a < b, a proposal in between therefore takes at most
+    commit(b) - a. An interval is halved only while this limit exceeds the longest time found so far.
     """
     first, last = np.zeros(len(views), dtype=np.int64), np.full(len(views), len(starts_ns) - 1)
     until_ns = committed_ns(views, starts_ns[last])

@@ -1,13 +1,15 @@
-"""Zero-load lower bounds for DAG protocols, in which all replicas propose a block in every round.
+"""Lower bounds on finality for DAG protocols, from propagation delays alone.
 
-A replica makes its next block once it has received the current round's blocks from a quorum and from the round's
-leaders. The creation times of one round's blocks therefore bound those of all later rounds. A leader's block is final
-when a quorum of blocks of its deciding round has arrived. Any other block becomes final with the first leader's block
-that descends from it.
+In a DAG protocol, every replica proposes one block per round. A replica makes its next block once it has the current
+round's blocks from a quorum and from the round's leaders. The creation times in one round therefore give lower bounds
+for all later rounds.
 
-The bound is exact if the delays are shortest paths, as routing makes them. Otherwise a block can overtake its ancestors
-and wait for them, so it is only a lower bound. It holds while no leader is skipped, for rounds in which every
-participating replica made a block.
+A leader's block is final at a replica that has a quorum of the blocks of a fixed later round. Any other block becomes
+final with the first leader's block that descends from it.
+
+The bound is exact if messages take shortest paths, as they do with routing. Otherwise a block can overtake its
+ancestors and must wait for them. The bound assumes that no leader is skipped, and that every participating replica
+makes a block in the round.
 """
 
 from __future__ import annotations
@@ -23,11 +25,11 @@ from quorbit.network.arrays import IntArray
 
 @dataclass(frozen=True, eq=False)
 class DagRounds:
-    """The blocks of a DAG, by round. Round 0 has none.
+    """The creation times and leaders of a DAG protocol's blocks, by round. Blocks begin in round 1.
 
-    `made_ns`        int64[rounds, replicas], when each replica made its block of each round; `FAR` for never
-    `leaders`        int64[rounds, slots], the leaders whose blocks all replicas wait for
-    `decided_after`  number of rounds from a leader's block to those that make it final
+    - `made_ns[round, replica]`: when the replica made its block of that round; the sentinel `FAR` if it never did.
+    - `leaders[round]`: the round's leaders, whose blocks all replicas wait for.
+    - `decided_after`: the number of rounds from a leader's block to the blocks that make it final.
     """
 
     made_ns: IntArray
@@ -36,7 +38,11 @@ class DagRounds:
 
     @classmethod
     def from_start(cls, arrive: Arrive, committee: Committee, count: int, slots: int, decided_after: int) -> DagRounds:
-        """Compute the first `count` rounds at zero load, with all replicas starting at time 0."""
+        """Compute the block creation times of the first `count` rounds, from propagation delays alone.
+
+        All replicas start at time 0. Each round has `slots` leaders. A leader's block is decided `decided_after` rounds
+        later.
+        """
         made_ns = np.full((count + 1, committee.n), FAR)
         made_ns[1] = 0
         rounds = cls(made_ns, leaders_of(count + 1, committee, slots), decided_after)
@@ -45,8 +51,11 @@ class DagRounds:
         return rounds
 
     def commits_ns(self, arrive: Arrive, numbers: IntArray, proposers: IntArray, committee: Committee) -> IntArray:
-        """Return the earliest commit times of the blocks given by round number and proposer, int64[blocks, replicas]. A
-        block that no leader's block descends from gets `FAR`."""
+        """Return the earliest time at which each replica can commit each block, indexed [block, replica].
+
+        Block i is the one that `proposers[i]` made in round `numbers[i]`. A block gets the sentinel `FAR` (never) if no
+        leader's block descends from it.
+        """
         deciding = self._deciding_rounds(arrive, numbers, proposers)
         rounds, row = np.unique(numbers, return_inverse=True)
         made_ns, final_ns = self.made_ns[rounds], np.full((len(numbers), committee.n), FAR)
@@ -62,8 +71,10 @@ class DagRounds:
         return np.maximum(final_ns, held_ns)
 
     def _next_round_ns(self, arrive: Arrive, made_ns: IntArray, numbers: IntArray, committee: Committee) -> IntArray:
-        """Return the earliest times at which replicas can make their blocks of the rounds after `numbers`,
-        int64[rounds, replicas]."""
+        """Return the earliest time at which each replica can make its block of the next round.
+
+        Row i of `made_ns` has the replicas' block creation times in round `numbers[i]`. The result has the same shape.
+        """
         leaders = self.leaders[numbers]
         led_ns = np.take_along_axis(made_ns, leaders, axis=1)
         awaited_ns = arrive(led_ns[:, :, None], leaders[:, :, None], np.arange(committee.n)).max(axis=1)
@@ -71,9 +82,10 @@ class DagRounds:
         return next_ns
 
     def _deciding_rounds(self, arrive: Arrive, numbers: IntArray, proposers: IntArray) -> IntArray:
-        """Return the round that makes each block final, int64[blocks]; 0 if no leader's block descends from the block.
+        """Return the number of the round that makes each block final; 0 if the block never becomes final.
 
-        A block is decided with the first leader's block that was made after the block had reached that leader.
+        Block i is the one that `proposers[i]` made in round `numbers[i]`. A non-leader's block becomes final together
+        with the first block that a leader made after receiving it.
         """
         deciding = np.zeros_like(numbers)
         sent_ns = self.made_ns[numbers, proposers]
@@ -93,8 +105,10 @@ class DagRounds:
 
 
 def leaders_of(rounds: int, committee: Committee, slots: int, lead: Leaders = round_robin) -> IntArray:
-    """Return the leaders of the first rounds, int64[rounds, slots]. Round r has the leaders of views r, r + 1 and so
-    on."""
+    """Return a table of the leaders of the first `rounds` DAG rounds, with one row of `slots` leaders per round.
+
+    Row r has the replicas that the schedule `lead` gives for views r, r + 1 and so on.
+    """
     slots = min(slots, committee.n)
     led = [lead(committee, View(number)) for number in range(rounds + slots)]
     return np.array([led[number : number + slots] for number in range(rounds)], dtype=np.int64)

@@ -1,9 +1,11 @@
-"""Computes the earliest possible arrival times of messages over delays that change in steps.
+"""Computes the earliest possible arrival times of messages in a network whose delays are updated from time to time.
 
-A delay can fall at a plan update, so a message sent just after the update may overtake one sent just before. A message
-that is ready at time s therefore arrives no earlier than the minimum of u + delay(u), over u = s and all updates u
-after s. A message that travels hop by hop meets each link's delay on reaching that link. It is never faster than the
-shortest path over the minimum delays that the links have while it travels.
+The period between two updates is called a step. A delay can fall at an update, so a message sent just after the update
+may overtake one sent just before. The earliest arrival of a message is therefore the best over sending it at once and
+sending it at any later update.
+
+A message that travels hop by hop experiences the delay that each link has when the message gets there. Its lower bound
+is the shortest path if every link has its minimum delay during the journey.
 """
 
 from __future__ import annotations
@@ -34,11 +36,13 @@ half the distance that two satellites close in one step, at 16 km/s."""
 
 
 class EarliestArrivals:
-    """An `Arrive` function that looks up earliest arrival times in one delay matrix per step.
+    """A callable that looks up the earliest arrival times of messages in precomputed delay matrices.
 
-    `begins_ns`   int64[steps], when the delays of each step come into force, ascending; nothing is sent before
-    `delay_ns`    int64[steps, source, target], delays of messages that arrive within the step; `FAR` without a route
-    `longer_ns`   like `delay_ns`, for messages still in flight when the step ends
+    Time is divided into steps, which are periods of constant delay.
+
+    - `begins_ns[step]`: the step's start time, ascending. No message is sent before the first step.
+    - `delay_ns[step, source, target]`: the delay of a message that arrives within the step; `FAR` without a route.
+    - `longer_ns[step, source, target]`: the delay of a message that is still in flight when the step ends.
     """
 
     def __init__(self, begins_ns: IntArray, delay_ns: IntArray, longer_ns: IntArray | None = None) -> None:
@@ -54,8 +58,10 @@ class EarliestArrivals:
             np.minimum(self._later_ns[step + 1], sent_next_ns, out=self._later_ns[step])
 
     def __call__(self, sent_ns: IntArray, source: IntArray, target: IntArray) -> IntArray:
-        """Return the earliest arrival times of messages that can leave `source` for `target` at `sent_ns`; `FAR` for
-        never."""
+        """Return the earliest arrival time at `target` of each message that is ready at `source` at `sent_ns`.
+
+        A message that cannot arrive gets the sentinel time `FAR`.
+        """
         step = np.searchsorted(self._begins_ns, sent_ns, side="right") - 1
         arrival_ns: IntArray = sent_ns + self._delay_ns[step, source, target]
         if self._longer_ns is not None:
@@ -65,22 +71,27 @@ class EarliestArrivals:
 
 
 class SparseArrivals:
-    """An `Arrive` function like `EarliestArrivals`, which evaluates only the few steps that can matter in a long run.
+    """A callable that gives the earliest arrival times of messages, computing delays only for the periods that matter.
 
-    Between two `jumps` (topology changes), delays change far more slowly than time passes. Waiting for a later step can
-    therefore help only if that step is the next one or has a jump, and begins before the message would arrive.
+    It suits long runs with many steps (periods of constant delay). While the topology stays the same, delays change far
+    more slowly than time passes. Holding a message back can therefore help only until the next step, or until a
+    topology change that precedes its arrival.
     """
 
     def __init__(self, plan: DelayMap, begins_ns: IntArray, jumps: IntArray) -> None:
-        """Store the plan. `begins_ns` has each step's start time, and `jumps` the ascending indices of the steps with a
-        topology change."""
+        """Store the network's delays over time (`plan`) and the start of each period of constant delay (`begins_ns`).
+
+        `jumps` has the ascending indices of the periods that begin with a topology change.
+        """
         self._plan = plan
         self._begins_ns = begins_ns
         self._jumps = jumps
 
     def __call__(self, sent_ns: IntArray, source: IntArray, target: IntArray) -> IntArray:
-        """Return the earliest arrival times of messages that can leave `source` for `target` at `sent_ns`; `FAR` for
-        never."""
+        """Return the earliest arrival time at `target` of each message that is ready at `source` at `sent_ns`.
+
+        A message that cannot arrive gets the sentinel time `FAR`.
+        """
         sent_ns, source, target = np.broadcast_arrays(sent_ns, source, target)
         step = np.searchsorted(self._begins_ns, sent_ns, side="right").ravel() - 1
         order = np.argsort(step, kind="stable")
@@ -103,7 +114,10 @@ class SparseArrivals:
 
 
 class PlanArrivals:
-    """Builds `Arrive` functions from a delay plan, for successive spans of time."""
+    """Builds functions that give the earliest arrival times of messages, each for one part of a run.
+
+    The run is divided into steps, which are the periods between updates of the network's delays.
+    """
 
     def __init__(
         self,
@@ -114,12 +128,13 @@ class PlanArrivals:
         passing_on: Sequence[int] | None = None,
         jumps_ns: Iterable[int] | None = None,
     ) -> None:
-        """Divide the plan up to `until_ns` into steps.
+        """Divide the time up to `until_ns` into steps: the periods between updates of the network's delays in `plan`.
 
-        - `links` is the link graph if messages travel hop by hop; None if a message's delay is fixed when it is sent.
-        - `passing_on` lists the relaying replicas through which a broadcast may beat its direct route; None without
-          relaying.
-        - `jumps_ns` are the times of topology changes; None if any update may be one.
+        - `links` is the link graph if messages travel hop by hop. It is None if a message's delay is fixed when it is
+          sent.
+        - `passing_on` lists the replicas that relay broadcasts, which may be faster than the direct route. It is None
+          without relaying.
+        - `jumps_ns` has the times of topology changes. It is None if any update may change the topology.
         """
         every_ns = np.array([0, *plan.changes_ns(until_ns)], dtype=np.int64)
         self.begins_ns = every_ns
@@ -135,14 +150,14 @@ class PlanArrivals:
         self._known: dict[tuple[int, int], IntArray] = {}
 
     def steps(self, times_ns: IntArray) -> IntArray:
-        """Return the index of the step that contains each time."""
+        """Return, for each time, the index of the step (period between delay updates) that contains it."""
         return np.searchsorted(self.begins_ns, times_ns, side="right") - 1
 
     def within(self, first: int, last: int, times: int = MANY) -> EarliestArrivals | SparseArrivals:
-        """Return an `Arrive` function for messages sent in the steps `first` to `last`, at about `times` distinct send
-        times.
+        """Return a function that gives the earliest arrival times of messages sent in the steps `first` to `last`.
 
-        Messages sent later get the delays of step `last`, so results are valid only up to the end of that step.
+        A step is a period between delay updates. The function is valid only until the end of step `last`. `times`
+        estimates how many distinct send times will be queried, and only selects the faster implementation.
         """
         settled = self._links is None and self._passing_on is None
         if settled and self._jumps is not None and last - first > times:
@@ -162,14 +177,18 @@ class PlanArrivals:
         return EarliestArrivals(begins_ns, delay_ns, np.stack(longer_ns))
 
     def _last_step_in_flight(self, step: int, delay_ns: IntArray) -> int:
-        """Return the last step during which a message sent in `step` can still be in flight."""
+        """Return the last step (period between delay updates) in which a message sent in `step` can still be
+        in flight."""
         if step + 1 == len(self.begins_ns):
             return step
         longest_ns = delay_ns[delay_ns < FAR].max(initial=0)
         return max(step + 1, int(self.steps(self.begins_ns[step + 1] + longest_ns)))
 
     def _least_ns(self, first: int, last: int) -> IntArray:
-        """Return the delay matrix that results if every hop has its minimum delay over the steps `first` to `last`."""
+        """Return the matrix of end-to-end delays if every hop has its lowest delay of the steps `first` to `last`.
+
+        A step is a period between delay updates.
+        """
         delay_ns = self._known.get((first, last))
         if delay_ns is None:
             times_ns: list[int] = self.begins_ns[first : last + 1].tolist()
@@ -191,9 +210,10 @@ class PlanArrivals:
 
 
 def earliest_arrivals(world: World, until_ns: int | None = None) -> PlanArrivals | ContactArrivals:
-    """Return the earliest arrivals between replicas in a run until `until_ns`.
+    """Return an object that computes the earliest arrival times of messages between replicas, up to `until_ns`.
 
-    Without `until_ns` they are for a prediction: over the routes of the start, or over contacts beyond the run's end.
+    Omit `until_ns` for a prediction without a run. The object then uses the routes at time 0. In a store-and-forward
+    network it instead uses the link schedule, extended beyond the scenario's duration.
     """
     network, orbits = world.network, world.network.orbits
     if network.contacts is not None:
@@ -213,9 +233,10 @@ def earliest_arrivals(world: World, until_ns: int | None = None) -> PlanArrivals
 
 
 def shortest_delays_ns(meshes: Sequence[Mesh], plan: MeshSource, members: int, slack_ns: int = 0) -> IntArray:
-    """Return the shortest-path delays between a plan's first `members` endpoints, int64[source, target].
+    """Return the shortest-path delays among the first `members` endpoints of `plan`, indexed [source, target].
 
-    Paths may use every link of any of the meshes, at its minimum delay minus `slack_ns`.
+    `meshes` are snapshots of the link graph at different times. A path may use any link of any snapshot. Each link
+    counts with its lowest delay in the snapshots, minus `slack_ns`.
     """
     nodes = len(plan.node_names)
     ends = np.concatenate([mesh.graph.tail * nodes + mesh.graph.head for mesh in meshes])

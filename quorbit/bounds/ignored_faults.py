@@ -1,5 +1,4 @@
-"""Identifies the faults that the zero-load bound does not model. With such faults, the bound is that of the intact
-network."""
+"""Identifies the faults that the lower bound on finality ignores. The bound is computed as if they did not happen."""
 
 from __future__ import annotations
 
@@ -14,16 +13,18 @@ if TYPE_CHECKING:
 
 
 def bound_ignores(kind: str, behaviour: str | None, *, waits: bool) -> bool:
-    """Return True if a fault of this kind loses or delays messages without changing the bound.
+    """Return True if the lower bound on finality ignores this kind of fault, although it loses or delays messages.
 
-    Routes avoid outages, and the bound follows the routes. Contacts, however, are planned from the orbits alone. If
-    messages wait for contacts (`waits`), the bound therefore ignores outages and crashes too.
+    The bound always ignores network faults such as partitions and message loss. It normally accounts for outages,
+    because it uses the routes that avoid them. `waits` is true in a store-and-forward network, whose link schedule
+    follows from the orbits alone. There the bound also ignores outages and crashes.
     """
     return kind in NETWORK_FAULTS or (waits and behaviour is None)
 
 
 def ignored_faults(network: NetworkModel, effects: Iterable[FaultEffect]) -> list[str] | None:
-    """Name the faults that had an effect on a run and none on its bound; None if there are none."""
+    """Return the names of the faults that affected a run but not its lower bound on finality; None if there
+    are none."""
     waits = network.contacts is not None
     ignored = [each for each in effects if each.count and bound_ignores(each.kind, each.behaviour, waits=waits)]
     return [each.name for each in ignored] or None

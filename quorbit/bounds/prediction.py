@@ -1,4 +1,4 @@
-"""Predictions from a scenario's delays, before anything runs: finality at zero load, or forks."""
+"""Predicts a scenario's lowest possible finality time, or its fork rates, from its network delays and without a run."""
 
 from __future__ import annotations
 
@@ -103,10 +103,9 @@ class MonteCarlo(NamedTuple):
 
 
 def monte_carlo_bound(world: World, facts: ProtocolFacts, committee: Committee, at_least: float = 0) -> MonteCarlo:
-    """Estimate the zero-load finality under random delays by sampling blocks.
+    """Estimate the mean lower bound on finality in a network with random delays, by sampling blocks.
 
-    Sample `at_least` blocks, then more until the mean is precise, up to `MAX_SAMPLES`. A block needs n² random
-    delays, but larger committees vary less and need fewer samples.
+    Sampling stops at `MAX_SAMPLES` blocks, or earlier if there are `at_least` samples and their mean is precise.
     """
     scenario, draws = world.scenario, world.network.draws
     assert draws is not None, "only random delays need drawing"
@@ -136,11 +135,14 @@ def _first_proposals(facts: ProtocolFacts, views: Sequence[int], committee: Comm
 
 
 def predicted_forks(mean_delay_s: float, interval_s: float, heights: int, blocks: int) -> tuple[Prediction, Prediction]:
-    """Return the fork rate and the stale rate that theory predicts for many small miners.
+    """Return the fork rate and the stale-block rate that theory predicts for a longest chain with many small miners.
 
-    With λ = 1/interval, D the power-weighted mean delay and x = λD, the share of heights with a conflict is 1-e^(-x)
-    (Decker and Wattenhofer, 2013), and the share of stale blocks x/(1+x) (renewal argument). `se` is the sampling error
-    for the given numbers of `heights` and `blocks`.
+    Let x = `mean_delay_s` / `interval_s`, where the mean delay is weighted by hash power.
+
+    - The share of heights with a fork is 1 - e^(-x) (Decker and Wattenhofer, 2013).
+    - The share of stale blocks is x / (1 + x) (renewal argument).
+
+    `heights` and `blocks` are the sample sizes from which the two standard errors are computed.
     """
     x = mean_delay_s / interval_s
     return _prediction(-math.expm1(-x), heights), _prediction(x / (1 + x), blocks)
@@ -151,8 +153,10 @@ def _prediction(p: float, of: int) -> Prediction:
 
 
 def mean_delay_s(world: World, weights: FloatArray, duration_ns: int) -> float | None:
-    """Return the power-weighted mean delay Σᵢⱼ wᵢwⱼDᵢⱼ over the run, with the diagonal as zero; None where a pair has
-    no route, or where delays depend on the load."""
+    """Return the mean delay between two replicas over a run, weighting each pair by the product of their `weights`.
+
+    A replica's delay to itself counts as zero. Return None if some pair has no route, or if delays depend on the load.
+    """
     shares = weights / weights.sum()
     return world.network.mean_delay_s(np.outer(shares, shares), duration_ns)
 
@@ -214,15 +218,21 @@ def scenario_bound(scenario: Scenario) -> ScenarioBound:
 def _add_leader_bounds(
     found: ScenarioBound, facts: ProtocolFacts, still: Arrive, committee: Committee, epoch_ns: int | None
 ) -> ScenarioBound:
-    """Compute the zero-load finality at t = 0 for a sample of leaders, and add its statistics to `found`."""
+    """Return the prediction `found` with statistics of the lower bound on finality added, for a sample of leaders.
+
+    Each leader proposes at time 0. `still` gives the arrival times of messages.
+    """
     views = first_views(committee)[:: max(1, committee.n // LEADERS)]
     commits_ns = block_bounds(facts, still, _first_proposals(facts, views, committee), committee, epoch_ns)
     return _add_statistics(found, commits_ns, len(views), committee)
 
 
 def _add_dag_bounds(found: ScenarioBound, shape: Dag, still: Arrive, committee: Committee, slots: int) -> ScenarioBound:
-    """Compute a DAG's zero-load finality for a sample of proposers and of rounds after the warm-up, and add its
-    statistics to `found`."""
+    """Return the prediction `found` with statistics of a DAG protocol's lower bound on finality added.
+
+    The statistics cover a sample of proposers, in rounds after the warm-up. `still` gives the arrival times of
+    messages, and `slots` is the number of leaders per round.
+    """
     assert shape.decided_after is not None, "shape_of() has asked"
     some = np.arange(0, committee.n, max(1, committee.n // LEADERS))
     # Extra rounds: a block that reaches all replicas late waits for a leader that has received it.
@@ -234,13 +244,17 @@ def _add_dag_bounds(found: ScenarioBound, shape: Dag, still: Arrive, committee: 
 
 
 def _add_statistics(found: ScenarioBound, commits_ns: IntArray, leaders: int, committee: Committee) -> ScenarioBound:
-    """Add the finality statistics of the first, median, quorum-th and last replica to `found`. `commits_ns`,
-    int64[blocks, replicas], has the earliest commit times since proposal."""
+    """Add to the prediction `found` statistics of the time until one replica, half, a quorum and all have committed.
+
+    `commits_ns[block, replica]` is the least time from the block's proposal to its commit at that replica.
+    """
     n = committee.n
 
     def at(votes: int, stakes: Sequence[int] | None = None) -> Summary | None:
-        """Summarise the time until replicas with `votes` votes can have committed. Return None if some block never gets
-        there."""
+        """Summarise, over all blocks, the time until the replicas that have committed hold `votes` votes in total.
+
+        Return None if some block never reaches that total.
+        """
         times_ns = reached_at(commits_ns, votes, stakes)
         return summary(times_ns / MS) if (times_ns < FAR).all() else None
 

@@ -35,13 +35,20 @@ secret and the public branch."""
 
 
 def _selfish(own: IntArray, public: IntArray, confirmations: int) -> Ended:
-    """Return (won, gives up) for selfish mining (Eyal and Sirer, FC 2014, algorithm 1). The attacker loses all ties."""
+    """Decide how a selfish miner's race stands, given the lengths of its `own` secret branch and the `public` branch.
+
+    Return two boolean arrays: (has won, gives up). The attacker loses all ties. Source: Eyal and Sirer, FC 2014,
+    algorithm 1.
+    """
     return (public >= 1) & (own == public + 1), own < public
 
 
 def _private(own: IntArray, public: IntArray, confirmations: int) -> Ended:
-    """Return (won, gives up) for a private-chain attack (Nakamoto 2008, section 11). The attacker gives up when it is
-    more than `confirmations` blocks behind."""
+    """Decide how a private-chain attack stands, given the lengths of the attacker's `own` branch and the `public` one.
+
+    Return two boolean arrays: (has won, gives up). The attacker gives up when it is more than `confirmations` blocks
+    behind. Source: Nakamoto 2008, section 11.
+    """
     return (public >= confirmations) & (own > public), public - own > confirmations
 
 
@@ -58,11 +65,13 @@ class Race(NamedTuple):
 
 
 def race(rule: Rule, share: float, confirmations: int, deepest: int) -> Race | None:
-    """Compute the expected reversal rates and revenue for an attacker with this `share` of hash power. Return None if
-    races almost never end.
+    """Compute the expected block reversal rates and the revenue of an attacker that mines secret branches.
 
-    The state is the length of the secret branch; all other blocks found are on the public branch. A win reverses the
-    public branch, whose blocks had 1, 2, … confirmations.
+    The attacker has this `share` of the hash power. `rule` decides when it has won a race against the public branch,
+    and when it gives up. A win reverses all blocks of the public branch. Rates are computed for 1 to `deepest`
+    confirmations.
+
+    Return None if a race may still be undecided after `LONGEST_RACE` blocks.
     """
     wins, earned, final = np.zeros(LONGEST_RACE), 0.0, 0.0
     alive = np.ones(1)
@@ -92,11 +101,13 @@ def _reversed_by_depth(wins: FloatArray) -> FloatArray:
 
 
 def fork_survival_probability(metrics: BlockMetrics, weights: FloatArray, interval_s: float) -> float | None:
-    """Estimate the probability that a fork between honest miners survives the next block, to first order in delay ÷
-    interval.
+    """Estimate the probability that a fork between honest miners is still unresolved after the next block.
 
-    Two blocks of equal height split the miners by which block they received first. The fork continues if a miner of one
-    side finds a block before the other side's next block reaches it. Return None if no block reached all replicas.
+    Two blocks of equal height split the miners into two sides, by which block they received first. The fork continues
+    if one side finds a block before the other side's next block reaches it. The estimate assumes that delays are much
+    shorter than the block interval.
+
+    Return None if no block of the run reached all replicas.
     """
     ledger = metrics.ledger
     reached_all = np.flatnonzero((ledger.held_ns >= 0).all(axis=1))
@@ -116,11 +127,12 @@ def fork_survival_probability(metrics: BlockMetrics, weights: FloatArray, interv
 
 
 def _delay_across(first: BoolArray, miners: IntArray, weighted_s: FloatArray, frequency: FloatArray) -> float:
-    """Return the mean delay from one side of a fork to the other, weighted by hash power and by each fork's
-    `frequency`.
+    """Return the mean time that a block needs to reach the miners on the other side of a fork.
 
-    `first` is bool[forks, replicas], the side of each replica; `weighted_s` is float64[blocks, replicas], the time that
-    each block took to each replica, times the replica's power.
+    - `first[fork, replica]` says on which side of the fork the replica is.
+    - `miners[block]` is the miner of each sampled block.
+    - `weighted_s[block, replica]` is the block's delay to the replica, times the replica's share of hash power.
+    - `frequency[fork]` is the fork's weight in the mean.
     """
     if not frequency.any():
         return 0.0
@@ -132,9 +144,9 @@ def _delay_across(first: BoolArray, miners: IntArray, weighted_s: FloatArray, fr
 def add_reversals(
     found: ConsensusMetrics, setup: Setup, metrics: BlockMetrics, stale: Prediction | None
 ) -> ConsensusMetrics:
-    """Add the reversal rates and the revenues of Byzantine miners to the consensus metrics of a longest chain.
+    """Return a longest chain's metrics `found`, extended by block reversal rates and Byzantine miners' revenues.
 
-    `stale` is the predicted stale rate, which is also the reversal rate at one confirmation.
+    `stale` is the predicted rate of stale blocks. If it is given, predicted values are added to the measured ones.
     """
     weights = np.array(setup.committee.weights)
     honest = np.isin(np.arange(len(weights)), sorted(setup.honest))
@@ -153,7 +165,10 @@ def _with_predictions(
     rates: Sequence[ReversalRate],
     revenues: Sequence[MinerRevenue],
 ) -> tuple[Sequence[ReversalRate], Sequence[MinerRevenue]]:
-    """Add predicted values to the measured reversal rates and revenues. Return them unchanged if no theory applies."""
+    """Return the measured block reversal `rates` and miner `revenues` with the values that theory predicts added.
+
+    Both are returned unchanged if no theory covers the scenario.
+    """
     parameters = protocol_parameters(setup.scenario, setup.protocol)
     weights = np.array(setup.committee.weights)
     lasts = fork_survival_probability(metrics, weights, parameters.block_interval_s)
@@ -174,10 +189,11 @@ def _with_predictions(
 
 
 def _race_of(setup: Setup, delays: float, revenues: Sequence[MinerRevenue], deepest: int) -> Race | None:
-    """Compute the race of the scenario's attacker. Return None unless exactly one Byzantine miner follows a modelled
-    strategy throughout the run.
+    """Predict the block reversal rates and the revenue of the scenario's attacking miner.
 
-    `delays` is mean delay ÷ block interval, which determines how much hash power the honest miners lose to forks.
+    Return None unless there is exactly one Byzantine miner, and it uses selfish mining or a private-chain attack for
+    the whole run. `delays` is the mean delay divided by the block interval. It determines how much hash power the
+    honest miners lose to forks.
     """
     adversaries = setup.config.adversaries
     if len(revenues) != 1 or len(adversaries) != 1:

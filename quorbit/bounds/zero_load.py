@@ -1,8 +1,8 @@
 """Zero-load lower bounds: the minimum time in which a protocol can make a block final, given only propagation delays.
 
 Without faults or load, the timing of a leader-based protocol follows from order statistics of the delay matrix, so no
-simulation is needed. In an all-to-all phase, a replica finishes when the q-th vote reaches it, and its own vote counts
-at once. In a chained protocol, the next leader proposes when the q-th vote reaches it.
+simulation is needed. Let q be the quorum size. In an all-to-all phase, a replica finishes when the q-th vote reaches
+it, and its own vote counts at once. In a chained protocol, the next leader proposes when the q-th vote reaches it.
 
 All times are integer nanoseconds. Functions handle many blocks at once: the first axis of every array is the block.
 """
@@ -51,11 +51,11 @@ axis of the result is the block.
 
 @dataclass(frozen=True, eq=False)
 class Proposals:
-    """The blocks for which lower bounds are computed.
+    """The proposed blocks whose lower bounds on finality are to be computed.
 
-    `start_ns`  int64[blocks], the time of each proposal
-    `leaders`   int64[blocks, turns], the proposer, followed by the leaders of the next views
-    `up`        bool[blocks, replicas], the replicas that take part; the others never receive the block
+    - `start_ns[block]`: the time of the proposal.
+    - `leaders[block]`: the block's proposer, followed by the leaders of the next views.
+    - `up[block, replica]`: True if the replica takes part. Other replicas never receive the block.
     """
 
     start_ns: IntArray
@@ -68,16 +68,21 @@ class Proposals:
 
 
 def turns_needed(facts: ProtocolFacts, epochs: int) -> int:
-    """Return how many consecutive leaders `Proposals` must list per block. `epochs` is the number of epochs that a
-    lock-step block may take."""
+    """Return how many consecutive leaders, starting with a block's proposer, can be involved in making the block final.
+
+    `epochs` matters only for protocols with epochs of fixed length, such as Streamlet. It is the most epochs that a
+    block may need to become final.
+    """
     if isinstance(facts.shape, Chained):
         return facts.shape.chain + 1
     return epochs + 1 if isinstance(facts.shape, Lockstep) else 1
 
 
 def first_views(committee: Committee) -> Sequence[int]:
-    """Return the first view that each replica leads, ascending. With stake-weighted leaders, replicas that do not lead
-    within `MAX_VIEWS` views are omitted."""
+    """Return, in ascending order, the view in which each replica is leader for the first time.
+
+    If leaders are chosen by stake, replicas that do not lead within `MAX_VIEWS` views are omitted.
+    """
     if committee.stakes is None:
         return range(committee.n)
     first: dict[ReplicaId, int] = {}
@@ -92,9 +97,10 @@ def first_views(committee: Committee) -> Sequence[int]:
 def block_bounds(
     facts: ProtocolFacts, arrive: Arrive, proposals: Proposals, committee: Committee, epoch_ns: int | None = None
 ) -> IntArray:
-    """Return the earliest time at which each replica can commit each block, int64[blocks, replicas].
+    """Return the earliest time at which each replica can commit each block, indexed [block, replica].
 
-    `epoch_ns` is how long an epoch lasts in lock-step protocols. Raises `TypeError` for a protocol without a bound.
+    `arrive` gives the arrival times of messages. `epoch_ns` is needed only for protocols with epochs of fixed length,
+    such as Streamlet. Raises `TypeError` if the protocol has no known bound.
     """
     blocks, n = proposals.up.shape
     together = max(1, MAX_BATCH_ENTRIES // n**2)
@@ -130,10 +136,10 @@ def _bounds(
 def all_to_all(
     arrive: Arrive, proposals: Proposals, committee: Committee, phases: int, relayed: bool = False
 ) -> IntArray:
-    """Return the earliest commit times, int64[blocks, replicas], for a protocol with `phases` all-to-all voting phases.
+    """Return each block's earliest commit time at each replica, for a protocol with `phases` all-to-all voting phases.
 
-    PBFT has two phases, Minimmit one. With `relayed`, replicas that have the block forward the first phase's
-    certificate (Simplex). This matters only if an indirect path is faster than the direct one.
+    PBFT has two phases, and Minimmit has one. If `relayed` is true, as in Simplex, replicas that have the block forward
+    the first phase's certificate. Forwarding helps only if an indirect path is faster than the direct one.
     """
     at_ns = _broadcast_ns(arrive, proposals.start_ns, proposals.leaders[:, 0], proposals.up)
     for number in range(phases):
@@ -145,10 +151,10 @@ def all_to_all(
 
 
 def two_paths(arrive: Arrive, proposals: Proposals, committee: Committee) -> IntArray:
-    """Return the earliest commit times, int64[blocks, replicas], for Alpenglow's fast and slow paths.
+    """Return each block's earliest commit time at each replica in Alpenglow.
 
-    A block is decided by 80 % of the votes in one phase, or by a quorum in each of two phases. Replicas forward
-    certificates even before they have the block.
+    The fast path decides a block with 80 % of the votes in one phase. The slow path needs a quorum in each of two
+    phases. Replicas forward certificates even before they have the block.
     """
     held_ns = _broadcast_ns(arrive, proposals.start_ns, proposals.leaders[:, 0], proposals.up)
     at_once_ns = np.zeros_like(held_ns)
@@ -159,10 +165,10 @@ def two_paths(arrive: Arrive, proposals: Proposals, committee: Committee) -> Int
 
 
 def plane_by_plane(arrive: Arrive, proposals: Proposals, committee: Committee) -> IntArray:
-    """Return the earliest commit times, int64[blocks, replicas], for hierarchical consensus by orbital plane.
+    """Return each block's earliest commit time at each replica, for hierarchical consensus by orbital plane.
 
-    Each plane agrees in two all-to-all phases. The planes' first replicas then agree among themselves and inform their
-    planes.
+    The replicas of each plane agree in two all-to-all phases. The first replica of each plane represents it. These
+    representatives then agree among themselves, and each informs its own plane.
     """
     planes = [np.array(plane) for plane in committee.planes]
     if not planes:
@@ -191,18 +197,18 @@ def plane_by_plane(arrive: Arrive, proposals: Proposals, committee: Committee) -
 
 
 def _restrict_to(arrive: Arrive, members: IntArray) -> Arrive:
-    """Restrict an `Arrive` function to a subset of the replicas, renumbered from 0."""
+    """Return a version of the arrival-time function `arrive` in which replica i stands for replica `members[i]`."""
     return lambda sent_ns, source, target: arrive(sent_ns, members[source], members[target])
 
 
 def lane_cuts(
     arrive: Arrive, proposals: Proposals, committee: Committee, shape: LaneCuts, counted: BoolArray
 ) -> IntArray:
-    """Return the earliest commit times, int64[blocks, replicas], for Autobahn with the best possible leader for each
-    block.
+    """Return each block's earliest commit time at each replica in Autobahn, assuming the best possible leader.
 
-    The leader proposes the block on receiving it, collects all votes once or a quorum twice, and announces the
-    decision. The best leader minimises the median commit time of the `counted` replicas.
+    The leader proposes the block as soon as it receives it. It then collects either the votes of all replicas once, or
+    a quorum twice, and announces the decision. The best leader is the one that minimises the median commit time of the
+    replicas in the mask `counted`.
     """
     up, everybody = proposals.up, np.arange(proposals.up.shape[1])
     held_ns = _broadcast_ns(arrive, proposals.start_ns, proposals.leaders[:, 0], up)
@@ -227,11 +233,10 @@ def lane_cuts(
 
 
 def lockstep(arrive: Arrive, proposals: Proposals, committee: Committee, epoch_ns: int) -> IntArray:
-    """Return the earliest commit times, int64[blocks, replicas], for a protocol with one proposal per epoch
-    (Streamlet).
+    """Return each block's earliest commit time at each replica, for a protocol with one proposal per epoch (Streamlet).
 
-    A block is final once the next epoch's block has a quorum of votes. A later epoch's block also suffices, but is
-    sooner only if votes take longer than an epoch.
+    A block is final once the next epoch's block has a quorum of votes. A quorum for a later epoch's block also
+    suffices. That quorum can come first only if votes take longer than an epoch.
     """
     final_ns = np.full(proposals.up.shape, FAR)
     for later in range(1, proposals.leaders.shape[1]):
@@ -244,12 +249,11 @@ def lockstep(arrive: Arrive, proposals: Proposals, committee: Committee, epoch_n
 
 
 def chained(arrive: Arrive, proposals: Proposals, committee: Committee, returned: bool = False) -> IntArray:
-    """Return the earliest commit times, int64[blocks, replicas], for a protocol that commits after a chain of
-    proposals.
+    """Return each block's earliest commit time at each replica, for a protocol in which later proposals commit a block.
 
-    Each leader proposes once it has the previous block and a quorum of votes for it. A replica commits once all
-    proposals of the chain have arrived. With `returned`, votes also go to the previous proposer, whose announcement of
-    the quorum may arrive first.
+    Each leader proposes once it has the previous block and a quorum of votes for that block. A replica commits once it
+    has received all the required proposals. If `returned` is true, votes also go to the previous proposer, which
+    announces the quorum. That announcement may arrive before the next proposal.
     """
     held_ns = done_ns = _broadcast_ns(arrive, proposals.start_ns, proposals.leaders[:, 0], proposals.up)
     for own, leader in zip(proposals.leaders.T, proposals.leaders.T[1:], strict=False):
@@ -268,8 +272,10 @@ def chained(arrive: Arrive, proposals: Proposals, committee: Committee, returned
 
 
 def star(arrive: Arrive, proposals: Proposals, committee: Committee) -> IntArray:
-    """Return the earliest commit times, int64[blocks, replicas], if the proposer collects the votes and announces the
-    decision (Raft)."""
+    """Return each block's earliest commit time at each replica in Raft.
+
+    The proposer collects the votes and announces the decision.
+    """
     leader = proposals.leaders[:, 0]
     held_ns = _broadcast_ns(arrive, proposals.start_ns, leader, proposals.up)
     return np.maximum(held_ns, _quorum_announced_ns(arrive, held_ns, leader, proposals.up, committee))
@@ -278,14 +284,18 @@ def star(arrive: Arrive, proposals: Proposals, committee: Committee) -> IntArray
 def _quorum_announced_ns(
     arrive: Arrive, held_ns: IntArray, collector: IntArray, up: BoolArray, committee: Committee
 ) -> IntArray:
-    """Return the times at which replicas hear from each block's collector that a quorum has voted, int64[blocks,
-    replicas]."""
+    """Return when each replica learns that a quorum has voted for each block, indexed [block, replica].
+
+    Replicas send their votes at `held_ns` to the block's `collector`, which broadcasts the news once it has a quorum.
+    """
     return _broadcast_ns(arrive, _quorum_collected_ns(arrive, held_ns, collector, committee), collector, up)
 
 
 def _quorum_collected_ns(arrive: Arrive, held_ns: IntArray, collector: IntArray, committee: Committee) -> IntArray:
-    """Return the time at which each block's collector has a quorum of votes, int64[blocks]. Replicas vote at
-    `held_ns`."""
+    """Return, for each block, the time at which the replica `collector` has received a quorum of votes.
+
+    `held_ns[block, replica]` is the time at which each replica sends its vote.
+    """
     votes_ns = arrive(held_ns, np.arange(held_ns.shape[1]), collector[:, None])
     return reached_at(votes_ns, committee.quorum, committee.stakes)
 
@@ -296,8 +306,10 @@ def _at(times_ns: IntArray, replica: IntArray) -> IntArray:
 
 
 def _broadcast_ns(arrive: Arrive, start_ns: IntArray, leader: IntArray, up: BoolArray) -> IntArray:
-    """Return the times at which replicas receive a broadcast that `leader` sends at `start_ns`, int64[blocks,
-    replicas]."""
+    """Return when each replica receives a broadcast that `leader` sends at `start_ns`, indexed [block, replica].
+
+    Replicas that are not `up` get the sentinel time `FAR` (never).
+    """
     return np.where(up, arrive(start_ns[:, None], leader[:, None], np.arange(up.shape[1])), FAR)
 
 
@@ -308,8 +320,10 @@ def phase(arrive: Arrive, sent_ns: IntArray, committee: Committee) -> IntArray:
 
 
 def quorum_received_ns(arrive: Arrive, sent_ns: IntArray, committee: Committee) -> IntArray:
-    """Return the time at which each replica has received a quorum of the votes broadcast at `sent_ns`, int64[blocks,
-    replicas]."""
+    """Return when each replica has received a quorum of votes for each block, indexed [block, replica].
+
+    `sent_ns[block, replica]` is the time at which each replica broadcasts its vote.
+    """
     blocks, n = sent_ns.shape
     everybody, done_ns = np.arange(n), np.empty_like(sent_ns)
     together = max(1, MAX_BATCH_ENTRIES // (blocks * n))
@@ -321,10 +335,15 @@ def quorum_received_ns(arrive: Arrive, sent_ns: IntArray, committee: Committee) 
 
 
 def _relay_certificates(arrive: Arrive, held_ns: IntArray, done_ns: IntArray, from_ns: IntArray) -> IntArray:
-    """Return the time at which each replica has both the block and a certificate, if replicas forward certificates.
+    """Return when each replica has both a block and its certificate, if replicas forward certificates to each other.
 
-    `done_ns` is when each replica could assemble the certificate itself. It forwards the certificate as soon as it has
-    one, but not before `from_ns`. Replicas are settled in order of time, as in Dijkstra's algorithm.
+    All arrays are indexed [block, replica].
+
+    - `held_ns`: when the replica receives the block.
+    - `done_ns`: when the replica could assemble the certificate from votes.
+    - `from_ns`: the earliest time at which the replica may forward the certificate.
+
+    Replicas are processed in order of time, as in Dijkstra's algorithm.
     """
     waiting = held_ns < FAR  # a replica that never receives the block takes no part
     done_ns = np.where(waiting, np.maximum(done_ns, from_ns), held_ns)
@@ -338,7 +357,10 @@ def _relay_certificates(arrive: Arrive, held_ns: IntArray, done_ns: IntArray, fr
 
 
 def rank(times_ns: IntArray, counted: BoolArray, share: float) -> IntArray:
-    """Return the ⌈share·m⌉-th smallest of the m `counted` values in each row, int64[blocks]."""
+    """Return a quantile of each row of `times_ns`, using only the entries in the mask `counted`.
+
+    Of m such entries, the ⌈share·m⌉-th smallest is returned. A `share` of 0.5 gives the median.
+    """
     ascending = np.sort(np.where(counted, times_ns, 2 * FAR), axis=1)
     position = np.maximum(1, np.ceil(share * counted.sum(axis=1) - 1e-9).astype(np.int64)) - 1
     ranked: IntArray = np.take_along_axis(ascending, position[:, None], axis=1)[:, 0]
@@ -346,9 +368,11 @@ def rank(times_ns: IntArray, counted: BoolArray, share: float) -> IntArray:
 
 
 def batches(first: IntArray, last: IntArray, at_most: int) -> Iterator[slice]:
-    """Yield slices of consecutive blocks that span at most `at_most` delay steps and contain no long idle gap.
+    """Split a sequence of blocks into batches, and yield the slice of each batch.
 
-    Block i needs the steps `first[i]` to `last[i]`. A block that needs more than `at_most` steps forms its own batch.
+    Block i is in flight during steps `first[i]` to `last[i]`, where a step is a period between delay updates. A batch
+    spans at most `at_most` steps and has no long gap between blocks. A block that alone spans more steps forms its own
+    batch.
     """
     begin, lowest, highest = 0, int(first[0]), int(last[0])
     for index, (low, high) in enumerate(zip(first.tolist(), last.tolist(), strict=True)):

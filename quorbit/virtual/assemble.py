@@ -56,7 +56,7 @@ class Machine:
 
 
 def assemble(world: World, protocol: type[Replica] | None = None, observers: Sequence[Observer] = ()) -> Machine:
-    """Build the components for a run of `world.scenario`, and power on its hosts.
+    """Build and connect the components of a simulated run of `world.scenario`, and start its replicas.
 
     `protocol` replaces the scenario's protocol, for example with a deliberately broken one in tests. `observers` are
     added to the run's own observers.
@@ -113,8 +113,10 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
 
 
 def why_votes_need_events(setup: Setup, observers: Sequence[Observer]) -> str | None:
-    """Return the reason why this run's votes cannot be batched. Return None if they can, or if the committee is too
-    small to gain from batching."""
+    """Return why this run must simulate each vote's delivery as an event, instead of counting votes in arrays.
+
+    Return None if nothing prevents the faster method, or if the committee is too small to gain from it.
+    """
     if setup.committee.n < BATCH_VOTES_FROM:
         return None
     if unsupported := setup.features.outside(SUPPORTS):

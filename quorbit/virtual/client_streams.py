@@ -34,7 +34,10 @@ def build_lanes(rules: SubmissionRules, n: int) -> Lanes:
 
 
 def build_intake(setup: Setup, lanes: Lanes, hosts: Sequence[Host], clock: Clock, trace: Trace) -> Intake:
-    """Create the `Intake`, which accepts and forwards transactions. The run must have clients or batches."""
+    """Create the component that accepts transactions into the replicas' mempools (`lanes`) and forwards them.
+
+    The scenario must have clients, or must disseminate transactions in batches.
+    """
     rules, config = setup.submissions, setup.config
     assert rules is not None, "lanes exist only with clients or batches"
     if isinstance(lanes, BatchedLanes) and rules.batches is not None:
@@ -65,8 +68,10 @@ def build_intake(setup: Setup, lanes: Lanes, hosts: Sequence[Host], clock: Clock
 
 
 def build_clients(rules: SubmissionRules, seed: int, plan: DelayMap, n: int) -> list[tuple[Stream, ChooseReplica]]:
-    """Return each client's transaction stream and the function that chooses its replica. In `plan`, the clients'
-    endpoints follow those of the n replicas."""
+    """Return, for each client, its stream of transactions and a function that chooses the replica to submit them to.
+
+    `plan` gives the delays between endpoints. It must list the `n` replicas first, and then the clients.
+    """
     return [
         (_stream(client, seed, number, rules.transaction_bytes), _replica_chooser(client, plan, n + number, n))
         for number, client in enumerate(rules.clients)
@@ -80,7 +85,7 @@ def _stream(client: Submission, seed: int, number: int, size_bytes: int) -> Stre
 
 
 def replay(read: Transactions) -> Stream:
-    """Yield (time, size) for each transaction of a transaction file. Converting in chunks keeps memory use low."""
+    """Yield (submission time in ns, size in bytes) for each transaction that was `read` from a file."""
     for begin in range(0, len(read.at_ns), _CHUNK):
         some = slice(begin, begin + _CHUNK)
         yield from zip(read.at_ns[some].tolist(), read.size_bytes[some].tolist(), strict=True)

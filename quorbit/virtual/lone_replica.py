@@ -1,4 +1,5 @@
-"""Stops a run whose only replica would produce too many blocks, because no network delay slows it down."""
+"""Aborts a single-replica run that would produce too many blocks. With no network delay, nothing limits its
+block rate."""
 
 from __future__ import annotations
 
@@ -21,8 +22,11 @@ MIN_BLOCKS_TO_EXTRAPOLATE: Final = 1_000
 
 
 def check_pace(setup: Setup, ledger: Ledger, environment: Mapping[str, str] = os.environ) -> None:
-    """Raise `ScenarioError` if a run with one replica is on course to exceed `MAX_BLOCKS`. The check is skipped if
-    limits are switched off or the scenario sets a block interval."""
+    """Raise `ScenarioError` if a run with one replica would make more than `MAX_BLOCKS` blocks at its rate so far.
+
+    The check is skipped if the scenario sets a block interval, or if an environment variable switches resource limits
+    off.
+    """
     if (
         setup.committee.n > 1
         or len(ledger.blocks) < MIN_BLOCKS_TO_EXTRAPOLATE

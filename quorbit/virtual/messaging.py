@@ -45,7 +45,7 @@ class Messaging:
 
 
 class ProposalMeter:
-    """A wrapper around the hosts' bus that records how many bytes a proposer sends immediately for each proposal."""
+    """A wrapper around the message bus that records how many bytes a proposer sends immediately for each proposal."""
 
     def __init__(self, bus: VirtualBus, dissemination: Dissemination, compact: Compact | None) -> None:
         self.per_proposal = array("q")
@@ -56,8 +56,10 @@ class ProposalMeter:
         self._compact = compact
 
     def broadcast(self, source: int, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
-        """Broadcast a message on the wrapped bus and return its due times. For a proposal, also record the sender's
-        bytes."""
+        """Broadcast the message `parcel` on the wrapped bus, and return the time at which it is due at each receiver.
+
+        If the message is a block proposal, also record how many bytes `source` sends immediately.
+        """
         if type(parcel) is not Envelope or parcel.message.proposes() is None:
             return self._bus.broadcast(source, size_bytes, parcel, now_ns)
         spared_before = self._spared_bytes()
@@ -81,10 +83,11 @@ def build_messaging(
     intake: Intake | None = None,
     ballots: Ballots | None = None,
 ) -> Messaging:
-    """Build the components that carry messages between hosts, and from clients, whose endpoints follow those of the
-    hosts.
+    """Build the components that carry messages among the replicas' hosts, and from clients to hosts.
 
-    If `intake` is given, it receives messages before the hosts do. If `ballots` is given, it batches votes.
+    The network's endpoints must list the hosts first, and then the clients. `intake` handles clients' transactions, and
+    sees each message before its host does. `ballots` counts votes in arrays instead of delivering each one. Both are
+    optional.
     """
     meter = Meter(len(network.delays.endpoints))
 
@@ -124,14 +127,17 @@ def build_messaging(
 
 def _build_compact(blocks: CompactBlocks, seed: int, transport: Forwarding, hosts: Sequence[Host]) -> Compact:
     def sizes(parcel: object, size_bytes: int) -> tuple[int, int]:
-        """Return the bytes sent and the bytes omitted in the compact form of a message or gossip copy."""
+        """Return (bytes sent, bytes omitted) when `parcel`, a message or a gossiped copy, is sent as a
+        compact block."""
         # A copy of gossip is (rumour, sender).
         return sizes_of(parcel[0].parcel if type(parcel) is tuple else parcel, size_bytes)
 
     @lru_cache(maxsize=64)  # each message in flight has hundreds of copies
     def sizes_of(parcel: object, size_bytes: int) -> tuple[int, int]:
-        """Return (bytes sent, bytes omitted). Only blocks omit anything, and only if references are smaller than
-        transactions."""
+        """Return (bytes sent, bytes omitted) when short references replace the transactions in the message `parcel`.
+
+        Nothing is omitted if the message has no transactions, or if the references would be no smaller.
+        """
         if type(parcel) is not Envelope or not parcel.message.payload_count:
             return size_bytes, 0
         message = parcel.message

@@ -71,7 +71,7 @@ def simulate(
 ) -> Result:
     """Run a scenario in virtual time and return its result.
 
-    - `sky` reuses a world that was built earlier. One that was built for another network raises `ValueError`.
+    - `sky` is a network that was built earlier, for reuse. Raises `ValueError` if it does not match the scenario.
     - `protocol` runs the given class instead of the scenario's protocol.
     - `observers` receive every event of the run.
     - `enough` ends the run early once it returns True, as Ctrl-C does. The result is then marked partial.
@@ -111,8 +111,10 @@ def simulate(
 def _run_batched_mining(
     machine: Machine, progress: Callable[[Progress], None] | None, wall_s: float, cpu_s: float
 ) -> Result:
-    """Run a longest chain with batched mining. Raises `NeedsEventsError` if the run turns out to need the
-    event engine."""
+    """Simulate a longest-chain run with the fast array-based method, and return its result.
+
+    Raises `NeedsEventsError` if the run turns out to need an event-by-event simulation.
+    """
     end_ns = machine.setup.config.duration_ns
     machine.setup.world.whole_plan.forget()  # free the cached delays, which are no longer needed
 
@@ -213,7 +215,10 @@ def _progress(machine: Machine, end_ns: int, began_s: float, *, over: bool = Fal
 
 @contextmanager
 def _stop_on_interrupt(machine: Machine) -> Iterator[None]:
-    """Make Ctrl-C end the run between two events instead of in the middle of one, unless a worker ignores it."""
+    """Inside the `with` block, make Ctrl-C stop the run after the current event instead of interrupting that event.
+
+    This does nothing outside the main thread, or in a worker process that ignores Ctrl-C.
+    """
     ignored = parent_process() is not None and signal.getsignal(signal.SIGINT) is signal.SIG_IGN
     if ignored or threading.current_thread() is not threading.main_thread():
         yield
@@ -230,9 +235,10 @@ def _stop_on_interrupt(machine: Machine) -> Iterator[None]:
 
 
 def keep_freed_memory() -> None:
-    """Make glibc reuse freed memory for new arrays. Returning it to the kernel each time costs a tenth of a run.
+    """Make glibc keep freed memory for reuse instead of returning it to the kernel. This saves a tenth of a run's time.
 
-    glibc keeps freed memory up to the size of the largest block that was ever freed, if that was under 32 MiB.
+    glibc keeps freed memory up to the size of the largest allocation freed so far, if that was under 32 MiB. This
+    function therefore allocates and frees 31 MiB.
     """
     np.empty(31 * 2**20, dtype=np.uint8)
 

@@ -1,1 +1,1 @@
-"""The fast path for longest chains: arrivals of blocks are stored in arrays instead of being events."""
+"""A faster simulation of longest-chain protocols, which keeps block arrivals in arrays instead of scheduling events."""

@@ -1,4 +1,4 @@
-"""Stores when each block reaches each miner, and derives from this the tip that a miner builds on at any time."""
+"""Stores when each block reaches each miner, and looks up which block a miner is extending at any time."""
 
 from __future__ import annotations
 
@@ -9,14 +9,16 @@ from quorbit.network.arrays import FAR_NS, IntArray
 
 
 class NeedsEventsError(Exception):
-    """Raised when batched mining cannot reproduce a run exactly, so the event engine must repeat it. The message gives
-    the reason."""
+    """Raised when the fast array-based simulation of mining cannot reproduce a run exactly.
+
+    The run must then be repeated event by event. The error's message gives the reason.
+    """
 
 
 class ArrivalTable:
-    """All blocks in mining order (one row each), with the time at which each block reaches each miner.
+    """A table of the time at which each block reaches each miner, with one row per block in mining order.
 
-    Arrivals at a miner are ordered by time. `turns` breaks ties within one nanosecond.
+    Each arrival also has a tie-breaker, stored in `turns`, which orders arrivals within the same nanosecond.
     """
 
     def __init__(self, delta_ns: int, end_ns: int) -> None:
@@ -39,8 +41,12 @@ class ArrivalTable:
         self._end_ns = end_ns
 
     def add(self, block: Block, parent: int, came_ns: IntArray, turns: IntArray) -> None:
-        """Append the next mined block, whose parent is in row `parent`. Raises `NeedsEventsError` if a miner would
-        request the parent, which it does after waiting Δ for it."""
+        """Append a newly mined block, whose parent is in row `parent`.
+
+        `came_ns` has the block's arrival time at each miner, and `turns` breaks ties between equal times. A miner
+        requests the parent if it is still missing after the delay bound Δ. Such a request is not modelled here, and
+        raises `NeedsEventsError`.
+        """
         row = len(self.blocks)
         joined_ns, by = came_ns, np.full(len(came_ns), row)
         if parent >= 0:
@@ -68,8 +74,11 @@ class ArrivalTable:
         del self._highest[row:]
 
     def tip(self, miner: int, now_ns: int) -> int:
-        """Return the row of the block that `miner` builds on at `now_ns`: its highest block, with ties going to the
-        first received."""
+        """Return the row of the block that `miner` is extending at `now_ns`; -1 for genesis.
+
+        This is the highest block that the miner has with all its ancestors. Among equally high blocks, the first
+        received wins.
+        """
         best, height = -1, GENESIS.height
         for row in range(len(self.blocks) - 1, -1, -1):
             if self._highest[row] < height:
@@ -82,10 +91,9 @@ class ArrivalTable:
         return best
 
     def order(self, row: int, miner: int) -> tuple[int, ...]:
-        """Return a sort key that decides which of two blocks of equal height a miner connects to its chain first.
+        """Return a sort key for the block in `row`. Among equally high blocks, `miner` accepts the lowest key first.
 
-        The key is the block's arrival time and tie-breaker. A block that arrived before its parent has the parent's key
-        in front.
+        The key is (arrival time, tie-breaker). If the block had to wait for an ancestor, the parent's key is prepended.
         """
         came = int(self.came_ns[row][miner]), int(self.turns[row][miner])
         return came if self.by[row][miner] == row else (*self.order(self.parents[row], miner), *came)

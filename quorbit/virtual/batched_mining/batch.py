@@ -15,7 +15,7 @@ from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
 
 
 class BlockBatch(NamedTuple):
-    """A batch of mined blocks to spread. Each field is int64[blocks]."""
+    """A batch of mined blocks to send to all miners. Each field is an integer array with one entry per block."""
 
     row: IntArray
     """Each block's index among all blocks of the run."""
@@ -56,8 +56,10 @@ class Spreading(Protocol):
         """Spread a batch of blocks to all miners and return the arrival times."""
 
     def forget(self, rows: BoolArray) -> None:
-        """Discard the recorded traffic of the blocks selected by `rows`, because they will be spread again or never
-        mined."""
+        """Discard the recorded traffic of the blocks in the boolean mask `rows`.
+
+        This is needed before their spreading is simulated again, or if the run stops before they are mined.
+        """
 
     def account(self, known: ArrivalTable, mined_blocks: Sequence[MinedBlock], end_ns: int) -> None:
-        """Add all traffic sent by `end_ns` to the run's counters."""
+        """Add the traffic that spreading the blocks caused up to `end_ns` to the run's traffic counters."""

@@ -1,5 +1,7 @@
-"""Models miners' CPUs in batched mining: when each handles its mining timer, and when it finishes processing each
-block."""
+"""Computes the delays that miners' CPUs add in the array-based simulation of mining.
+
+A busy CPU postpones the mining of a block, and signing or verifying a block takes time.
+"""
 
 from __future__ import annotations
 
@@ -20,10 +22,10 @@ _QUEUE: Final = 64
 
 
 def free_ns(cpu: Cpu, known: ArrivalTable, me: ReplicaId, due_ns: int) -> int:
-    """Return the time at which miner `me` can handle a timer due at `due_ns`, after its CPU has finished all earlier
-    work.
+    """Return the first time at or after `due_ns` at which miner `me` has a free CPU to handle its mining timer.
 
-    Raises `NeedsEventsError` if a job coincides with the timer, because only the event engine can order the two.
+    The CPU first signs or verifies the blocks that arrived earlier. Raises `NeedsEventsError` if another miner's block
+    is mined or arrives exactly at `due_ns`, because only an event-by-event simulation can order the two.
     """
     busy_ns = 0
     if not cpu.takes_time:
@@ -44,7 +46,10 @@ def free_ns(cpu: Cpu, known: ArrivalTable, me: ReplicaId, due_ns: int) -> int:
 
 
 def charge_cpus(machine: Machine, known: ArrivalTable, mined_blocks: Sequence[MinedBlock], end_ns: int) -> IntArray:
-    """Charge each miner's CPU for verifying and signing blocks. Return the completion times, int64[blocks, miners]."""
+    """Add the time for signing and verifying blocks to each miner's simulated CPU.
+
+    Return the time at which each miner finishes processing each block, indexed [block, miner].
+    """
     done_ns, cpu = np.stack(known.came_ns), machine.setup.config.cpu
     if not cpu.takes_time:
         return done_ns

@@ -1,14 +1,15 @@
-"""Batched mining: runs a longest chain without an event for each arrival of a block.
+"""Batched mining: simulates a longest-chain protocol without an event for each arrival of a block.
 
-A block's arrival matters to an honest miner only when that miner mines next, and mining times do not depend on
-arrivals. Blocks are therefore mined in order, and each miner's tip is looked up in the arrival times of earlier blocks
-(`arrival_table.py`).
+A block's arrival matters to an honest miner only when that miner next mines, and mining times do not depend on
+arrivals. Blocks can therefore be mined in order. Each block's parent is looked up in the arrival times of earlier
+blocks (`arrival_table.py`).
 
-- If arrival times are known at the time of sending, the network model computes them block by block.
-- With gossip, or links with queues, blocks spread in batches. Their parents are guessed and corrected until parents and
-  arrival times are consistent (`fixed_point.py`).
+- If a message's arrival time is known when it is sent, the network model computes arrivals block by block.
+- With gossip, or links with queues, many blocks are spread at once. Their parents are guessed, and then corrected until
+  parents and arrival times are consistent (`fixed_point.py`).
 
-`replay.py` then derives the trace. The digest and the result are identical to those of the event engine.
+`replay.py` then derives the run's trace of events. The trace's hash and the result are identical to those of an
+event-by-event simulation.
 """
 
 from __future__ import annotations
@@ -50,7 +51,7 @@ SUPPORTED_PARAMETERS: Final = frozenset({"block_interval_s", "confirmations"})
 
 
 def why_mining_needs_events(setup: Setup) -> str | None:
-    """Return the reason why a run of `LongestChain` needs an event for each arrival, or None if it does not."""
+    """Return why this longest-chain run must be simulated event by event; None if the faster array method applies."""
     features, n = setup.features, setup.committee.n
     floods, gossips = Feature.FLOODING in features, Feature.GOSSIP in features
     supported = SUPPORTS_FLOODING if floods else SUPPORTS_GOSSIP if gossips else SUPPORTS_UNICAST
@@ -72,7 +73,11 @@ def why_mining_needs_events(setup: Setup) -> str | None:
 
 
 def _announces_to_all(setup: Setup) -> bool:
-    """Return True if gossip announces blocks to all peers, in small messages, over the Internet model."""
+    """Return True if the run's gossip is simple enough to be simulated with arrays.
+
+    The network must be the Internet model, and miners must announce each block to all their peers. Announcements and
+    requests must be too small to delay other messages.
+    """
     rules, small_bytes = setup.messaging, setup.world.network.idle_below_bytes
     gossip = rules.spreading
     if not isinstance(gossip, GossipRules) or Feature.INTERNET not in setup.features:
@@ -85,9 +90,10 @@ def _announces_to_all(setup: Setup) -> bool:
 
 
 def mine(machine: Machine, report_progress: ReportProgress) -> None:
-    """Run batched mining until the end of the run, or until the clock is stopped.
+    """Simulate the mining of all blocks with arrays, until the run ends or its clock is stopped.
 
-    Raises `NeedsEventsError` if only the event engine can reproduce the run. The machine cannot be reused after that.
+    Raises `NeedsEventsError` if the run must be simulated event by event instead. `machine`, which holds the run's
+    components, cannot be reused after that.
     """
     end_ns = machine.setup.config.duration_ns
     timers = Timers(machine)

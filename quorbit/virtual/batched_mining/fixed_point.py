@@ -1,9 +1,12 @@
-"""Finds consistent parents and arrival times for batched gossip and flooding, by fixed-point iteration.
+"""Finds each mined block's parent and arrival times under gossip or flooding, by fixed-point iteration.
 
-A block's travel time depends on its size, its size on its parent, and its parent on what had reached its miner. The
-chain is first mined as if blocks arrived instantly, then spread, and then mined again. Blocks whose size changed, and
-blocks that compete with them for links, are spread again until nothing changes. Blocks before the first changed block
-are settled.
+The two depend on each other. A block's parent is chosen from the blocks that have reached its miner. The parent
+determines the block's size, and the size determines the block's travel time.
+
+The chain is first mined as if blocks arrived instantly. The blocks are then spread over the network, and the chain is
+mined again with the new arrival times. Blocks whose size changed are spread again, together with the blocks that
+compete with them for links. This repeats until nothing changes. Blocks before the first changed block are not
+recomputed.
 """
 
 from __future__ import annotations
@@ -33,13 +36,18 @@ _MAX_ITERATIONS: Final = 40
 
 
 class FixedPoint:
-    """Alternates between mining and spreading all blocks of a run until their parents and arrival times are
-    consistent."""
+    """Computes the parent and the arrival times of every block in a run, which depend on each other.
+
+    It alternates between choosing the parents and simulating the blocks' propagation, until neither changes.
+    """
 
     def __init__(
         self, machine: Machine, spreading: Spreading, timers: list[tuple[int, ReplicaId, int]], end_ns: int
     ) -> None:
-        """Start the iteration. `timers` lists (due time, miner, draw number) for each block, assuming idle CPUs."""
+        """Prepare to compute all blocks' parents and arrival times. The first guess is that blocks arrive instantly.
+
+        `timers` has one entry per block: (mining time if the CPU is idle, miner, index of that miner's random draw).
+        """
         self._machine = machine
         self._spreading = spreading
         self._timers = timers
@@ -64,8 +72,10 @@ class FixedPoint:
         self.known = ArrivalTable(machine.setup.config.delta_ns, end_ns)
 
     def settle(self, report_progress: ReportProgress) -> None:
-        """Iterate until no block changes, then record the traffic. Raises `NeedsEventsError` if the iteration does not
-        converge."""
+        """Recompute the blocks' parents and arrival times until they stop changing, then add up the network traffic.
+
+        Raises `NeedsEventsError` if they do not converge.
+        """
         for _ in range(_MAX_ITERATIONS):
             self._mine()
             if not self.mined_blocks:
@@ -80,7 +90,7 @@ class FixedPoint:
         raise NeedsEventsError("too many blocks depend on when others arrive")
 
     def _mine(self) -> None:
-        """Mine all unsettled blocks again, choosing each parent from the current arrival times."""
+        """Rebuild the blocks that may still change, choosing each parent from the current estimate of arrival times."""
         before, self.mined_blocks = self.mined_blocks, self.mined_blocks[: self._settled]
         if self._settled:
             self.known.truncate_from(self._settled)
@@ -97,8 +107,11 @@ class FixedPoint:
             self.known.add(mined_block.block, tip, self._came_ns[row], self._turns[row])
 
     def _to_spread(self) -> BoolArray:
-        """Return which blocks must be spread again: every group in which a send time, a size or the membership has
-        changed."""
+        """Return a boolean mask of the blocks whose propagation must be simulated again.
+
+        Blocks that are in flight at overlapping times form a group. A whole group is selected if it gained a block, or
+        if the send time or size of one of its blocks changed.
+        """
         news = [
             (mined_block.sent_ns, *self._spreading.sizes(mined_block.envelope))
             for mined_block in self.mined_blocks[self._settled :]
@@ -115,7 +128,10 @@ class FixedPoint:
         return np.isin(group, group[changed])
 
     def _spread(self, again: BoolArray, report_progress: ReportProgress) -> None:
-        """Spread the blocks selected by `again`, in batches of about `MAX_BATCH_ARRIVALS` arrivals."""
+        """Simulate the propagation of the blocks in the mask `again`, and store their new arrival times.
+
+        The work is done in batches of about `MAX_BATCH_ARRIVALS` arrivals.
+        """
         self._spreading.forget(again)
         heads = np.unique(self._group[again])
         parts = -(-int(again.sum()) * self._came_ns.shape[1] // MAX_BATCH_ARRIVALS)
@@ -143,8 +159,10 @@ class FixedPoint:
         self._left, self._group = self._left[:count], self._group[:count]
 
     def _check_timers(self) -> None:
-        """Raise `NeedsEventsError` if a busy CPU delayed one of a miner's blocks until its next timer was due. The
-        precomputed timers would be wrong in that case."""
+        """Raise `NeedsEventsError` if a busy CPU delayed a miner's block until that miner's next block was due.
+
+        The mining times were computed in advance for idle CPUs, and would be wrong in that case.
+        """
         sign_ns, reached_ns = self._machine.setup.config.cpu.sign_ns, dict[int, int]()
         for (at_ns, me, _), mined_block in zip(self._timers, self.mined_blocks, strict=True):
             if reached_ns.get(me, at_ns - sign_ns) > at_ns - sign_ns:

@@ -18,7 +18,7 @@ from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
 
 
 class BatchedFlood:
-    """Implements `Spreading` by flooding batches of blocks over all links."""
+    """Spreads batches of mined blocks by flooding them over all links, and records the resulting traffic."""
 
     def __init__(self, machine: Machine) -> None:
         fabric = machine.messaging.delivery.fabric
@@ -56,11 +56,11 @@ class BatchedFlood:
         return BatchArrivals(came_ns, turns, flooding.over_ns)
 
     def forget(self, rows: BoolArray) -> None:
-        """Discard the recorded link crossings of the blocks selected by `rows`."""
+        """Discard the recorded link traffic of the blocks in the boolean mask `rows`."""
         self._crossed = [some.only(~rows[some.block]) for some in self._crossed]
 
     def account(self, known: ArrivalTable, mined_blocks: Sequence[MinedBlock], end_ns: int) -> None:
-        """Add all link crossings that began by `end_ns` to the run's traffic counters."""
+        """Add every block copy that was handed to a link by `end_ns` to the run's traffic counters."""
         crossed = LinkCrossings.together([some.only(some.now_ns <= end_ns) for some in self._crossed])
         counters = FloodCounters(self._machine, self._links, known, mined_blocks, crossed, end_ns)
         counters.enter()

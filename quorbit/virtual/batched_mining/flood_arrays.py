@@ -1,9 +1,13 @@
-"""Computes the flooding of many blocks over links with numpy arrays, without an event per copy.
+"""Simulates the flooding of many blocks over links with numpy arrays, without scheduling an event per copy.
 
-A node forwards a block once, after validating its first copy. There is thus one event per block and node, stored in
-arrays and handled in rounds. A round handles all events due before the earliest event plus the minimum time to cross a
-link and validate, because none of these can cause another. Each link still serves its copies in arrival order. Blocks
-that overlap in time compete for links, so they form one group with one earliest event.
+A node forwards a block once, after validating the first copy that it receives. The forwarding times of all (block,
+node) pairs are stored in an array and processed in rounds.
+
+A round begins at the earliest pending forwarding. It covers the minimum time needed to cross a link and validate a
+block, so no forwarding in a round can cause another in the same round. Each link still transmits copies in arrival
+order.
+
+Blocks that are in flight at overlapping times compete for links. They form a group, whose blocks share their rounds.
 """
 
 from __future__ import annotations
@@ -25,7 +29,10 @@ FIRST_TURN: Final = 2
 
 
 class LinkCrossings(NamedTuple):
-    """Columns of block copies that were handed to a link. Dtypes are narrow, because there are millions of copies."""
+    """A table of the block copies that were handed to links, with one array per column.
+
+    Some columns use 32-bit integers to save memory, because there are millions of copies.
+    """
 
     block: npt.NDArray[np.int32]
     life: npt.NDArray[np.int32]
@@ -49,8 +56,10 @@ class LinkCrossings(NamedTuple):
 
 
 class FloodArrays:
-    """The state of one batch of blocks during flooding. A *cell* is a (block, node) pair with index block * nodes +
-    node."""
+    """Simulates the flooding of one batch of blocks.
+
+    Its arrays have one entry, called a cell, per (block, node) pair. A cell's index is `block * nodes + node`.
+    """
 
     def __init__(self, links: LinkArrays, validation_ns: int, mined: BlockBatch, source: IntArray) -> None:
         """Prepare to flood the `mined` blocks. `source` is the node at which each block starts, int64[blocks]."""
@@ -86,7 +95,10 @@ class FloodArrays:
         return LinkCrossings.together(self._crossed)
 
     def _due(self) -> IntArray:
-        """Return the (block, node) cells of the next round: those whose events cannot cause one another."""
+        """Return the indices of the (block, node) pairs in which the node is next due to forward the block.
+
+        Their forwarding times are so close that none can cause another. They can therefore be processed together.
+        """
         next_ns = self._next_ns.reshape(-1, self._nodes)
         if len(self._live) < len(next_ns):
             next_ns = next_ns[self._live]
@@ -106,7 +118,10 @@ class FloodArrays:
         return cells
 
     def _forward(self, cells: IntArray) -> None:
-        """Forward the block of each (block, node) cell over all the node's links, except back to its sender."""
+        """Forward blocks from nodes to all their neighbours, except the neighbour that the block came from.
+
+        `cells` has the indices of the (block, node) pairs to process.
+        """
         links, now_ns = self._links, self._next_ns[cells]
         self.passed_ns[cells], self._next_ns[cells] = now_ns, FAR_NS
         order = np.lexsort((self.turns[cells], now_ns))
@@ -125,8 +140,10 @@ class FloodArrays:
         self._count += len(block)
 
     def _cross(self, block: IntArray, life: IntArray, delay_ns: IntArray, now_ns: IntArray) -> LinkCrossings:
-        """Queue and transmit copies on their links in FIFO order, as the event engine does, and return their
-        timings."""
+        """Transmit block copies over links in FIFO order. Return each copy's queueing, transmission and arrival times.
+
+        Each argument has one entry per copy. `life` identifies the link that the copy crosses.
+        """
         links, size_bytes = self._links, self._mined.full_bytes[block]
         takes_ns = size_bytes * links.ns_per_byte[life]
         wait_ns, due_ns, free_ns = np.zeros_like(now_ns), np.empty_like(now_ns), np.empty(len(now_ns))
@@ -162,8 +179,10 @@ class FloodArrays:
 
 
 def _split_into_rounds(server: IntArray) -> list[IntArray]:
-    """Split jobs into rounds: round k has the index of each server's k-th job. `server` gives each job's server, in
-    arrival order."""
+    """Split jobs into rounds in which no server has more than one job, and return the job indices of each round.
+
+    `server[i]` is the server of job i, and jobs are listed in arrival order. Round k has the k-th job of every server.
+    """
     order = np.argsort(server, kind="stable")
     begins = np.diff(server[order], prepend=-1) != 0
     if begins.all():

@@ -1,4 +1,7 @@
-"""Updates the traffic counters of replicas and links after batched flooding, exactly as the event engine would."""
+"""Updates the traffic counters of replicas and links after an array-based simulation of flooding.
+
+The counters get exactly the values that an event-by-event simulation would give.
+"""
 
 from __future__ import annotations
 
@@ -29,8 +32,10 @@ class FloodCounters:
         crossed: LinkCrossings,
         end_ns: int,
     ) -> None:
-        """Classify each copy as dropped, lost or delivered. `crossed` has the copies that were handed to a link by
-        `end_ns`."""
+        """Classify each block copy in `crossed` as dropped by a full buffer, lost with its link, or delivered.
+
+        `crossed` must contain only the copies that were handed to a link by `end_ns`, the end of the run.
+        """
         fabric = machine.messaging.delivery.fabric
         assert fabric is not None, "a flood goes over links"
         self._machine = machine
@@ -53,15 +58,18 @@ class FloodCounters:
         self._waited_ns = crossed.wait_ns + others_ns
 
     def enter(self) -> None:
-        """Update the run's counters of copies, replicas, delays and links."""
+        """Add the flooded block copies to the run's counters of deliveries, bytes per replica, delays and
+        link traffic."""
         self._count_copies()
         self._count_replica_bytes()
         self._count_delays()
         self._count_link_traffic()
 
     def _count_copies(self) -> None:
-        """Count delivered, dropped and in-flight copies. A miner that is unreachable at sending counts as a `no_route`
-        drop."""
+        """Count the block copies that were delivered, were dropped, or are still in flight.
+
+        Each miner that is unreachable when a block is sent counts as one drop with the reason `no_route`.
+        """
         account, clock, links = self._fabric.account, self._machine.clock, self._links
         drops = Counter({Drop.BUFFER_FULL: int(self._full.sum()), Drop.LINK_LOST: int(self._lost.sum())})
         for row, mined_block in enumerate(self._mined_blocks):
@@ -79,8 +87,11 @@ class FloodCounters:
         self._fabric.aside = len(self._come) + drops[Drop.NO_ROUTE] - drops.total() - delivered
 
     def _count_replica_bytes(self) -> None:
-        """Count the bytes that each replica sent and received. A node's relayed traffic is charged to its first
-        replica."""
+        """Count the bytes that each replica sent and received.
+
+        If several replicas share a network node, the traffic that the node relays is attributed to the lowest-numbered
+        one.
+        """
         links, crossed, meter = self._links, self._crossed, self._machine.messaging.meter
         senders, receivers = (np.array(each) for each in (self._fabric.wiring.senders, self._fabric.wiring.receivers))
         first = np.full(links.nodes, NOWHERE)
@@ -102,7 +113,10 @@ class FloodCounters:
         delays.longest_queueing_ns = max(delays.longest_queueing_ns, int(self._waited_ns[come].max(initial=0)))
 
     def _count_link_traffic(self) -> None:
-        """Set each link's counters of messages, bytes, waits and drops, and cut the links that ended during the run."""
+        """Set each link's counters of messages, bytes, waiting time and drops.
+
+        Links that disappeared during the run are marked as cut.
+        """
         known = self._fabric.wiring.links
         places = {link: place for place, link in enumerate(known)}
         place = np.array([places[link] for link in self._links.links], np.int64)[self._crossed.life]
@@ -131,5 +145,5 @@ class FloodCounters:
 
 
 def _sums(place: IntArray, numbers: IntArray, count: int) -> IntArray:
-    """Sum `numbers` by their index, into an array of length `count`."""
+    """Return an array of length `count` whose entry i is the sum of the `numbers` for which `place` is i."""
     return np.bincount(place, numbers, count).astype(np.int64)

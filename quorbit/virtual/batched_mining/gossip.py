@@ -20,7 +20,7 @@ from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
 
 
 class BatchedGossip:
-    """Implements `Spreading` by gossiping batches of blocks."""
+    """Spreads batches of mined blocks by gossip, and records the resulting traffic."""
 
     def __init__(self, machine: Machine, count: int) -> None:
         """Allocate arrays for a run that mines at most `count` blocks."""
@@ -63,7 +63,7 @@ class BatchedGossip:
         self._sent = [some for some in kept if len(some.block)]
 
     def account(self, known: ArrivalTable, mined_blocks: Sequence[MinedBlock], end_ns: int) -> None:
-        """Add all messages sent by `end_ns` to the counters of gossip, forwarding, the meter and the clock."""
+        """Add all gossip messages sent by `end_ns` to the run's counters of messages, bytes and deliveries."""
         messaging, clock, account = self._machine.messaging, self._machine.clock, self._gossip.account
         transport, n = messaging.delivery.forwarding, len(self._waves.degree)
         assert isinstance(transport, Direct), "gossip between members needs no links"
@@ -101,18 +101,21 @@ class BatchedGossip:
         transport.copies += copies
 
     def _check_busy(self, known: ArrivalTable, mined_blocks: Sequence[MinedBlock]) -> None:
-        """Raise `NeedsEventsError` if a busy CPU delayed a mined block, in a run where signing takes no time.
+        """Raise `NeedsEventsError` if a miner's CPU was still verifying a block when the miner found its own.
 
-        The miner would announce two blocks in the same instant, and only the event engine can order these
-        announcements.
+        Call this only if signing takes no time. The miner then announces both blocks in the same instant, and only an
+        event-by-event simulation can order the two announcements.
         """
         for came_ns, mined_block in zip(known.came_ns, mined_blocks, strict=True):
             if mined_block.proposed_ns > came_ns[mined_block.envelope.sender]:
                 raise NeedsEventsError("a miner announces two blocks in the same instant")
 
     def _count_announcements_in_flight(self, tells: BoolArray, end_ns: int) -> int:
-        """Count the announcements in flight at `end_ns`, excluding those that were already redundant when they were
-        sent."""
+        """Count the block announcements that are still in flight at `end_ns`.
+
+        `tells[block, miner]` is True if the miner has announced the block. An announcement is not counted if an earlier
+        one for the same block reaches the same peer no later.
+        """
         flying, news_bytes = 0, self._waves.rules.announcement_bytes
         lasts_ns = self._told_ns[: len(tells)].max(axis=1) + self._internet.longest_ns
         for row in np.flatnonzero(lasts_ns > end_ns).tolist():
@@ -130,5 +133,5 @@ class BatchedGossip:
 
 
 def _sums(places: Numbers, numbers: Numbers, count: int) -> IntArray:
-    """Sum `numbers` by their index, into an array of length `count`."""
+    """Return an array of length `count` whose entry i is the sum of the `numbers` for which `places` is i."""
     return np.bincount(places, numbers, count).astype(np.int64)

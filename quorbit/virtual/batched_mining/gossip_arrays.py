@@ -1,10 +1,14 @@
-"""Computes the gossip of many blocks with numpy arrays, without an event per message.
+"""Simulates the gossip of many blocks with numpy arrays, without scheduling an event per message.
 
-For each block, a miner goes through fixed steps: it hears an announcement, requests the block, perhaps requests missing
-transactions, and has the block. There is thus one pending event per block and miner, stored in arrays and handled in
-rounds. A round handles all events due before the earliest event plus the minimum message delay, because none of these
-can cause another. Uplinks and CPUs still serve their jobs in arrival order. Blocks that overlap in time compete for
-both, so they form one group with one earliest event.
+A miner gets a block in fixed stages: it receives an announcement, requests the block, perhaps requests missing
+transactions, and accepts the block. Each (block, miner) pair thus has at most one pending event. These events are
+stored in arrays and processed in rounds.
+
+A round begins at the earliest pending event. It covers the minimum message delay, so no event in a round can cause
+another in the same round. Uplinks and CPUs still serve their jobs in arrival order.
+
+Blocks that are in flight at overlapping times compete for uplinks and CPUs. They form a group, whose blocks share their
+rounds.
 """
 
 from __future__ import annotations
@@ -30,8 +34,10 @@ arrives, the request for missing transactions reaches the peer, the block is com
 
 
 class GossipMessages(NamedTuple):
-    """Columns of gossip requests and replies (no announcements). Dtypes are narrow, because there are millions of
-    messages."""
+    """A table of gossip requests and replies, with one array per column. Announcements are not included.
+
+    Stored tables use small integer types to save memory, because there are millions of messages.
+    """
 
     block: Numbers
     source: Numbers
@@ -60,8 +66,11 @@ class GossipMessages(NamedTuple):
 
 
 class GossipArrays:
-    """Spreads batches of blocks by gossip: each miner announces to all its peers, and requests from the first
-    announcer."""
+    """Simulates the gossip of batches of blocks.
+
+    Each miner announces a new block to all its peers. A peer requests the block from the miner whose announcement
+    arrives first.
+    """
 
     def __init__(
         self,
@@ -97,8 +106,10 @@ class GossipArrays:
 
 
 class GossipBatch:
-    """The state of one batch of blocks during gossip. A *cell* is a (block, miner) pair with index block * miners +
-    miner."""
+    """The state of one batch of blocks during gossip.
+
+    The state has one entry, called a cell, per (block, miner) pair. A cell's index is `block * miners + miner`.
+    """
 
     def __init__(self, gossip: GossipArrays, mined: BlockBatch) -> None:
         self._gossip = gossip
@@ -137,7 +148,10 @@ class GossipBatch:
         return GossipMessages.together(self._sent)
 
     def due(self) -> IntArray:
-        """Return the (block, miner) cells of the next round: those whose events cannot cause one another."""
+        """Return the indices of the (block, miner) pairs whose pending events are due next.
+
+        These events are so close in time that none can cause another. They can therefore be processed together.
+        """
         next_ns = self._next_ns.reshape(-1, self._n)
         if len(self._live) < len(next_ns):
             next_ns = next_ns[self._live]
@@ -154,7 +168,10 @@ class GossipBatch:
         return cells
 
     def advance(self, cells: IntArray) -> None:
-        """Handle the pending event of each (block, miner) cell: answer a request, or accept a complete block."""
+        """Process the pending event of each (block, miner) pair in `cells`.
+
+        Either a peer answers the miner's request, or the miner accepts the complete block.
+        """
         phase, now_ns = self._phase[cells], self._next_ns[cells]
         complete = phase == BODY
         if not complete.all():
@@ -164,7 +181,8 @@ class GossipBatch:
             self._accept(cells[complete], now_ns[complete])
 
     def _lack(self, cells: IntArray, now_ns: IntArray) -> BoolArray:
-        """Return, for each cell, whether the miner lacks transactions of the compact block that it received."""
+        """Return, for each (block, miner) pair in `cells`, whether the miner lacks transactions of the
+        compact block."""
         compact = self._gossip.compact
         assert compact is not None, "whole blocks have no header"
         block, member = np.divmod(cells, self._n)
@@ -184,7 +202,11 @@ class GossipBatch:
         self._sent.append(sent.narrow())
 
     def _answer(self, cells: IntArray, now_ns: IntArray, again: BoolArray) -> None:
-        """Answer the requests that have arrived: send the block, or its missing transactions where `again` is true."""
+        """Send the replies to miners' requests, for the (block, miner) pairs in `cells`.
+
+        A first request is answered with the block. Where `again` is true, the request is a follow-up, and is answered
+        with the transactions that the miner lacks.
+        """
         gossip, mined = self._gossip, self._mined
         # An uplink serves in order of arrival.
         order = np.lexsort((self.turns.ravel()[cells], now_ns))
@@ -209,7 +231,11 @@ class GossipBatch:
         self._look_ahead(cells, due_ns, causes == HEADER)
 
     def _note_requests(self, cells: IntArray, due_ns: IntArray) -> None:
-        """Record block requests on their arrival. Before that, an earlier announcement could still replace them."""
+        """Record the block requests of the (block, miner) pairs in `cells`, which reached their peers at `due_ns`.
+
+        A request is recorded only when it arrives. Until then, the simulation may find an earlier announcement, which
+        changes the request's time and target.
+        """
         block, member = np.divmod(cells, self._n)
         sizes = np.full(len(cells), self._gossip.rules.request_bytes)
         causes, after = np.full(len(cells), REQUESTED), np.full(len(cells), TOLD)
@@ -219,10 +245,11 @@ class GossipBatch:
         self._sent.append(sent.narrow())
 
     def _look_ahead(self, cells: IntArray, due_ns: IntArray, compactly: BoolArray) -> None:
-        """Handle early the replies in flight whose outcome no other event can change.
+        """Process replies that will arrive at `due_ns` ahead of time, where no other event can change their outcome.
 
-        Miners that lack transactions of a compact block request them. If CPUs take no time, the other miners accept the
-        block.
+        `cells` has the (block, miner) pair of each reply, and `compactly` marks the replies that are compact blocks. A
+        miner that lacks transactions of a compact block requests them. The other miners accept their blocks now, but
+        only if CPU time is not modelled.
         """
         if compactly.any():
             header, came_ns = cells[compactly], due_ns[compactly]
@@ -234,8 +261,11 @@ class GossipBatch:
             self._accept(cells[complete], due_ns[complete])
 
     def _accept(self, cells: IntArray, now_ns: IntArray) -> None:
-        """Accept complete blocks: charge each miner's CPU for verifying (or signing) the block, then announce it to the
-        peers."""
+        """Let miners accept fully received blocks, for the (block, miner) pairs in `cells`.
+
+        Each miner spends CPU time to verify the block, or to sign its own block. It then announces the block to its
+        peers.
+        """
         cpu, came_ns = self._gossip.cpu, now_ns + self._gossip.validation_ns
         self._next_ns[cells], self._phase[cells] = FAR_NS, HAS
         self.came_ns.ravel()[cells] = came_ns
@@ -249,7 +279,10 @@ class GossipBatch:
         self._announce(cells, came_ns)
 
     def _announce(self, cells: IntArray, now_ns: IntArray) -> None:
-        """Announce the block of each cell to the miner's peers. Each peer requests it from the earliest announcer."""
+        """For each (block, miner) pair in `cells`, announce the block to the miner's peers.
+
+        Each peer requests the block from the miner whose announcement arrives first.
+        """
         gossip, n = self._gossip, self._n
         # Among simultaneous announcements the first sent wins, so it is written last.
         order = np.argsort(-now_ns, kind="stable")
@@ -271,7 +304,10 @@ class GossipBatch:
         self._request(goals[first])
 
     def _request(self, cells: IntArray) -> None:
-        """Schedule each cell's block request, sent when its first announcement arrives."""
+        """For each (block, miner) pair in `cells`, schedule the miner's request for the block.
+
+        The request is sent when the first announcement of the block reaches the miner.
+        """
         heard_ns, sizes = self._heard_ns[cells], np.full(len(cells), self._gossip.rules.request_bytes)
         self._next_ns[cells] = self._gossip.internet.small_due_ns(
             cells % self._n, self._asked_peer[cells], sizes, heard_ns

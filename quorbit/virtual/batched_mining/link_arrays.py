@@ -1,7 +1,7 @@
 """Stores the links of an entire run in arrays: which links exist at each time, and their delays.
 
-A link that disappears loses its queue, and starts empty if it returns. Each such lifetime of a link (`life` in the
-code) is therefore a separate queue.
+A link that disappears loses its queue, and starts empty if it returns. Each uninterrupted period in which a link exists
+therefore has its own queue. The code calls such a period a lifetime, or `life`.
 """
 
 from __future__ import annotations
@@ -24,13 +24,17 @@ _MAX_EDGES: Final = 50_000_000
 
 
 class LinkArrays:
-    """The topology, rates and delays of all links from the start until `until_ns`, independent of traffic.
+    """The topology, rates and delays of all links during a run, stored in arrays. They do not depend on traffic.
 
-    A *step* is the period between two changes of the link plan. An *edge* is a link's index in the graph of a step.
+    A *step* is the period between two updates of the links or their delays. An *edge* is the index of a link among the
+    links that exist in one step.
     """
 
     def __init__(self, wiring: LinkTable, until_ns: int) -> None:
-        """Build the arrays. This advances `wiring` through all link changes up to `until_ns`."""
+        """Build the arrays of links for the time from 0 to `until_ns`.
+
+        As a side effect, all link changes up to `until_ns` are applied to the link table `wiring`.
+        """
         plan = self._plan = wiring.plan
         self._wiring = wiring
         self.steps_ns = np.array([0, *plan.changes_ns(until_ns), FAR_NS], np.int64)
@@ -58,7 +62,7 @@ class LinkArrays:
         self._least_ns = np.zeros(len(self.steps_ns), np.int64)
 
     def _scan_plan(self) -> None:
-        """Walk through the link plan, and record every distinct graph and every link lifetime."""
+        """Go through all link updates of the run. Record each new topology, and each period for which a link exists."""
         alive: dict[Link, int] = {}
         lives: list[npt.NDArray[np.int32]] = []
         ends_ns: list[int] = []
@@ -89,13 +93,15 @@ class LinkArrays:
         self._begin = np.cumsum([0, *map(len, lives[:-1])])
 
     def step(self, now_ns: IntArray) -> IntArray:
-        """Return the index of the link plan's step that contains each time."""
+        """Return, for each time in `now_ns`, the index of the step (period between link updates) that contains it."""
         following: IntArray = np.searchsorted(self.steps_ns, now_ns, side="right")
         return following - 1
 
     def leaving(self, step: IntArray, node: IntArray) -> tuple[IntArray, IntArray]:
-        """List the outgoing edges of each (step, node) pair. Return two parallel arrays: the pair's index and
-        the edge."""
+        """List the links that leave `node[i]` during `step[i]`, for every i. A step is a period between link updates.
+
+        Return two arrays with one entry per link found: i, and the link's index in that step's graph.
+        """
         graph = self.graph_at[step]
         first = self._first[graph, node]
         count = self._first[graph, node + 1] - first
@@ -103,17 +109,26 @@ class LinkArrays:
         return np.repeat(np.arange(len(node)), count), np.arange(int(count.sum())) - np.repeat(begin - first, count)
 
     def life(self, step: IntArray, edge: IntArray) -> IntArray:
-        """Return the index of the link lifetime for each (step, edge) pair."""
+        """Convert links' indices in one step's graph (`edge`) into their run-wide indices in `self.links`.
+
+        A step is a period between link updates. A link gets a new run-wide index each time it reappears.
+        """
         lives: IntArray = self._lives[self._begin[self.graph_at[step]] + edge].astype(np.int64)
         return lives
 
     def delay_ns(self, step: IntArray, edge: IntArray) -> IntArray:
-        """Return the delay of each (step, edge) pair. Precondition: `least_ns` has just cached these steps."""
+        """Return the delay of link `edge[i]` during `step[i]` (a period between link updates), for every i.
+
+        The delays come from a cache. The latest call of `least_ns` must have loaded these steps into it.
+        """
         delay_ns: IntArray = self._delay_ns[self._row[step], edge]
         return delay_ns
 
     def least_ns(self, step: IntArray) -> IntArray:
-        """Return the minimum link delay in each step, and cache all link delays of these steps for `delay_ns`."""
+        """Return the lowest delay of any link in each given step (period between link updates).
+
+        This also loads all link delays of these steps into the cache that `delay_ns` reads.
+        """
         if (self._row[step] < 0).any():
             needed = np.unique(step)
             new = needed[self._row[needed] < 0]

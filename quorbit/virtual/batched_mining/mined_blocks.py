@@ -1,4 +1,4 @@
-"""Draws mining times and builds signed blocks exactly as miners' hosts would, but without events."""
+"""Draws random mining times and builds signed blocks, with the same results as an event-by-event simulation."""
 
 from __future__ import annotations
 
@@ -40,13 +40,15 @@ class Timers:
 
     @property
     def next(self) -> tuple[int, ReplicaId, int]:
-        """The earliest timer, as (due time, miner, number of the miner's random draw)."""
+        """The earliest mining timer, as (due time, miner, number of mining times that this miner has drawn so far)."""
         due_ns, me = self._due[0]
         return due_ns, ReplicaId(me), self._drawn[me]
 
     def go_on(self, now_ns: int) -> None:
-        """Replace the earliest timer with the same miner's next timer. The miner handled the timer at `now_ns`, and
-        sets the next one after signing its block."""
+        """Remove the earliest mining timer, which its miner handled at `now_ns`, and draw that miner's next timer.
+
+        The new timer includes the time that the miner needs to sign its block.
+        """
         _, me = self._due[0]
         instant_ns = self._miners[me].draw_instant()
         assert instant_ns is not None, "who has mined has a share"
@@ -84,8 +86,10 @@ class MinedBlock:
 
 
 def make_block(machine: Machine, parent: Block, me: ReplicaId, instant: int, now_ns: int) -> MinedBlock:
-    """Build and sign the block that miner `me` mines on `parent` at `now_ns`. `instant` is the number of the miner's
-    random draw."""
+    """Build and sign the block that miner `me` mines on `parent` at `now_ns`.
+
+    `instant` is the number of mining times that this miner has drawn so far.
+    """
     config = machine.setup.config
     payload = machine.mempool.payloads(me)(now_ns, config.block_max_bytes, parent)
     message = mined(parent, me, instant, payload)

@@ -1,8 +1,10 @@
-"""Derives the miners' adoptions and commits from the block arrival times, and reports them to the run's observers.
+"""Derives from block arrival times when each miner adopts and commits each block, and reports this to the observers.
 
-Observers get the same information in the same order as from the event engine, with two shortcuts. Arrivals enter the
-ledger and the digest as arrays. The checks see only one of several replicas that adopted the same blocks in the same
-order.
+A miner adopts a block when the block becomes the head of its chain. Observers get the same information, in the same
+order, as in an event-by-event simulation. There are two shortcuts:
+
+- Arrivals are passed to the ledger and the trace hash as whole arrays.
+- If several replicas adopted the same blocks in the same order, the safety checks see only one of them.
 """
 
 from __future__ import annotations
@@ -29,7 +31,7 @@ _FORGOTTEN: Final = "a block extends a branch that other miners have pruned"
 
 
 class Commits(NamedTuple):
-    """Columns of commits, each int64[commits], in the order in which they happen."""
+    """A table of commits in chronological order. Each field is an integer array with one entry per commit."""
 
     by: IntArray
     """Index, in the sequence of all arrivals, of the arrival that causes each commit."""
@@ -38,11 +40,13 @@ class Commits(NamedTuple):
 
 
 class Replay:
-    """Reconstructs the trace of a batched mining run from its complete table of arrivals."""
+    """Reconstructs the events of a longest-chain run from the table of when each block reached each miner."""
 
     def __init__(self, known: ArrivalTable, done_ns: IntArray, confirmations: int, end_ns: int) -> None:
-        """Order all arrivals and derive the adoptions and commits. `done_ns`, int64[blocks, miners], is the time at
-        which each miner's CPU finishes processing each block."""
+        """Sort all block arrivals by time, and derive which blocks each miner adopts as its chain head and commits.
+
+        `known` has the arrival times. `done_ns[block, miner]` is when the miner's CPU finishes processing the block.
+        """
         self._known = known
         self._n = done_ns.shape[1]
         self._height = np.array([block.height for block in known.blocks], np.int64)
@@ -74,8 +78,11 @@ class Replay:
         return row, replica
 
     def _sort_orphans(self, row: IntArray, replica: IntArray, by: IntArray) -> None:
-        """Sort, in place, orphan blocks of equal height that one arrival connects, into the order in which the replica
-        connects them."""
+        """Reorder `row` in place, so that blocks which waited for the same missing ancestor are in order of acceptance.
+
+        Entry i says that block `row[i]` joins the chain of `replica[i]`. `by[block, replica]` is the block whose
+        arrival ended the wait. Only blocks of equal height at the same replica change places.
+        """
         cause, height = by[row, replica], self._height[row]
         follows = (cause[1:] == cause[:-1]) & (replica[1:] == replica[:-1]) & (height[1:] == height[:-1])
         alike = np.split(np.arange(len(row)), np.flatnonzero(~follows) + 1) if follows.any() else []
@@ -85,8 +92,10 @@ class Replay:
                 row[places] = sorted(row[places].tolist(), key=lambda each: self._known.order(each, miner))
 
     def _check_pruned(self, joined_ns: IntArray, end_ns: int) -> None:
-        """Raise `NeedsEventsError` if a replica may receive a block whose parent it has pruned, because it would then
-        request the parent."""
+        """Raise `NeedsEventsError` if a replica may receive a block after deleting the block's parent from memory.
+
+        The replica would then request the parent, which the array-based simulation does not model.
+        """
         mined_ns = np.stack(self._known.came_ns).min(axis=1)
         last_ns = np.where(joined_ns <= end_ns, joined_ns, 0).max(axis=1)
         for row in np.flatnonzero(np.bincount(self._height)[np.maximum(self._height - 1, 0)] > 1).tolist():
@@ -99,8 +108,10 @@ class Replay:
                 self._check_descendants(pruned, mined_ns, last_ns)
 
     def _check_descendants(self, pruned: int, mined_ns: IntArray, last_ns: IntArray) -> None:
-        """Raise `NeedsEventsError` if a replica may receive a block on a losing branch that it discarded when pruning
-        at height `pruned`."""
+        """Raise `NeedsEventsError` if a replica may receive a block that extends a branch it has already deleted.
+
+        This covers the losing branches that replicas delete when they prune their chain at height `pruned`.
+        """
         deep = pruned + self._confirmations - 1
         branch, finals = dict[int, int](), list[tuple[int, int]]()
         highest = max(deep, pruned + PRUNE_EVERY)
@@ -115,8 +126,10 @@ class Replay:
                 raise NeedsEventsError(_FORGOTTEN)
 
     def _adopt(self) -> IntArray:
-        """Return the row of the block that each replica adopts at each height, int64[heights + 1, replicas]; -1 for
-        none."""
+        """Return the block that each replica adopts as its chain head at each height, indexed [height, replica].
+
+        Blocks are given as rows of the arrival table. The entry is -1 if the replica adopts no block at that height.
+        """
         by_height = np.split(np.argsort(self._height, kind="stable"), np.cumsum(np.bincount(self._height))[:-1])
         adopted = np.full((len(by_height), self._n), -1)
         for height, rows in enumerate(by_height[1:], 1):
@@ -147,8 +160,11 @@ class Replay:
         return Commits(by[order], row[order], replica[order]), undone
 
     def _path(self, row: int, final: int) -> list[int]:
-        """Return the rows of block `row` and its ancestors that are not on the chain ending at `final`,
-        lowest first."""
+        """Return the blocks that a replica must commit to switch from block `final` to block `row`, lowest first.
+
+        These are `row` and its ancestors above the common ancestor of the two. Blocks are given as rows of the arrival
+        table.
+        """
         path = []
         while row != final:
             if final < 0 or (row >= 0 and self._height[row] >= self._height[final]):
@@ -161,7 +177,8 @@ class Replay:
     # Reporting to observers
 
     def tell(self, watch: Watch, mined_blocks: Sequence[MinedBlock]) -> None:
-        """Report the reconstructed run to the digest, the ledger, the checks and the recorder."""
+        """Report the run's reconstructed events to all observers in `watch`, such as the ledger and the
+        safety checks."""
         self._report_in_order(watch, mined_blocks)
         committed_ns = np.full_like(self.held_ns, FAR_NS)
         commits = self._commits
@@ -196,7 +213,11 @@ class Replay:
             watch.digest.add(records[written:].tobytes())
 
     def _records(self, begin: int, end: int) -> tuple[npt.NDArray[np.void], IntArray]:
-        """Return the digest records of arrivals `begin` to `end`, and the index of each arrival's first record."""
+        """Encode the block arrivals with indices `begin` to `end` (exclusive) as records for the run's trace hash.
+
+        An arrival also gets records for the change of chain head and the commits that it causes. Return the records,
+        and the index of each arrival's first record.
+        """
         row, replica, commits = self._row[begin:end], self._replica[begin:end], self._commits
         some = slice(*np.searchsorted(commits.by, (begin, end)).tolist())
         by = commits.by[some] - begin
@@ -212,8 +233,11 @@ class Replay:
         return pack_block_events(events, at_ns[which], replica[which], self._ids[blocks]), first
 
     def _report_to_checks(self, watch: Watch) -> None:
-        """Report adoptions and commits to the checks, for one replica of each distinct history and for every replica
-        that reversed a commit."""
+        """Report replicas' changes of chain head and their commits to the safety checks.
+
+        Of several replicas with identical histories, only one is reported. Every replica that reversed a commit is
+        reported.
+        """
         _, ones = np.unique(self._adopted, axis=1, return_index=True)
         shown = np.zeros(self._n, np.bool_)
         shown[[*ones.tolist(), *self._undone]] = True

@@ -1,18 +1,20 @@
-"""Batched votes: in large committees, only the vote that completes a replica's quorum is delivered as an event.
+"""Batched votes: speeds up large committees by scheduling an event only for the vote that completes a replica's quorum.
 
-An all-to-all phase has n² votes, but each replica acts on only one of them. All arrival times of a vote are known when
-it is sent, and become a column of a table (a `Poll`). The table determines two things:
+An all-to-all phase has n² vote deliveries, but each replica acts on only one of them. All arrival times of a vote are
+known when it is sent. They are stored in a table, called a `Poll`, which serves two purposes:
 
-- *Which replica to wake, and when* (`vote_table.py`). Votes are counted by the millisecond in which they are due. At
-  the start of a millisecond in which a replica may reach its quorum, its row shows which vote completes it, and that
-  vote is delivered normally. A vote that is sent later but arrives earlier moves the delivery forward, so no minimum
-  delay is assumed. Delivering an extra vote is harmless, as long as the completing vote is delivered.
-- *The CPU time of the other votes* (`cpu.py`). Only a replica's own events depend on its CPU. Before each event, the
-  CPU is charged for the votes that have arrived since the previous one.
+- *Finding the vote that completes a quorum* (`vote_table.py`). Arrivals are counted per millisecond. When a replica may
+  reach its quorum in the coming millisecond, the completing vote is looked up and scheduled. If a vote sent later
+  arrives sooner, an earlier delivery is scheduled too. Delivering an extra vote is harmless. No minimum delay is
+  assumed.
+- *Charging CPU time for the other votes* (`cpu.py`). A replica's CPU affects only that replica's own events. Before
+  each event, the CPU is charged for the votes that have arrived since the previous event.
 
-The digest and the result are identical to those of the event engine, except for the number of signatures actually
-verified: honest replicas' signatures are verified only if a certificate carries them. Votes are still delivered as
-events if they are repeated, come from a Byzantine replica, or go to a replica that crashes or is Byzantine.
+The trace hash and the result are identical to those of an event-by-event simulation, with one exception: fewer
+signatures are actually verified. An honest replica's signature is verified only if a certificate carries it.
+
+A vote is still delivered as an event if it is a repeat, if its sender is Byzantine, or if its receiver crashes or is
+Byzantine.
 """
 
 from __future__ import annotations
@@ -56,11 +58,14 @@ SUPPORTS: Final = frozenset(
 
 
 class Ballots:
-    """Manages all polls (tables of batched votes) of a run, and delivers the votes that complete quorums."""
+    """Stores a run's votes in tables of arrival times, and schedules events only for votes that complete a quorum."""
 
     def __init__(self, clock: VirtualClock, n: int, cpu: Cpu, apart: frozenset[int], faulty: frozenset[int]) -> None:
-        """Create the engine for n replicas. Replicas in `apart` or `faulty` receive every vote as an event. Votes sent
-        by `faulty` replicas are never batched."""
+        """Set up vote batching for `n` replicas.
+
+        `apart` has the replicas that crash during the run, and `faulty` the Byzantine ones. Both kinds receive every
+        vote as a separate event. Votes sent by `faulty` replicas are never batched.
+        """
         self.clock = clock
         self.cpu = cpu
         self.members = [ReplicaId(i) for i in range(n)]
@@ -96,8 +101,11 @@ class Ballots:
     # Factories for replicas and hosts
 
     def tally(self, me: int) -> MakeTally:
-        """Return replica `me`'s factory for tallies (see `Seat.tally`), batched unless the replica crashes or is
-        Byzantine."""
+        """Return the factory with which replica `me` creates a `Tally`, which collects votes into certificates.
+
+        The tallies also count batched votes, unless the replica crashes or is Byzantine. Such replicas receive every
+        vote as an event.
+        """
         return Tally if self._unbatched[me] else partial(self._tally, me)
 
     def _tally(self, me: int, quorum: int, stakes: Sequence[int] | None = None) -> Tally:
@@ -108,8 +116,11 @@ class Ballots:
         return self._tallies[-1]
 
     def ballots(self, me: int) -> MakeBallots:
-        """Return replica `me`'s factory for ballots (see `Seat.ballots`), batched unless the replica crashes or is
-        Byzantine."""
+        """Return the factory with which replica `me` creates a `Ballot`, which holds the votes of one phase and view.
+
+        The ballots also count batched votes, unless the replica crashes or is Byzantine. Such replicas receive every
+        vote as an event.
+        """
         return brought_one_by_one if self._unbatched[me] else partial(self._make_ballots, me)
 
     def _make_ballots(
@@ -135,7 +146,7 @@ class Ballots:
 
     @property
     def used(self) -> bool:
-        """True if any vote has been batched. Many protocols send no vote that can be batched."""
+        """True if at least one vote of this run has been batched instead of being delivered as separate events."""
         return self._serial > 0
 
     def _slot(self, vote: Vote) -> Slot:
@@ -151,8 +162,10 @@ class Ballots:
     # Sending votes
 
     def take(self, envelope: object, targets: IntArray, due_ns: IntArray, actions: Sequence[KeptAction]) -> bool:
-        """Add a broadcast vote to its poll instead of scheduling its deliveries. Return False if the message cannot be
-        batched, in which case the caller must deliver it."""
+        """Try to store a broadcast vote's arrival times in a table, instead of scheduling one event per target.
+
+        Return False if the message cannot be batched in this way. The caller must then deliver it.
+        """
         if type(envelope) is not Envelope or envelope.to is not None:
             return False
         vote = envelope.message
@@ -190,7 +203,7 @@ class Ballots:
         return True
 
     def poll(self, slot: Slot) -> Poll | None:
-        """Return the poll for a (phase, view, height, block) slot, or None if the slot has no batched votes."""
+        """Return the table of batched votes for `slot`, a (phase, view, height, block) tuple; None if there is none."""
         return self._polls.get(slot)
 
     def _open(self, slot: Slot) -> Poll:
@@ -209,8 +222,11 @@ class Ballots:
         return poll
 
     def _close(self) -> None:
-        """Close the polls whose votes have all arrived, once no CPU needs their signatures or too many polls
-        are open."""
+        """Free the vote tables (polls) whose votes have all arrived.
+
+        A table is kept while a replica's simulated CPU still needs its signatures. If too many tables are open, the
+        signatures are copied to those CPUs and the table is freed anyway.
+        """
         now_ns, most = self.clock.now_ns, 4 + 4 * SIGNATURE_CACHE_SIZE // len(self.members)
         for poll in [poll for poll in self.open if poll.last_ns < now_ns]:
             behind = [each for each in self._processors if each.needs(poll)]
@@ -233,8 +249,11 @@ class Ballots:
     # Completing quorums
 
     def recount(self, poll: Poll, receiver: int, sender: ReplicaId, votes: int) -> None:
-        """Record that `receiver` got `sender`'s vote as an event and now has `votes` votes. Reschedule the vote that
-        completes its quorum."""
+        """Record that `sender`'s vote reached `receiver` as a separate event, outside the vote table `poll`.
+
+        `votes` is the receiver's new total. An earlier vote in the table may now complete the receiver's quorum, so
+        that delivery is scheduled again.
+        """
         poll.note(receiver, sender)
         if votes >= poll.quorum[receiver]:
             self._advance_quorum(poll, receiver, votes)
@@ -250,7 +269,10 @@ class Ballots:
             self.clock.before(now_ns + STEP_NS, self._tick)
 
     def _wake(self, poll: Poll, receivers: Iterable[int]) -> None:
-        """Schedule delivery of the quorum-completing vote to each receiver for which that vote is already known."""
+        """Schedule, for each of the `receivers`, the delivery of the vote in table `poll` that completes its quorum.
+
+        Receivers for which that vote is not known yet are skipped.
+        """
         for receiver in map(int, () if poll.over else receivers):
             number = poll.find_completing_vote(receiver)
             if number is None:
@@ -270,7 +292,7 @@ class Ballots:
         self.bringing = False
 
     def _advance_quorum(self, poll: Poll, receiver: int, votes: int) -> None:
-        """Make `receiver` wait for the smallest quorum that exceeds `votes`."""
+        """Set the vote count at which `receiver` next gets a delivery event: the smallest quorum size above `votes`."""
         following = bisect_right(self._quorums, votes)
         more = following < len(self._quorums)
         self._wait_for(poll, receiver, self._quorums[following] if more else _NO_MORE)
@@ -283,13 +305,16 @@ class Ballots:
             self._wake(poll, (receiver,))
 
     def go_on(self, poll: Poll, receiver: int, votes: int) -> None:
-        """Deliver to `receiver` the next vote after its first `votes` votes, even if that vote completes no quorum."""
+        """Schedule the delivery of the vote that takes `receiver`'s total above `votes`, even without a quorum."""
         self._wait_for(poll, receiver, votes + 1)
 
     # Signatures
 
     def counted_in(self, envelope: Envelope) -> list[tuple[Poll, IntArray]]:
-        """Return the batched votes whose signatures a message carries, as (poll, vote numbers) pairs."""
+        """Find the batched votes whose signatures the message in `envelope` carries, for example in a certificate.
+
+        Return pairs of a vote table and the indices of those votes in it.
+        """
         found = self._counted_in.get(envelope)
         if found is None:
             numbers: dict[Poll, list[int]] = {}
@@ -303,8 +328,10 @@ class Ballots:
         return found
 
     def settle(self) -> None:
-        """Add the batched votes that have arrived in open polls to the clock's delivery count. Call this once, when the
-        run ends."""
+        """Add to the run's delivery count the batched votes that have arrived but are not counted yet.
+
+        Call this once, when the run ends.
+        """
         for poll in self.open:
             come = sum(int(np.count_nonzero(poll.come(member, self.now))) for member in self.members)
             self.clock.aside -= come
@@ -312,7 +339,7 @@ class Ballots:
 
 
 class CountedTally(Tally):
-    """A replica's `Tally` that also counts the batched votes which have reached the replica."""
+    """A replica's vote counter that also includes batched votes, which arrive without a delivery event."""
 
     def __init__(self, ballots: Ballots, me: int, quorum: int, stakes: Sequence[int] | None) -> None:
         super().__init__(quorum, stakes)
@@ -320,13 +347,15 @@ class CountedTally(Tally):
         self._ballots = ballots
 
     def brought(self, slot: Slot) -> Iterable[ReplicaId]:
-        """Return the senders whose votes for `slot` were delivered as events."""
+        """Return the senders whose votes for `slot`, a (phase, view, height, block) tuple, arrived as
+        separate events."""
         return self._votes.get(slot, ())
 
     def add(self, sender: ReplicaId, vote: Vote) -> QuorumCertificate | None:
-        """Add a vote, and return a certificate if it completes the quorum, batched votes included.
+        """Add a vote. Return a certificate if this vote completes the quorum, and None otherwise.
 
-        Only the replica's own votes, unbatched votes and quorum-completing votes reach this method.
+        The count includes batched votes, which arrive without a call of this method. The method is called only for the
+        replica's own votes, unbatched votes and votes that may complete a quorum.
         """
         slot = (vote.phase, vote.view, vote.height, vote.block)
         poll = self._ballots.poll(slot)
@@ -349,7 +378,11 @@ class CountedTally(Tally):
         return self._certificate(vote, poll, come, brought) if completes else None
 
     def _count_all(self, poll: Poll, come: BoolArray, brought: Iterable[ReplicaId]) -> int:
-        """Return the total weight of the votes received, whether batched or as events, counting each sender once."""
+        """Return the total weight of the votes that this replica has received, counting each sender once.
+
+        `come` is a mask of the batched votes in `poll` that have arrived. `brought` has the senders whose votes arrived
+        as separate events.
+        """
         numbers = ((sender, poll.number.get(sender)) for sender in brought)
         alone = sum(poll.stake(sender) for sender, number in numbers if number is None or not come[number])
         return poll.count(come) + alone
@@ -368,8 +401,10 @@ class CountedTally(Tally):
 
 
 class CountedBallot(Ballot):
-    """A replica's `Ballot` for one phase of one view, which loads the batched votes that have arrived whenever it is
-    used."""
+    """A replica's collection of the votes for one phase of one view, including batched votes.
+
+    Batched votes arrive without a delivery event. They are loaded from their table whenever this object is used.
+    """
 
     __slots__ = ("_ballots", "_quorum", "me", "slot")
 
@@ -381,7 +416,10 @@ class CountedBallot(Ballot):
         self._quorum = quorum
 
     def add(self, sender: ReplicaId, vote: Vote) -> int:
-        """Load the batched votes that arrived earlier, add this vote, and return its count as `Ballot.add` does."""
+        """Add `sender`'s vote, after loading the batched votes that arrived before it.
+
+        Return the total weight of the votes for the same block, or 0 if the sender has already voted.
+        """
         poll = self._ballots.poll(self.slot)
         if poll is None:
             return super().add(sender, vote)
@@ -409,7 +447,7 @@ class CountedBallot(Ballot):
 
 
 class CountingDirect(Direct):
-    """Direct delivery that diverts broadcast votes into `ballots` and delivers all other messages normally."""
+    """Delivers messages directly to their receivers, but hands broadcast votes to `ballots` to be counted in arrays."""
 
     def __init__(
         self, ballots: Ballots, clock: VirtualClock, channel: Channel, count: Count | None, meter: Meter

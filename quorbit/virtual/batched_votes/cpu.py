@@ -1,5 +1,7 @@
-"""The CPU model for batched votes: before each event, it charges for verifying the votes that have arrived since the
-last."""
+"""Simulates the CPU time for verifying batched votes, which arrive without a delivery event.
+
+Before each of a replica's events, its CPU is charged for the votes that have arrived since its previous event.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +17,7 @@ from quorbit.virtual.batched_votes.vote_table import Moment, Poll
 
 
 class CountedVotes(Protocol):
-    """The part of `Ballots` that a `BatchedCpu` needs."""
+    """The interface through which a replica's simulated CPU reads the run's batched votes. `Ballots` implements it."""
 
     cpu: Cpu
     open: list[Poll]
@@ -28,13 +30,17 @@ class CountedVotes(Protocol):
         """The current event's time, and its position among the events of that instant."""
 
     def counted_in(self, envelope: Envelope) -> Sequence[tuple[Poll, IntArray]]:
-        """Return the batched votes whose signatures a message carries, as (poll, vote numbers) pairs."""
+        """Find the batched votes whose signatures the message in `envelope` carries, for example in a certificate.
+
+        Return pairs of a vote table and the indices of those votes in it.
+        """
 
 
 class BatchedCpu(Processor):
-    """A modelled CPU that charges for the batched votes which have arrived, before it handles any later work.
+    """A replica's simulated CPU that also spends time on batched votes, which arrive without a delivery event.
 
-    Their signatures are not stored in the cache `_seen`. Whether one counts as cached follows from its arrival time.
+    Before any other work, it adds the verification time of the votes that have arrived. Their signatures are not stored
+    in the cache of verified signatures. A vote's arrival time determines whether its signature counts as cached.
     """
 
     __slots__ = ("_ballots", "_early", "_me", "_since", "_since_before", "_until")
@@ -53,7 +59,10 @@ class BatchedCpu(Processor):
         in `_seen` or `_seen_before`, unless they have been evicted."""
 
     def check(self, envelope: Envelope, due_ns: int, now_ns: int) -> int:
-        """Charge for pending batched votes, then verify a message as `Processor.check` does."""
+        """Charge the CPU for verifying and hashing a message, and return the finishing time.
+
+        Batched votes that arrived earlier are verified first.
+        """
         self._catch_up()
         counted = self._ballots.counted_in(envelope) if self._verifies and not self._ballots.bringing else ()
         for poll, numbers in counted:
@@ -66,33 +75,48 @@ class BatchedCpu(Processor):
         return now_ns
 
     def take(self, size_bytes: int, due_ns: int, now_ns: int) -> int:
-        """Charge for pending batched votes, then process incoming transactions as `Processor.take` does."""
+        """Charge the CPU for hashing `size_bytes` of incoming transactions, and return the finishing time.
+
+        Batched votes that arrived earlier are verified first.
+        """
         self._catch_up()
         return super().take(size_bytes, due_ns, max(now_ns, self.busy_until_ns))
 
     def ready_ns(self, now_ns: int) -> int:
-        """Charge for pending batched votes, then return the earliest time from `now_ns` at which the CPU is free."""
+        """Return the first time at or after `now_ns` at which the CPU is free.
+
+        The CPU first verifies the batched votes that have arrived.
+        """
         self._catch_up()
         return max(now_ns, self.busy_until_ns)
 
     def work(self, by_ns: int) -> Work:
-        """Charge for pending batched votes, then return the CPU's total work up to `by_ns`."""
+        """Return the CPU's total work up to `by_ns`, including the verification of batched votes."""
         self._catch_up()
         return super().work(by_ns)
 
     def needs(self, poll: Poll) -> bool:
-        """Return True if some of the poll's votes are not verified yet, or may still be in the signature cache."""
+        """Return True if this CPU still needs the vote table `poll`.
+
+        That is the case if some of the votes are not verified yet, or their signatures may still count as cached.
+        """
         return (self._since_before if self._verifies else self._until)[0] <= poll.last_ns
 
     def copy_signatures_from(self, poll: Poll) -> None:
-        """Copy the still-cached signatures of a poll that is about to close into this CPU's own signature cache."""
+        """Copy signatures from the vote table `poll` into this CPU's cache of verified signatures.
+
+        Call this before the table is freed. Only signatures that still count as cached are copied.
+        """
         self._catch_up()
         if self._verifies:
             self._load_into_cache(poll, np.arange(len(poll.places)))
             self._early.pop(poll, None)
 
     def _load_into_cache(self, poll: Poll, numbers: IntArray) -> None:
-        """Copy the signatures of the numbered votes into `_seen` or `_seen_before`, if they count as cached."""
+        """Copy the signatures of the votes with indices `numbers` from `poll` into the cache of verified signatures.
+
+        Votes that have not arrived are skipped. So are votes old enough to have been evicted.
+        """
         come = poll.come(self._me, self._until)
         if early := self._early.get(poll):
             come[list(early)] = False
@@ -154,7 +178,10 @@ class BatchedCpu(Processor):
             begin = end
 
     def _place(self, polls: Sequence[Poll], serial: int) -> int:
-        """Return the clock position of this replica's copy of the vote with the given serial number."""
+        """Return the tie-breaker that orders a vote's arrival at this replica among simultaneous events.
+
+        `serial` is the vote's run-wide serial number, which is looked up in the vote tables `polls`.
+        """
         for poll in polls:
             number = int(np.searchsorted(poll.serials[: len(poll.places)], serial))
             if number < len(poll.places) and poll.serials[number] == serial:

@@ -1,12 +1,12 @@
-"""One poll: a table of when each replica's vote reaches each other replica.
+"""Defines `Poll`, a table of when each replica's vote in one voting phase reaches each other replica.
 
 Invariants:
 
 - A vote is added once, when it is sent. All its arrival times are known then.
-- Time runs in steps of a millisecond. `ahead` counts, for each receiver, the votes that are due by the end of the
-  present step, whether or not they have arrived; `go_on` moves to a later step.
-- A vote has arrived at a receiver if it is due earlier, or at the same instant with a clock position that is not later.
-- After `end`, only one bit per copy is kept: whether it arrived.
+- The table advances in steps of one millisecond (`Poll.go_on`). `Poll.ahead` counts, for each receiver, the votes that
+  are due by the end of the current step.
+- A vote that is due at the current instant has arrived unless its tie-breaker is later than the current event's.
+- After `Poll.end`, the table keeps only one bit per vote and receiver: whether the vote arrived.
 """
 
 from __future__ import annotations
@@ -33,9 +33,10 @@ Slot = tuple[str, View, Height, BlockId]
 
 
 class Poll:
-    """All replicas' votes for one block in one phase of one view, numbered in the order in which they were sent.
+    """A table of the arrival times of all votes for one block in one phase of one view.
 
-    `due_ns`, uint32[receiver, vote], is the time after `begin_ns` at which each copy is due, or `LOST`.
+    Votes are numbered in sending order. `due_ns[receiver, vote]` is the arrival time, measured from the table's start
+    time `begin_ns`. It is `LOST` if the vote never arrives.
     """
 
     def __init__(self, n: int, now_ns: int, quorum: int, stakes: IntArray | None) -> None:
@@ -88,8 +89,11 @@ class Poll:
         return 1 if self._stakes is None else int(self._stakes[sender])
 
     def enter(self, envelope: Envelope, receivers: IntArray, after_ns: IntArray, place: int, serial: int) -> IntArray:
-        """Add a vote that reaches `receivers` at `after_ns` after the poll began. Return the receivers whose quorum it
-        may complete in the current step."""
+        """Add a vote to the table. Return the receivers whose quorum it may complete in the current millisecond.
+
+        `after_ns` has its arrival time at each of the `receivers`, measured from the table's start. `place` orders the
+        arrivals among simultaneous events, and `serial` is the vote's run-wide number.
+        """
         number, last_ns = len(self.places), int(after_ns.max())
         column = np.full(len(self.quorum), LOST, np.uint32)
         column[receivers] = after_ns
@@ -116,8 +120,10 @@ class Poll:
         return receivers[(self.ahead[receivers] >= self.quorum[receivers]) & (after_ns < self.waking_ns[receivers])]
 
     def go_on(self, now_ns: int) -> IntArray:
-        """Advance to the millisecond step that contains `now_ns`. Return the receivers that may reach a
-        quorum in it."""
+        """Advance the vote counts to the millisecond that contains `now_ns`.
+
+        Return the receivers that may reach a quorum in that millisecond.
+        """
         step = (now_ns - self.begin_ns) // STEP_NS
         if step == self._step:
             return self.senders[:0]
@@ -126,14 +132,17 @@ class Poll:
         return np.flatnonzero((self.ahead >= self.quorum) & (self.waking_ns == LOST))
 
     def note(self, receiver: int, sender: ReplicaId) -> None:
-        """Record that `receiver` got `sender`'s vote as an event."""
+        """Count `sender`'s vote for `receiver`, which got it as a separate event instead of through this table."""
         brought = self.brought.setdefault(receiver, set())
         if sender not in brought:
             brought.add(sender)
             self.ahead[receiver] += self.stake(sender)
 
     def come(self, receiver: int, by: Moment) -> BoolArray:
-        """Return which votes have reached `receiver` by the moment `by`, inclusive, as bool[votes]."""
+        """Return a boolean mask of the votes that have reached `receiver` up to and including the moment `by`.
+
+        `by` is a pair of a time and a tie-breaker among simultaneous events.
+        """
         if self._arrived is not None:
             return np.unpackbits(self._arrived[receiver], count=len(self.places)).view(np.bool_)
         row = self.due_ns[receiver, : len(self.places)]
@@ -153,8 +162,10 @@ class Poll:
         return int(self._stakes[self.senders[: len(come)][come]].sum())
 
     def find_completing_vote(self, receiver: int) -> int | None:
-        """Return the number of the vote that completes `receiver`'s quorum in the current step, or None if no known
-        vote does."""
+        """Return the index of the vote that completes `receiver`'s quorum by the end of the current millisecond.
+
+        Return None if no vote sent so far does.
+        """
         row, brought = self.due_ns[receiver, : len(self.places)], self.brought.get(receiver, ())
         if twice := [self.number[sender] for sender in brought if sender in self.number]:
             row = row.copy()
@@ -175,12 +186,14 @@ class Poll:
         return int(same[before - np.count_nonzero(row < due_ns)] if len(same) > 1 else same[0])
 
     def all_votes(self) -> list[Vote]:
-        """Return the votes in sending order. For a closed poll, the list is empty unless its votes were kept."""
+        """Return the votes in sending order. After `end(keep=False)` has discarded them, the list is empty."""
         return self.votes if self.over else [cast(Vote, envelope.message) for envelope in self.envelopes]
 
     def end(self, keep: bool) -> None:
-        """Close the poll and free its table, keeping only which copies arrived. If `keep` is true, also keep
-        the votes."""
+        """Close this table and free its arrival times. It still records whether each vote reached each receiver.
+
+        If `keep` is true, the vote messages are kept too.
+        """
         votes = self.all_votes() if keep else []
         self._arrived = np.packbits(self.due_ns[:, : len(self.places)] < LOST, axis=1)
         self.due_ns, self._in_step = self.due_ns[:0].copy(), self._in_step[:0].copy()
