@@ -14,8 +14,8 @@ from quorbit.atomic_files import atomic_file, atomic_folder, scratch_folder, wri
 STOPS_WITHIN = """
 import sys, time
 from pathlib import Path
-from quorbit.atomic_files import whole_folder
-with whole_folder(Path(sys.argv[1])) as unfinished:
+from quorbit.atomic_files import atomic_folder
+with atomic_folder(Path(sys.argv[1])) as unfinished:
     (unfinished / "a").write_text("half")
     print("writing", flush=True)
     time.sleep(600)

@@ -35,6 +35,7 @@ DOWNWARDS = (
     "measure",
     "world",
     "scenario",
+    "example_topics",
     "example_menu",
     "stored_format",
     "atomic_files",

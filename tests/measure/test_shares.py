@@ -98,4 +98,4 @@ def test_many_planes_are_only_summed_up(planes: int, listed: bool) -> None:
     assert found is not None
     assert found.planes == planes
     assert ("share" in found.to_dict()) == listed
-    assert f"more than {MAX_GROUPS} of them" in {key.key: key.meaning for key in definitions(PlaneShare)}["share"]
+    assert f"more than {MAX_GROUPS} such groups" in {key.key: key.meaning for key in definitions(PlaneShare)}["share"]

@@ -356,7 +356,7 @@ import tomllib
 from hashlib import sha256
 from pathlib import Path
 from quorbit import Result
-from quorbit.report.figures.latency_curves import finality_curves, light_curves, propagation_curves
+from quorbit.report.figures.latency_curves import finality_curves, propagation_delay_curves, propagation_curves
 from quorbit.report.figures.gallery import figure_svg, figures_of
 from quorbit.report.figures.message_picker import message_picker
 result = Result.read(Path(sys.argv[1]))
