@@ -1,7 +1,7 @@
-"""Warnings that name why a run made little progress: timeouts, blocks too large for a satellite pass, clients, or the
-load.
+"""Warnings that explain why a run made little progress.
 
-Each warning needs both a symptom in the run and a cause in its setup, so a run that went well gets none.
+The causes are short timeouts, blocks too large for a satellite pass, unreachable clients, and overload. A warning needs
+both a symptom in the run and a cause in the run's settings.
 """
 
 from __future__ import annotations
@@ -64,8 +64,10 @@ def cause_warnings(
 
 
 def _describe_stall(metrics: BlockMetrics) -> str | None:
-    """Describe the longest gap between final blocks in the run's second half, if it covers most of that half. Otherwise
-    return None."""
+    """Return a phrase that reports the longest time without a new final block in the second half of the run.
+
+    Return None unless that gap is longer than a quarter of the whole run.
+    """
     half_ns, (_, final_ns) = metrics.duration_ns // 2, metrics.final_ns
     longest_ns = int(np.diff(np.sort(final_ns[final_ns > half_ns]), prepend=half_ns, append=metrics.duration_ns).max())
     if 2 * longest_ns <= half_ns:
@@ -74,7 +76,7 @@ def _describe_stall(metrics: BlockMetrics) -> str | None:
 
 
 def _slow_transport_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
-    """Warn if views timed out or no block became final, and slow start on new connections explains it."""
+    """Yield a warning if TCP or QUIC slow start explains why views timed out or no block became final."""
     ledger = metrics.ledger
     failed = len(ledger.view_changes_ns) >= FEW_VIEW_CHANGES or metrics.finality_ms is None
     if failed and setup.facts.timeout_deltas is not None and setup.config.conditions.transport is not None:
@@ -82,7 +84,11 @@ def _slow_transport_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str
 
 
 def _short_timeout_warning(setup: Setup, metrics: BlockMetrics, *, lossy: bool) -> Iterator[str]:
-    """Warn if views failed and the timeout is below a round trip, or if many failed with no fault to explain it."""
+    """Yield a warning if the view timeout seems too short.
+
+    The evidence is a timeout shorter than a leader's round trip to a quorum, many view changes without a fault, or many
+    views without a final block. If the run lost messages (`lossy`), view changes are not taken as evidence.
+    """
     ledger, consensus, nothing_final = metrics.ledger, setup.scenario.consensus, metrics.finality_ms is None
     if setup.facts.timeout_deltas is None or not (ledger.view_changes_ns or nothing_final):
         return
@@ -109,7 +115,10 @@ def _short_timeout_warning(setup: Setup, metrics: BlockMetrics, *, lossy: bool) 
 
 
 def _round_trip_ns(setup: Setup) -> int:
-    """Find the longest round trip from a leader to a quorum at the start; 0 if no leader reaches a quorum."""
+    """Return the longest time that any sampled leader needs for a round trip to a quorum, with the delays at time 0.
+
+    Return 0 if no leader reaches a quorum.
+    """
     delay_ns, committee = setup.world.plan.at(0).delay_ns, setup.committee
     leaders = slice(0, None, 1 + committee.n // MAX_SAMPLED_LEADERS)
     there_ns, back_ns = delay_ns[leaders], delay_ns[:, leaders].T
@@ -119,7 +128,10 @@ def _round_trip_ns(setup: Setup) -> int:
 
 
 def _oversized_block_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
-    """Warn if the largest block that some replica lacks is larger than any pass towards that replica can carry."""
+    """Yield a warning if a block cannot be delivered because it is too large to transmit during one satellite pass.
+
+    This applies only to store-and-forward networks. Only the largest block that some replica lacks is examined.
+    """
     contacts, ledger = setup.world.network.contacts, metrics.ledger
     if contacts is None:
         return

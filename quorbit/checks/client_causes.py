@@ -37,7 +37,10 @@ LOSSES: Final = {
 
 
 def client_warnings(setup: Setup, lanes: Lanes, effects: Sequence[FaultEffect], until_ns: int) -> Iterator[str]:
-    """Warn of clients whose transactions were lost, or were still in transit after more than Δ, and say why."""
+    """Yield warnings about clients whose transactions did not reach a replica, each with the reason.
+
+    A transaction counts if it was lost, or had been in transit for longer than the delay bound Δ at `until_ns`.
+    """
     n, found = setup.committee.n, []
     for number, record in sorted(lanes.clients.items()):
         submitted = len(record.submitted_ns)
@@ -60,8 +63,11 @@ def client_warnings(setup: Setup, lanes: Lanes, effects: Sequence[FaultEffect], 
 
 
 def _needs_hybrid(setup: Setup, client: int) -> bool:
-    """Return True if the network is not hybrid, and a client is on fibre while all its replicas use satellites, or the
-    reverse."""
+    """Return True if a client cannot reach its replicas because the scenario does not set `network.hybrid`.
+
+    That setting joins the fibre and satellite networks. It is needed if the client is on one and all its replicas are
+    on the other.
+    """
     table, endpoints = setup.scenario.client[client], setup.world.plan.endpoints
     targets = endpoints if table.replica is None else [endpoints[table.replica]]
     apart = all(target.startswith("net/") != table.at.startswith("net/") for target in targets)
@@ -92,10 +98,11 @@ def _why_no_route(setup: Setup, client: int, effects: Sequence[FaultEffect], *, 
 
 
 def backlog_cause(setup: Setup, lanes: Lanes, metrics: BlockMetrics, backlog: int) -> str | None:
-    """Explain where most of a transaction backlog is stuck, or return None if neither of two causes applies.
+    """Return a phrase that says where most of the `backlog` of unfinished transactions is stuck; None if that is
+    unknown.
 
-    The causes are transactions in transit, and mempools from which no final block took transactions in the run's second
-    half.
+    Two places are recognised. The transactions may still be in transit to a replica. Or they may be in mempools that
+    supplied nothing to final blocks in the second half of the run.
     """
     in_transit = sum(len(each.submitted_ns) - each.arrived - each.lost.total() for each in lanes.clients.values())
     if 2 * in_transit > backlog:

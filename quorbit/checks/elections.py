@@ -1,7 +1,7 @@
-"""Checks Raft's guarantees about elected leaders (figure 3 of the Raft paper).
+"""Checks three of Raft's five guarantees (figure 3 of the Raft paper): those about elected leaders.
 
-The other two guarantees need no check here. Log Matching holds because blocks name their parents by hash. State Machine
-Safety is the agreement check.
+The other two need no check here. Log Matching holds because blocks name their parents by hash. State Machine Safety is
+covered by the `Agreement` check.
 """
 
 from __future__ import annotations
@@ -13,8 +13,12 @@ from quorbit.consensus.types import BlockId, ReplicaId, View
 
 
 class Elections(Check):
-    """Checks that a view has one leader (Election Safety), that the leader only appends to its log (Leader
-    Append-Only), and that its log has all blocks committed by earlier leaders (Leader Completeness)."""
+    """Checks Raft's guarantees about leaders.
+
+    - Election Safety: a view has at most one leader.
+    - Leader Append-Only: a leader only appends to its log.
+    - Leader Completeness: a leader's log has all blocks that earlier leaders committed.
+    """
 
     name = "elections"
     subject = "proposals"
@@ -65,8 +69,10 @@ class Elections(Check):
                 self._compare(now_ns, view, block, later)
 
     def _compare(self, now_ns: int, earlier: View, final: Block, later: View) -> None:
-        """Check that the block `final`, committed in view `earlier`, is in the log with which the leader of view
-        `later` began."""
+        """Record a violation if the leader of view `later` started without the block `final` in its log.
+
+        `final` was committed in view `earlier`. Nothing is checked unless `later` is greater than `earlier`.
+        """
         if later <= earlier:
             return
         block = first = self._first[later]

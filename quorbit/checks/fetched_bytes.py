@@ -33,10 +33,11 @@ class _Account:
 
 
 class FetchedBytes(Check):
-    """Checks that a replica fetches at most `FACTOR` times the bytes that it missed, plus `ALLOWANCE_BYTES`.
+    """Checks that a replica which catches up does not download much more data than it missed.
 
-    A response is a unicast message that has `blocks` and proposes none. Each block in a response counts as missed once,
-    unless the replica had already committed its height. A restart resets the counts.
+    The limit is `FACTOR` times the missed bytes, plus `ALLOWANCE_BYTES`. Downloads are the unicast messages that carry
+    blocks but are not proposals. Each downloaded block counts once as missed, unless the replica had already committed
+    its height. A restart resets both counts.
     """
 
     name = "fetched bytes"
@@ -103,8 +104,10 @@ def _describe_account(account: _Account) -> str:
 
 
 def _why_not_applicable(setup: Setup) -> str:
-    """Return why the check does not apply, because requests may need any number of retries in this run. Return "" if it
-    applies."""
+    """Return why the limit on a replica's catch-up downloads does not apply to this run, or "" if it applies.
+
+    The limit does not apply if faults or waits for a link may force a replica to repeat its requests many times.
+    """
     if others := [fault.kind for fault in setup.scenario.fault if fault.kind not in ABSENCES]:
         return f"under {others[0]} faults, requests may have to be repeated"
     return "" if setup.world.network.contacts is None else "answers wait for contacts"

@@ -66,7 +66,10 @@ def _not_applicable(name: str, why: str) -> Verdict:
 
 
 class Check(Observer):
-    """Base class of checks: an observer that collects violations. A check that saw no data is not applicable."""
+    """Base class of the checks that observe a run's events and collect violations.
+
+    A check that saw no relevant event reports "not applicable".
+    """
 
     name = ""
 
@@ -77,7 +80,10 @@ class Check(Observer):
         self.broken = 0
 
     def violate(self, sentence: str, now_ns: int, replicas: Sequence[ReplicaId], blocks: Iterable[BlockId]) -> None:
-        """Record a violation with its time, replicas and blocks. Only the first few messages are kept."""
+        """Record a violation, described by `sentence`, with its time and the replicas and blocks involved.
+
+        All violations are counted. Only the first few sentences are kept, and only the first violation's details.
+        """
         self.broken += 1
         if len(self.violations) < _MAX_MESSAGES:
             self.violations.append(sentence)
@@ -85,8 +91,11 @@ class Check(Observer):
             self.first = _violation(self.name, sentence, now_ns, replicas, blocks)
 
     def commits_alike(self, commits: int) -> None:
-        """Count commits that the engine does not report one by one, because they repeat another replica's commits in
-        the same order."""
+        """Add `commits` to the number of checked commits, without seeing them individually.
+
+        The simulator calls this for replicas whose commits are identical to those of a replica that was checked. The
+        base class ignores the call.
+        """
 
     def verdict(self) -> Verdict:
         """Return the check's outcome. Call this at the end of the run."""
@@ -114,7 +123,8 @@ Heights = dict[int, tuple[BlockId, ReplicaId]]
 class Agreement(Check):
     """Checks that no two replicas commit different blocks at one height, and that each block extends the one below it.
 
-    A subgroup with its own chain is checked separately, unless a third or more of its replicas are `faulty`.
+    Some protocols also let subgroups of replicas agree on chains of their own. Each such chain is checked separately,
+    unless a third or more of the subgroup's replicas are `faulty`.
     """
 
     name = "agreement"
@@ -172,10 +182,10 @@ class CommitOrder(Check):
 
 
 class Confirmations(Check):
-    """Checks that a longest-chain replica commits a block only with `deep` confirmations, and on top of its committed
-    parent.
+    """Checks the commits of a longest-chain protocol.
 
-    A longer branch may replace committed blocks.
+    A replica may commit a block only if the block has at least `deep` confirmations, and the replica has committed its
+    parent. Replacing committed blocks with those of a longer branch is allowed.
     """
 
     name = "confirmations"
@@ -223,8 +233,11 @@ class Confirmations(Check):
             self._check_reversal(now_ns, replica, last, block)
 
     def _check_reversal(self, now_ns: int, replica: ReplicaId, last: Block, block: Block) -> None:
-        """Check that a block which does not extend the last commit replaces a committed block with the same parent, and
-        record the reversal."""
+        """Check a commit of `block` that does not extend the replica's previous commit, `last`.
+
+        This is valid only as a reversal: `block` must replace a different committed block with the same parent. Record
+        a violation otherwise. The run's first reversal is also recorded.
+        """
         replaced = self._ancestor(last, block.height)
         if block.parent != self._ancestor(last, block.height - 1).id or block.id == replaced.id:
             sentence = f"replica {replica} committed height {block.height} after height {last.height}"
@@ -235,8 +248,10 @@ class Confirmations(Check):
             self.first_reversal = _violation("reversals", sentence, now_ns, [replica], [replaced.id, block.id])
 
     def _deep_enough(self, tip: Block, block: Block) -> bool:
-        """Return True if the block has enough confirmations on the chain that ends at `tip`, or if the replica never
-        reported a tip."""
+        """Return True if `block` has enough confirmations on the chain that ends at `tip`, the replica's chain head.
+
+        Also return True if `tip` is genesis, which means that the replica has never reported a chain head.
+        """
         confirmed = self._confirmed.get(tip.id)
         if confirmed is None:
             confirmed = self._confirmed[tip.id] = self._ancestor(tip, tip.height - self._deep + 1)
@@ -340,7 +355,8 @@ class Validity(Check):
 class NoDoubleVote(Check):
     """Checks that an honest replica votes for at most one block per phase and view (and per height in PBFT).
 
-    `Message.votes` defines what counts as a vote. That includes a vote to skip a view, and a vertex of a DAG.
+    Each message type declares its votes in `Message.votes`. A vote to skip a view counts, and so does a block of a DAG
+    protocol.
     """
 
     name = "no double vote"
@@ -366,11 +382,14 @@ class NoDoubleVote(Check):
 
 
 class CertificateSoundness(Check):
-    """Checks that each certificate from an honest replica has valid signatures of enough distinct replicas. No
-    certificate, even from a Byzantine replica, may contradict a quorum for another block in the same phase and view.
+    """Checks that certificates are properly signed and do not contradict each other.
 
-    Where fewer votes than a quorum make a certificate, a quorum may be spread over several certificates. Two of them
-    may then name different blocks in one phase and view, as long as neither block has a quorum.
+    - A certificate sent by an honest replica must have valid signatures from enough distinct replicas.
+    - If a block has a quorum in some phase and view, no other block may have a valid certificate there. This applies to
+      Byzantine senders too.
+
+    Some protocols have certificates that are smaller than a quorum. The signers of all certificates for a block are
+    then added up to decide whether it has a quorum.
     """
 
     name = "certificate soundness"
@@ -413,10 +432,10 @@ class CertificateSoundness(Check):
                 self._compare(now_ns, envelope.sender, certificate, place)
 
     def _blame(self, now_ns: int, sender: ReplicaId, certificate: Certificate, sentence: str) -> None:
-        """Record an invalid certificate as a violation if its sender is honest, since honest replicas must not even
-        forward one.
+        """Handle an invalid certificate: record the violation `sentence` if the sender is honest.
 
-        If the sender is Byzantine, forget the certificate, so that it is checked again when another replica sends it.
+        An honest replica must not even forward such a certificate. If the sender is Byzantine, the certificate is
+        marked as unchecked, so that it is checked again when another replica sends it.
         """
         if sender in self._honest:
             blocks = [certificate.block] if isinstance(certificate, QuorumCertificate) else []
@@ -440,10 +459,10 @@ class CertificateSoundness(Check):
 def progress_verdict(
     commits: int, expected: bool, replicas: Iterable[int] = (), *, stopped_early: bool = False
 ) -> Verdict:
-    """Check that a block was committed or, if `expected` is false, that none was.
+    """Return the outcome of the check that the run committed at least one block, or none if `expected` is false.
 
-    The check does not apply to a run that was stopped before an expected first commit. `replicas` are those that could
-    have committed.
+    The check does not apply if a commit was expected but the run was stopped before the first one. `replicas` are the
+    replicas to name in a violation.
     """
     word = "commits" if commits != 1 else "commit"
     if expected and not commits and stopped_early:
@@ -472,9 +491,10 @@ def reversals_verdict(
 
 
 def recovery_verdict(last_commits_ns: Mapping[int, int], after_ns: int, end_ns: int) -> Verdict:
-    """Check that every replica committed a block after `after_ns`. The check does not apply if the run ends earlier.
+    """Return the outcome of the check that every replica committed a block after `after_ns`.
 
-    `last_commits_ns` has each replica's last commit time, or -1 if it never committed.
+    `last_commits_ns` has each replica's last commit time, or -1 if it never committed. The check does not apply if the
+    run's end, `end_ns`, is not after `after_ns`.
     """
     after = format_duration(after_ns / 1e9)
     if after_ns >= end_ns:
@@ -491,9 +511,10 @@ def recovery_verdict(last_commits_ns: Mapping[int, int], after_ns: int, end_ns: 
 def something_happened_verdict(
     n: int, deliveries: int, faults: Iterable[tuple[str, str]], *, stopped_early: bool = False
 ) -> Verdict:
-    """Check that some message was delivered, unless the run was stopped early, and that every fault can have an effect.
+    """Return the outcome of the check that the run delivered messages and that each of its faults can have an effect.
 
-    `faults` are pairs of a fault's name and the reason why it cannot have an effect, which is "" for a valid fault.
+    No delivery is required if the run was stopped early or has only one replica. `faults` has pairs of a fault's name
+    and the reason why it cannot have an effect. The reason is "" for a valid fault.
     """
     faults = list(faults)
     violations = [f"fault {name} changed nothing: {mistake}" for name, mistake in faults if mistake]
@@ -516,9 +537,9 @@ def conservation_verdict(copies: CopyCounts) -> Verdict:
 
 
 def bound_verdict(ok: bool | None, check: str) -> Verdict:
-    """Wrap the result of the check that no block beat the zero-load lower bound in a `Verdict`.
+    """Return a `Verdict` for the check that no block became final faster than propagation delays allow.
 
-    `ok` is None if the bound does not apply. `check` describes the outcome.
+    `ok` is the check's outcome, or None if the check does not apply. `check` describes the outcome in words.
     """
     violations = (check.removeprefix("FAILED: "),) if ok is False else ()
     return Verdict("zero-load bound", ok is not False, check, violations, applies=ok is not None)

@@ -1,4 +1,4 @@
-"""Creates the observers and checks that all engines attach to a run, and the warnings about a run's setup."""
+"""Creates the observers and checks that are attached to every run, and warns about questionable settings."""
 
 from __future__ import annotations
 
@@ -57,7 +57,10 @@ class Watch:
 
 
 def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
-    """Create the ledger, digest, recorder and checks for a run. The checks verify signatures with `notary`."""
+    """Create a run's observers: the record of block times, the trace hash, the message recorder and the safety checks.
+
+    The checks verify signatures with `notary`.
+    """
     facts, committee, honest = setup.facts, setup.committee, setup.honest
     n = committee.n
     order: list[Check] = [Agreement(setup.config.faulty), CommitOrder(n)]
@@ -103,7 +106,8 @@ def setup_warnings(setup: Setup) -> Iterator[str]:
 
 
 def _verification_warning(setup: Setup) -> Iterator[str]:
-    """Warn if `compute.verification` names a method that none of the protocol's messages can use."""
+    """Yield a warning if the scenario selects aggregate or batch signature verification but the protocol
+    cannot use it."""
     verification, messages, name = setup.scenario.compute.verification, setup.protocol.messages, setup.facts.name
     if verification == "aggregate" and not can_aggregate(messages):
         yield f'compute.verification = "aggregate" only makes signatures longer: {name} sends no certificates'
@@ -159,8 +163,10 @@ def _lost_quorum_warning(setup: Setup) -> Iterator[str]:
 
 
 def _large_default_delta_warning(setup: Setup) -> Iterator[str]:
-    """Warn if a run with faults uses the default Δ and that is far above the delays. Timeouts then dominate when
-    leaders are down."""
+    """Yield a warning if a run with faults uses the default delay bound Δ, and Δ far exceeds the actual delays.
+
+    Replicas would then wait needlessly long for a leader that is down.
+    """
     scenario, consensus = setup.scenario, setup.scenario.consensus
     chosen = consensus.model_fields_set & {"delta_ms", "timeout_ms"} or setup.facts.timeout_deltas is None
     if chosen or not scenario.fault or not scenario.shell:
@@ -175,7 +181,7 @@ def _large_default_delta_warning(setup: Setup) -> Iterator[str]:
 
 
 def _permanently_cut_off(setup: Setup) -> set[int]:
-    """Return the replicas at endpoints with a permanent outage. They cannot even reach each other."""
+    """Return the replicas that a permanent outage disconnects from all other replicas, even from each other."""
     return {
         replica
         for fault, episodes in zip(setup.scenario.fault, setup.world.episodes, strict=True)

@@ -25,9 +25,10 @@ def proposer_rule(setup: Setup) -> ProposerRule:
 
 
 class RecentVoterProposers:
-    """Tracks the allowed proposers when leaders are drawn from recent voters.
+    """A callable that returns the replicas allowed to propose a block, if leaders are elected from recent voters.
 
-    A leader that proposes one block with different certificates makes several replicas valid leaders of the next view.
+    The voters come from the certificate in the previous proposal. Several replicas may be allowed, because the previous
+    leader may have sent the same block with different certificates.
     """
 
     def __init__(self, elect: Elect, in_turn: Callable[[int], Collection[ReplicaId]]) -> None:

@@ -1,4 +1,5 @@
-"""Warnings about the transport: that a run needs one, or that its timeouts are too short for the one it has."""
+"""Warns if a run should model TCP or QUIC but does not, or if its timeouts are too short for the modelled
+connections."""
 
 from __future__ import annotations
 
@@ -34,10 +35,10 @@ _DRAWS: Final = 5
 
 
 def missing_transport(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
-    """Warn if the run has no transport model although a frequent message type exceeds TCP's initial window on average.
+    """Yield a warning if the run does not model TCP or QUIC, although slow start would delay its messages.
 
-    A type is frequent if it is sent for most final blocks. Mining protocols are exempt, because the block interval
-    dominates their finality.
+    That is the case if some message type is sent for most final blocks, and its mean size exceeds TCP's initial window.
+    Mining protocols are exempt, because the block interval dominates their finality.
     """
     if Feature.TRANSPORT in setup.features or isinstance(setup.facts.shape, Lottery):
         return
@@ -50,8 +51,10 @@ def missing_transport(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
 
 
 def slow_transport(setup: Setup, ledger: Ledger, round_trip_ns: int) -> Iterator[str]:
-    """Warn if the largest block takes longer than Δ over a new connection with this round-trip time. Call this only if
-    views failed."""
+    """Yield a warning if sending the run's largest block over a new connection takes longer than the delay bound Δ.
+
+    The connection has the round-trip time `round_trip_ns`. Call this only if views timed out or no block became final.
+    """
     network, delta_ms = setup.scenario.network, setup.scenario.consensus.delta_ms
     rules = network.transport.rules
     if rules is None or not round_trip_ns or network.loss == 1:

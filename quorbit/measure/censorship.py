@@ -29,8 +29,10 @@ class Censorship(ReportPart, frozen=True, kw_only=True):
 
 
 def censorship(metrics: BlockMetrics, pool: Pool, censored: Mapping[int, str]) -> Censorship | None:
-    """Compute the censorship metrics, or return None if no client is censored. `censored` maps the number of each
-    censored client to its location."""
+    """Compute the transaction latency of censored clients and of all other clients; None if no client is censored.
+
+    `censored` maps the number of each censored client to its location.
+    """
     if not censored:
         return None
     waited_ns, theirs = [np.zeros(0, dtype=np.int64)], [np.zeros(0, dtype=np.bool_)]

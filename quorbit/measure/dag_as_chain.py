@@ -11,9 +11,10 @@ from quorbit.node.trace import Observer, Trace
 
 
 class DagAsChain(Trace):
-    """A trace that makes each committed block the child of the block that the same replica committed before it.
+    """Forwards a DAG protocol's events to observers, rewriting the blocks so that their commit order forms a chain.
 
-    The ledger then sees an ordinary chain. A block has height 0 until some replica commits it.
+    Each committed block becomes the child of the block that the same replica committed before it. A block has height 0
+    until some replica commits it.
     """
 
     def __init__(self, ledger: Ledger, observers: Sequence[Observer]) -> None:

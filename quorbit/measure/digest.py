@@ -24,18 +24,21 @@ _FLUSH = 8192
 def pack_block_events(
     events: npt.NDArray[np.bytes_], now_ns: IntArray, replicas: IntArray, blocks: npt.NDArray[np.void]
 ) -> npt.NDArray[np.void]:
-    """Pack many block events into the records that `Digest` hashes. The event codes are h (block received), a (adopted)
-    and c (committed)."""
+    """Pack many block events into an array of the binary records from which the run's trace hash is computed.
+
+    Each argument has one entry per event. The codes in `events` are "h" (a replica received the block), "a" (adopted it
+    as its chain head) and "c" (committed it).
+    """
     records = np.empty(len(events), _BLOCK_EVENT_DTYPE)
     records["event"], records["now_ns"], records["replica"], records["block"] = events, now_ns, replicas, blocks
     return records
 
 
 class Digest(Observer):
-    """An observer that hashes all events and their times with BLAKE2b. A message contributes its signature and due
-    times.
+    """An observer that hashes a run's events and their times with BLAKE2b.
 
-    Arrivals are not hashed. They follow from the due times, or from the link counters, which are added at the end.
+    A sent message contributes its signature and its scheduled arrival times. Actual arrivals are not hashed. They are
+    covered by those times or, if links have queues, by the link counters that are hashed at the end of the run.
     """
 
     def __init__(self, header: bytes) -> None:

@@ -56,9 +56,10 @@ class PlaneShare(ReportPart, frozen=True, kw_only=True):
 
 
 def chain_quality(honest: BoolArray) -> ChainQuality:
-    """Compute the share of blocks by honest proposers, overall and in sliding windows of `WINDOW` blocks.
+    """Compute the share of final blocks with an honest proposer, overall and in sliding windows of `WINDOW` blocks.
 
-    `honest` is bool[final chain], by height. Source: Garay, Kiayias and Leonardos, Eurocrypt 2015, definition 4.
+    `honest` has one entry per block of the final chain, by height: True if its proposer is honest. Source: Garay,
+    Kiayias and Leonardos, Eurocrypt 2015, definition 4.
     """
     passed = np.concatenate([[0], np.cumsum(honest)])
     windows = (passed[WINDOW:] - passed[:-WINDOW]) / WINDOW
@@ -71,19 +72,21 @@ def chain_quality(honest: BoolArray) -> ChainQuality:
 
 
 def fairness(proposers: IntArray, weights: FloatArray) -> tuple[ShareRatios, float | None]:
-    """Return the range and Gini coefficient of each replica's share of final blocks divided by its share of power.
+    """Measure how fairly the final blocks are divided among the replicas.
 
-    `proposers` is int64[final chain], `weights` float64[replicas]; replicas without power do not count.
+    Each replica's share of final blocks is divided by its share of `weights` (stake or hash power). Return the range
+    and the Gini coefficient of these ratios. `proposers` has the proposer of each final block. Replicas with zero
+    weight are ignored.
     """
     ratios = _ratios(np.bincount(proposers, minlength=len(weights)), weights)
     return _range(ratios), gini(ratios)
 
 
 def plane_share(proposers: IntArray, weights: FloatArray, endpoints: Sequence[str]) -> PlaneShare | None:
-    """Compute each orbital plane's share of the final chain. Return None if no replica is in a plane.
+    """Compute the share of final blocks that each orbital plane's replicas proposed; None if no replica is in a plane.
 
-    Replicas outside planes are grouped by shell or location. These groups have a share but are excluded from the
-    ratios.
+    Replicas outside planes are grouped by shell or location. These groups' shares are reported, but do not enter the
+    fairness statistics.
     """
     groups = [group_of(endpoint) for endpoint in endpoints]
     names = sorted(set(groups))
@@ -107,8 +110,10 @@ def plane_share(proposers: IntArray, weights: FloatArray, endpoints: Sequence[st
 
 
 def _ratios(blocks: IntArray, weights: FloatArray, of: BoolArray | None = None) -> FloatArray:
-    """Return (share of blocks) ÷ (share of power) for each entry with power, optionally only for those selected by
-    `of`."""
+    """Return each proposer's or group's share of `blocks` divided by its share of `weights` (stake or hash power).
+
+    Entries with zero weight are omitted. If the mask `of` is given, entries outside it are omitted too.
+    """
     chosen = weights > 0 if of is None else of & (weights > 0)
     ratios: FloatArray = blocks[chosen] / max(1, blocks.sum()) / (weights[chosen] / weights.sum())
     return ratios

@@ -68,22 +68,25 @@ class Ledger(Observer):
 
     @property
     def proposed_ns(self) -> IntArray:
-        """Times at which proposers' hosts took the proposals, int64[blocks]."""
+        """The time at which each block was proposed, before it was signed."""
         return np.frombuffer(self._proposed_ns, dtype=np.int64)
 
     @property
     def held_ns(self) -> IntArray:
-        """Times at which replicas first received blocks, int64[blocks, replicas]; `NOT_YET` if they never did."""
+        """When each replica first received each block, indexed [block, replica]; `NOT_YET` if it never did."""
         return self._rows(self._held_ns)
 
     @property
     def committed_ns(self) -> IntArray:
-        """Times at which replicas first committed blocks, int64[blocks, replicas]; `NOT_YET` if they did not."""
+        """When each replica first committed each block, indexed [block, replica]; `NOT_YET` if it never did."""
         return self._rows(self._committed_ns)
 
     @property
     def speculated_ns(self) -> IntArray:
-        """Times at which blocks were first final for replicas by speculation, int64[blocks, replicas]; or `NOT_YET`."""
+        """When each replica first treated each block as speculatively final, indexed [block, replica].
+
+        The entry is `NOT_YET` if that never happened. Some protocols report speculative finality before the commit.
+        """
         times_ns = self._never * (len(self.blocks) + 1)
         for slot, at_ns in self._speculated_ns.items():
             times_ns[slot] = at_ns
@@ -91,12 +94,14 @@ class Ledger(Observer):
 
     @property
     def base(self) -> BoolArray:
-        """Replicas that were up when a block was proposed, bool[blocks, replicas]."""
+        """A boolean array, indexed [block, replica], that is True if the replica was up when the block was proposed."""
         return np.stack(self._up_masks)[np.frombuffer(self._base, dtype=np.int32)]
 
     def up_within(self, begin_ns: int | IntArray, end_ns: int | IntArray) -> BoolArray:
-        """Return which replicas were up at any time from `begin_ns` to `end_ns` inclusive, as bool[replicas]. For
-        arrays of times, return bool[times, replicas]."""
+        """Return a boolean mask of the replicas that were up at any time from `begin_ns` to `end_ns`, inclusive.
+
+        If the arguments are arrays, the result has one such row per interval.
+        """
         if self._times is None:
             times_up = np.cumsum([np.zeros(self.n, dtype=np.int64), *self._up_masks], axis=0)
             self._times = np.array(self._up_changed_ns, dtype=np.int64), times_up
@@ -107,14 +112,19 @@ class Ledger(Observer):
         return up
 
     def down_until(self, end_ns: int) -> tuple[IntArray, BoolArray]:
-        """Split the run at every crash and restart. Return the length of each period up to `end_ns`, int64[periods],
-        and the replicas that are down in it, bool[periods, replicas]."""
+        """Split the time up to `end_ns` into periods at every crash and restart, and report who is down in each.
+
+        Return the length of each period, and a boolean array [period, replica] that is True if the replica is down.
+        """
         begins_ns = np.array(self._up_changed_ns, dtype=np.int64)
         return np.diff(np.minimum(begins_ns, end_ns), append=end_ns), ~np.stack(self._up_masks)
 
     @property
     def branch_ends(self) -> list[int]:
-        """Rows of the blocks that were some replica's tip when it left their branch, or when the run ended."""
+        """The row numbers of the last block of every branch that a replica followed.
+
+        Each was a replica's chain head when that replica switched to another branch, or when the run ended.
+        """
         return [self._row[tip] for tip in self._abandoned.union(tip.id for tip in self._tips) if tip != GENESIS.id]
 
     def row(self, block_id: BlockId) -> int:
@@ -146,8 +156,10 @@ class Ledger(Observer):
             self.commits += 1
 
     def set_all_times(self, held_ns: IntArray, committed_ns: IntArray) -> None:
-        """Set the receive and commit times of all blocks at once, both int64[blocks, replicas]. This replaces
-        individual `held` and `committed` events."""
+        """Set at once when each replica received and committed each block, instead of reporting individual events.
+
+        Both arrays are indexed [block, replica].
+        """
         self._held_ns, self._committed_ns = (
             self._never + array("q", np.ascontiguousarray(times_ns, np.int64).tobytes())
             for times_ns in (held_ns, committed_ns)

@@ -1,7 +1,7 @@
 """Finality, fork and propagation metrics of blocks, computed with numpy from the `Ledger` of a run.
 
-A block's times are measured from the moment its proposer's host takes the proposal, before signing. A block's *live
-replicas* are those that are honest and up at that moment. The proposer counts as receiving the block at time 0.
+A block's times are measured from its proposal, before it is signed. A block's *live replicas* are those that are honest
+and up at that moment. The proposer counts as receiving the block at time 0.
 """
 
 from __future__ import annotations
@@ -176,17 +176,21 @@ class FinalChain:
 
 
 def is_stale(height: IntArray, final: BoolArray) -> BoolArray:
-    """Return which blocks are stale, bool[blocks]: off the final chain and not above its highest block.
+    """Return a boolean mask of the stale blocks: those off the final chain, at a height that the final chain has
+    reached.
 
-    Uncommitted blocks of a DAG have height 0. They are not stale, because they may still become final.
+    `height` and `final` have one entry per block. Uncommitted blocks of a DAG protocol have height 0. They do not count
+    as stale, because they may still become final.
     """
     stale: BoolArray = ~final & (height > 0) & (height <= height[final].max(initial=0))
     return stale
 
 
 class BlockMetrics:
-    """Computes all block metrics of a result. `honest` is bool[replicas]; `weights` are shares of stake or
-    hash power."""
+    """Computes a run's finality, fork and propagation metrics from the block times in its `ledger`.
+
+    `honest` is a boolean mask of the honest replicas. `weights` has each replica's stake or hash power.
+    """
 
     def __init__(self, ledger: Ledger, honest: BoolArray, weights: FloatArray, duration_ns: int) -> None:
         self.ledger = ledger
@@ -197,12 +201,15 @@ class BlockMetrics:
 
     @property
     def base(self) -> BoolArray:
-        """Each block's live replicas, bool[blocks, replicas]: those that were honest and up at its proposal."""
+        """A boolean array [block, replica] that is True if the replica is honest and was up at the block's proposal."""
         return self._base
 
     @cached_property
     def chain(self) -> FinalChain:
-        """The final chain. Forks and stale blocks are counted up to its highest height."""
+        """The final chain: the highest block that an honest replica committed, and its ancestors.
+
+        It includes the counts of forks and stale blocks up to that block's height.
+        """
         ledger = self.ledger
         committers = (ledger.committed_ns[:, self._honest] != NOT_YET).sum(axis=1)
         heights = np.array([block.height for block in ledger.blocks], dtype=np.int64)
@@ -227,8 +234,11 @@ class BlockMetrics:
 
     @cached_property
     def finality_ns(self) -> tuple[IntArray, IntArray]:
-        """(rows, times): the blocks of the final chain that the median live replica has committed, and the time from
-        each proposal to that commit."""
+        """Two arrays: the ledger rows of the final blocks, and each block's time from proposal to finality.
+
+        A block of the final chain is final once half of the replicas that were honest and up at its proposal have
+        committed it.
+        """
         rows, times_ns = self.chain.rows, self._commits_ns
         median_ns = _at_share(times_ns, self._base[rows].sum(axis=1), 0.5)
         done = median_ns != NEVER_NS
@@ -236,7 +246,8 @@ class BlockMetrics:
 
     @cached_property
     def finality_ms(self) -> Summary | None:
-        """Statistics of the times in `finality_ns`."""
+        """Summary statistics of the time from a block's proposal to its commit by the median replica; None without
+        data."""
         return summary(self.finality_ns[1] / MS)
 
     @cached_property
@@ -246,13 +257,18 @@ class BlockMetrics:
 
     @cached_property
     def _commits_ns(self) -> IntArray:
-        """Sorted times from proposal to commit at each live replica, int64[final chain, replicas]."""
+        """The times from proposal to commit, with one sorted row per block of the final chain and one entry per
+        replica.
+
+        Replicas that never committed the block, or were not honest and up at its proposal, get `NEVER_NS`.
+        """
         return self._since_proposal(self.ledger.committed_ns)
 
     def _since_proposal(self, reached_ns: IntArray) -> IntArray:
-        """Convert absolute event times into times since each block's proposal, int64[final chain, replicas].
+        """Convert event times, such as commit times, into times since each block's proposal.
 
-        Each row is sorted. Replicas that are not live, or never had the event, get `NEVER_NS`.
+        `reached_ns` is indexed [block, replica]. The result has one sorted row per block of the final chain. Replicas
+        that never had the event, or were not honest and up at the proposal, get `NEVER_NS`.
         """
         rows = self.chain.rows
         reached, base = reached_ns[rows], self._base[rows]
@@ -261,7 +277,10 @@ class BlockMetrics:
         return times
 
     def _speculation(self) -> tuple[Summary | None, int | None]:
-        """Compute the metrics `speculative_finality_ms` and `speculations_undone`."""
+        """Return statistics of the time to speculative finality, and the number of speculations that proved wrong.
+
+        Both are None if no honest replica treated any block as speculatively final.
+        """
         reached_ns = self.ledger.speculated_ns
         reached = np.flatnonzero((reached_ns[:, self._honest] != NOT_YET).any(axis=1))
         if not len(reached):
@@ -280,18 +299,21 @@ class BlockMetrics:
 
     @property
     def final_ns(self) -> tuple[IntArray, IntArray]:
-        """(rows, times): the blocks of `finality_ns`, and when the median replica committed them."""
+        """Two arrays: the ledger rows of the final blocks, and the time at which the median replica committed each.
+
+        Times are measured from the start of the run.
+        """
         rows, median_ns = self.finality_ns
         return rows, self.ledger.proposed_ns[rows] + median_ns
 
     @cached_property
     def final_counts(self) -> IntArray:
-        """Numbers of transactions in the blocks of `final_ns`, int64[blocks]."""
+        """The number of transactions in each final block that the median replica has committed, by height."""
         return np.array([self.ledger.blocks[row].payload.count for row in self.final_ns[0].tolist()], dtype=np.int64)
 
     @cached_property
     def proposers(self) -> IntArray:
-        """Proposers of the blocks on the final chain, by height, int64[final chain]."""
+        """The proposer of each block of the final chain, by height."""
         rows = self.chain.rows.tolist()
         return np.array([self.ledger.blocks[row].proposer for row in rows], dtype=np.int64)
 
@@ -301,14 +323,17 @@ class BlockMetrics:
         return sum(self.ledger.transaction_bytes(self.ledger.blocks[row].payload) for row in self.chain.rows.tolist())
 
     def blocks(self, rows: IntArray, times_ns: IntArray) -> Iterator[tuple[Block, int, int]]:
-        """Yield (block, proposal time, matching entry of `times_ns`) for each of the ledger's `rows`."""
+        """Yield (block, its proposal time, `times_ns[i]`) for the block in each ledger row `rows[i]`."""
         proposed_ns = self.ledger.proposed_ns
         for row, at_ns in zip(rows.tolist(), times_ns.tolist(), strict=True):
             yield self.ledger.blocks[row], int(proposed_ns[row]), at_ns
 
     def _quorum_ns(self, quorum: int, stakes: Sequence[int] | None) -> IntArray:
-        """Return the time from each proposal until a quorum has committed the block, int64[final chain], or `NEVER_NS`.
-        If the live replicas are fewer than a quorum, wait for all of them."""
+        """Return, for each block of the final chain, the time from its proposal until a quorum has committed it.
+
+        The time is `NEVER_NS` if that never happens. Only replicas that were honest and up at the proposal count. If
+        they are fewer than a quorum, all of them must commit.
+        """
         rows = self.chain.rows
         base = self._base[rows]
         if stakes is None:
@@ -394,7 +419,12 @@ class BlockMetrics:
         )
 
     def _weighted_mean(self, times: IntArray) -> float | None:
-        """Compute the metric `mean_weighted_ms`. `times` are receive times since proposal, int64[blocks, replicas]."""
+        """Return the mean time in ms for a block to reach a replica, weighting replicas by stake or hash power.
+
+        `times[block, replica]` is the time from proposal to receipt. Replicas that never received another replica's
+        block are ignored. Only blocks that reached all other honest, running replicas count. Return None if there are
+        none.
+        """
         proposers = np.array([block.proposer for block in self.ledger.blocks], dtype=np.int64)
         others = self._base & (proposers[:, None] != np.arange(self.ledger.n))
         cut_off = others.any(axis=0) & ~(others & (times != NEVER_NS)).any(axis=0)
@@ -421,19 +451,25 @@ class BlockMetrics:
 
 
 def _coverage_times_ns(times: IntArray, base: BoolArray, shares: Sequence[float]) -> list[IntArray]:
-    """Return, for each share, the time from proposal until that share of the live replicas received each block. Each
-    array is int64[blocks], with `NEVER_NS` where the share was never reached."""
+    """Return, for each of the `shares`, an array of the time that each block took to reach that share of the replicas.
+
+    `times[block, replica]` is the time from proposal to receipt, and the mask `base` selects the replicas that count. A
+    block that never reached the share gets `NEVER_NS`.
+    """
     ascending, sizes = np.sort(times, axis=1), base.sum(axis=1)
     return [_at_share(ascending, sizes, share) for share in shares]
 
 
 def _summarise_reached_ms(at_ns: IntArray) -> Summary | None:
-    """Summarise the times in ms, ignoring `NEVER_NS`."""
+    """Return summary statistics, in ms, of the times `at_ns`. Entries equal to `NEVER_NS` are ignored."""
     return summary(at_ns[at_ns != NEVER_NS] / MS)
 
 
 def _by_place(times: IntArray, base: BoolArray, places: npt.NDArray[np.str_]) -> dict[str, PlaceCoverage]:
-    """Compute the propagation times of each location class. `places` gives each replica's class."""
+    """Compute block propagation times separately for replicas in orbit, at ground stations and on terrestrial networks.
+
+    `places` says to which of these classes each replica belongs.
+    """
     found = {}
     for place in sorted(set(places.tolist())):
         there = places == place
@@ -451,7 +487,10 @@ def _effective_mbps(sizes: IntArray, at_ns: IntArray) -> Summary | None:
 
 
 def _at_share(ascending: IntArray, sizes: IntArray, share: float) -> IntArray:
-    """Return the ⌈share·m⌉-th smallest value of each sorted row i, where m = `sizes[i]`."""
+    """Return the `share` quantile of each row of `ascending`, whose rows are sorted.
+
+    Only the first m = `sizes[i]` values of row i count. The quantile is the ⌈share·m⌉-th smallest of them.
+    """
     return _at_rank(ascending, np.maximum(1, np.ceil(share * sizes - 1e-9).astype(np.int64)))
 
 

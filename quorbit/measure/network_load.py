@@ -231,10 +231,10 @@ def network_metrics(
     receiver_down: int = 0,
     lasers: int | None = None,
 ) -> NetworkMetrics:
-    """Compute the `network` part of a result for a run that lasted `seconds`.
+    """Compute the `network` part of a result from the traffic counters `carried` of a run that lasted `seconds`.
 
-    `turns` has the link reconfigurations after the start, by time. `receiver_down` counts the messages whose receiver
-    was down. `lasers` is the number of inter-satellite links.
+    `turns` has the numbers of ground-link handovers and new inter-satellite links, by time. `receiver_down` counts the
+    messages whose receiver was down. `lasers` is the number of inter-satellite links.
     """
     links = carried.links
     busiest = sorted(links.items(), key=lambda entry: (-entry[1].bytes, entry[0]))[:_BUSIEST]
@@ -309,8 +309,10 @@ def _busy_link(link: tuple[str, str], use: LinkUse) -> BusyLink:
 
 
 def _delay_parts(carried: NetworkUsage) -> DelayParts | None:
-    """Compute the mean components of delay over delivered copies. Return None if the network model does not record
-    them."""
+    """Compute the mean propagation, transmission, queueing and processing delay of the delivered messages.
+
+    Return None if the network model does not record these delays.
+    """
     delays, copies = carried.delays, carried.copies
     if delays is None or copies is None:
         return None
@@ -327,7 +329,7 @@ def _delay_parts(carried: NetworkUsage) -> DelayParts | None:
 
 
 def _by_class(links: Mapping[tuple[str, str], LinkUse]) -> dict[str, LinkClassLoad]:
-    """Compute the load of each link class that carried traffic."""
+    """Compute the load of each class of links that carried traffic, such as the links within an orbital plane."""
     found = {}
     for kind in [each.name.lower() for each in LinkClass]:
         named = {link: use for link, use in links.items() if use.kind == kind}

@@ -18,10 +18,11 @@ STALL_FACTOR: Final = 4
 
 
 def pauses_ns(committed_ns: IntArray, honest: BoolArray, finality_ms: Summary | None, until_ns: int) -> IntArray:
-    """Return the lengths of the pauses between each block's first commit by an honest replica, in order of time.
+    """Return the lengths of the successive periods in which no honest replica committed a new block.
 
-    `committed_ns` is int64[blocks, replicas]. The first pause begins at the median finality, because no commit is
-    expected sooner. The last pause ends with the run. If nothing is committed, the entire run is one pause.
+    `committed_ns` is indexed [block, replica]. No commit is expected before one median finality time has passed, so the
+    first period begins only then. The last period ends at `until_ns`. If nothing is committed, the entire run is one
+    period.
     """
     first_ns = committed_ns.min(axis=1, where=honest & (committed_ns != NOT_YET), initial=NEVER_NS)
     commits_ns = np.sort(first_ns[first_ns != NEVER_NS])
@@ -34,10 +35,13 @@ def pauses_ns(committed_ns: IntArray, honest: BoolArray, finality_ms: Summary | 
 def standstill_warning(
     found_ns: IntArray, finality_ms: Summary | None, timeout_ns: int, until_ns: int
 ) -> Iterator[str]:
-    """Yield a warning if the last pause exceeds `STALL_FACTOR` times the usual pause plus one view timeout.
+    """Yield a warning if the run ends with an unusually long pause in commits.
 
-    The usual pause is the length-weighted mean of the earlier pauses, or the median finality if that is longer. The
-    weighting lets hourly gaps between contacts outweigh the short block intervals during a contact.
+    `found_ns` has the lengths of all pauses between commits, in order. The last is too long if it exceeds
+    (`STALL_FACTOR` × the usual pause) + `timeout_ns`.
+
+    The usual pause is the mean of the earlier pauses, or the median finality if that is longer. The mean is weighted by
+    length, so that long waits for a satellite outweigh the many short pauses during a pass.
     """
     *before_ns, last_ns = found_ns.tolist()
     if not before_ns:

@@ -1,7 +1,8 @@
 """Records the messages of a sample of blocks, and all view changes, crashes and restarts, for later inspection.
 
-A run has millions of messages. The sample has the slowest block, the median block, the first block, blocks with a view
-change, and then blocks spread over the run, up to a size limit. Repeating the run reproduces all other messages.
+A run has too many messages to keep them all. Blocks are sampled up to a size limit, in this order: the slowest block,
+the median block, the first block, blocks with a view change, and blocks spread over the run. Messages outside the
+sample can be obtained by repeating the run.
 """
 
 from __future__ import annotations
@@ -60,7 +61,7 @@ class Disturbance(NamedTuple):
 
 
 class Sent(NamedTuple):
-    """A recorded message to one or more replicas. `due_ns` is int64[targets], as in `Observer.sent`."""
+    """A recorded message with its receivers (`targets`) and its scheduled arrival time at each of them (`due_ns`)."""
 
     now_ns: int
     taken_ns: int
@@ -123,7 +124,10 @@ class Recorder(Observer):
     # The recorded sample
 
     def messages(self) -> tuple[pyarrow.Table, IntArray]:
-        """Return the table of messages (one row per receiver) and the ledger rows of the fully recorded blocks."""
+        """Return the sampled messages as a table with one row per message and receiver.
+
+        Also return the ledger rows of the blocks whose messages are all in that table.
+        """
         import pyarrow as pa
 
         kept, rows = self._select_sample(MAX_STORED)
@@ -181,8 +185,11 @@ class Recorder(Observer):
     # Choosing
 
     def _evict(self) -> None:
-        """Evict about half of the buffered messages. Keep those of the most interesting blocks, and the newest quarter,
-        whose blocks are still in progress."""
+        """Discard about half of the buffered messages to limit memory use.
+
+        The messages of the blocks with the highest priority for the sample are kept. So is the newest quarter of the
+        buffer, whose blocks may still be in progress.
+        """
         kept, _ = self._select_sample(MAX_BUFFERED // 4)
         kept[-len(kept) // 4 :] = True
         self._sent = [each for each, stays in zip(self._sent, kept.tolist(), strict=True) if stays]
@@ -190,8 +197,10 @@ class Recorder(Observer):
         self._most_held = self._held + MAX_BUFFERED // 2
 
     def _select_sample(self, room: int) -> tuple[BoolArray, IntArray]:
-        """Select the messages of as many blocks as fit into `room` rows. Return a mask over the buffered messages and
-        the ledger rows of the selected blocks."""
+        """Select blocks in order of priority, as long as their messages fit into a table of `room` rows.
+
+        Return a boolean mask of the buffered messages to keep, and the ledger rows of the selected blocks.
+        """
         self._sent.sort(key=lambda each: each.now_ns)  # hosts' own clocks run ahead
         copies = np.array([len(each.targets) for each in self._sent], dtype=np.int64)
         begin_ns, end_ns, took_ns = self._recording_windows()
@@ -212,8 +221,12 @@ class Recorder(Observer):
         return kept, np.array(sorted(rows), dtype=np.int64)
 
     def _recording_windows(self) -> tuple[IntArray, IntArray, IntArray]:
-        """Return three int64[blocks] arrays: the proposal time, the end of the recording window, and the time that the
-        block took to reach the median replica (`NEVER_NS` if it never did)."""
+        """Return the period in which each block's messages are recorded, and how long the block took.
+
+        The three arrays have one entry per block: the period's start, its end, and the time from proposal until the
+        median replica committed the block (or received it, for mined blocks). That time is `NEVER_NS` if this never
+        happened.
+        """
         ledger = self._ledger
         begin_ns = ledger.proposed_ns
         times_ns = ledger.held_ns if self._mined else ledger.committed_ns
@@ -228,7 +241,11 @@ class Recorder(Observer):
         )
 
     def _rank_blocks(self, begin_ns: IntArray, end_ns: IntArray, took_ns: IntArray) -> list[int]:
-        """Return the rows of the blocks that reached the median replica, in order of priority for the sample."""
+        """Return the ledger rows of the completed blocks, in order of priority for recording their messages.
+
+        The order is: the slowest by `took_ns`, the median, the first, those with a view change between `begin_ns` and
+        `end_ns`, and then the rest, evenly spread over the run.
+        """
         done = np.flatnonzero(took_ns != NEVER_NS)
         if not len(done):
             return []
@@ -243,7 +260,7 @@ class Recorder(Observer):
 
 
 class ListeningRecorder(Recorder):
-    """A recorder that also records arrival times, for networks that do not know them at the time of sending."""
+    """A message recorder that notes each arrival as it happens, for networks that cannot predict arrival times."""
 
     def __init__(self, ledger: Ledger, *, mined: bool) -> None:
         super().__init__(ledger, mined=mined)
@@ -258,7 +275,7 @@ class ListeningRecorder(Recorder):
             came_ns.setdefault(replica, now_ns)
 
     def received_by_all(self, envelope: Envelope, came_ns: IntArray) -> None:
-        """Record a message's arrival times at all replicas, int64[replicas]; negative if it did not arrive."""
+        """Record a message's arrival time at every replica. `came_ns[replica]` is negative if it did not arrive."""
         if id(envelope) in self._came_ns:
             self._noted_ns[id(envelope)] = came_ns
 

@@ -31,9 +31,10 @@ class FaultRecovery(ReportPart, frozen=True, kw_only=True):
 
 
 def recovery(metrics: BlockMetrics, honest: BoolArray, begin_ns: int, end_ns: int) -> FaultRecovery:
-    """Measure the progress during and after a fault that lasted from `begin_ns` to `end_ns`, before the run's end.
+    """Measure the blocks committed and lost during a fault, and how quickly commits resumed after it.
 
-    `honest` is bool[replicas].
+    The fault lasted from `begin_ns` to `end_ns`, and must have ended before the run did. `honest` is a boolean mask of
+    the honest replicas.
     """
     ledger = metrics.ledger
     proposed_ns = ledger.proposed_ns

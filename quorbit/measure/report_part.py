@@ -12,19 +12,23 @@ import msgspec
 
 
 class Unit(NamedTuple):
-    """Names the unit of an attribute in its annotation."""
+    """A type annotation that gives the unit of a result attribute, such as "ms"."""
 
     symbol: str
 
 
 class Source(NamedTuple):
-    """Names the publication that defines an attribute in its annotation."""
+    """A type annotation that cites the publication which defines a result attribute."""
 
     citation: str
 
 
 class Beside(NamedTuple):
-    """Annotation that reports this attribute, even if it is None, whenever the named other attribute has a value."""
+    """A type annotation that ties an optional result attribute to another one, named by `attribute`.
+
+    An optional attribute is normally omitted from the JSON if it is None. With this annotation it is written as null,
+    provided that the other attribute has a value.
+    """
 
     attribute: str
 
@@ -50,8 +54,10 @@ class AtMost(NamedTuple):
 
 
 class OutOf(NamedTuple):
-    """Annotation for a summary that covers only completed items, such as final transactions. `key` names the total
-    number of items, and `things` is their plural noun."""
+    """A type annotation for statistics that cover only the completed items, such as the transactions that became final.
+
+    `key` is the result key that has the total number of items. `things` is the plural noun for the items.
+    """
 
     key: str
     things: str
@@ -90,8 +96,11 @@ class ReportPart(msgspec.Struct, frozen=True):
 
 @cache
 def _keys(part: type[ReportPart]) -> tuple[tuple[str, str, bool, str], ...]:
-    """Return, for each attribute, its name, its JSON key, whether it is optional, and the name in its `Beside`
-    annotation."""
+    """Return a tuple (name, JSON key, is optional, companion) for each attribute of a result struct.
+
+    The companion is the name of another attribute, or "". If the companion has a value, this attribute is written to
+    JSON even when it is None.
+    """
     return tuple(
         (
             field.name,

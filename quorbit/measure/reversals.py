@@ -38,10 +38,11 @@ class MinerRevenue(ReportPart, frozen=True, kw_only=True):
 
 
 def reversal_rates(ledger: Ledger, final: IntArray, deepest: int) -> list[ReversalRate]:
-    """Compute the reversal rates for 1 to `deepest` confirmations, or further if a deeper block was reversed.
+    """Compute, for each number of confirmations, the share of blocks that had that many and were later reversed.
 
-    Beyond `MAX_UNREACHED_DEPTH`, the list ends at the greatest depth that a block reached. `final` has the ledger
-    rows of the final chain, by height.
+    `final` has the ledger rows of the final chain, by height. The list normally covers 1 to `deepest` confirmations. It
+    is extended if a block with more was reversed. Above `MAX_UNREACHED_DEPTH`, numbers that no block reached are
+    omitted.
     """
     reached, branch = _confirmations(ledger, final)
     reversed_ = branch >= 0
@@ -66,8 +67,11 @@ def reversal_rates(ledger: Ledger, final: IntArray, deepest: int) -> list[Revers
 
 
 def _confirmations(ledger: Ledger, final: IntArray) -> tuple[IntArray, IntArray]:
-    """Return two int64[blocks] arrays: each block's greatest confirmation depth on any replica's chain (0 above the
-    final chain), and the row of the first block of its branch (-1 on the final chain)."""
+    """Return two arrays with one entry per block: its highest number of confirmations, and its losing branch.
+
+    Confirmations count on any replica's chain, and are 0 for blocks higher than the `final` chain. A losing branch is
+    identified by the ledger row of its first block. Blocks on the final chain have -1.
+    """
     blocks = ledger.blocks
     heights = np.array([block.height for block in blocks], dtype=np.int64)
     tips = np.zeros(len(blocks), dtype=np.int64)
@@ -87,7 +91,10 @@ def _confirmations(ledger: Ledger, final: IntArray) -> tuple[IntArray, IntArray]
 
 
 def miner_revenues(proposers: IntArray, weights: FloatArray, honest: BoolArray) -> list[MinerRevenue]:
-    """Compute the revenue of each Byzantine miner with hash power. `proposers` is int64[final chain], by height."""
+    """Compute the share of the final chain that each Byzantine miner with hash power has mined.
+
+    `proposers` has the miner of each block of the final chain, by height.
+    """
     found = []
     for miner in np.flatnonzero(~honest & (weights > 0)).tolist():
         own = np.concatenate([[False], proposers == miner, [False]])

@@ -74,10 +74,10 @@ def summary(values: FloatArray, digits: int = 6) -> Summary | None:
 
 
 def reached_at(times: IntArray, votes: int, stakes: Sequence[int] | None = None) -> IntArray:
-    """Return the earliest time by which replicas with at least `votes` votes in total have had their event.
+    """Return the time at which a threshold of `votes` is reached, if replica i casts its votes at `times[..., i]`.
 
-    `times` is int64[..., replicas], and the result is int64[...]. `stakes` gives each replica's votes; None means one
-    each.
+    `stakes` gives each replica's number of votes; None means one each. The last axis of `times` is the replica, and the
+    result has the remaining axes.
     """
     if stakes is None:
         come: IntArray = np.partition(times, votes - 1, axis=-1)[..., votes - 1]
@@ -89,16 +89,18 @@ def reached_at(times: IntArray, votes: int, stakes: Sequence[int] | None = None)
 
 
 def median_width(values: Summary) -> float:
-    """Estimate the width of the 95 % interval of a median of independent values: 2 · 1.96 · 1.25 σ/√m, where σ is taken
-    from p90 - p50 = 1.28 σ."""
+    """Estimate the width of the 95 % confidence interval of a sample's median, assuming independent values.
+
+    For m values the width is 2 · 1.96 · 1.25 σ/√m. The standard deviation σ is estimated from p90 - p50 = 1.28 σ.
+    """
     return 3.8 * (values.p90 - values.p50) / math.sqrt(values.count)
 
 
 def proportion(hits: int, of: int, cluster_size: float = 1.0) -> Rate:
-    """Return the rate of `hits` among `of` items, with its 95 % interval.
+    """Return the share of `hits` among `of` items, with its 95 % confidence interval.
 
-    If hits come in clusters, only the clusters are independent. `cluster_size` is the size-weighted mean cluster
-    size. The interval is computed for a sample that is `cluster_size` times smaller.
+    If hits come in clusters, they are not independent. Pass the size-weighted mean cluster size as `cluster_size`. The
+    interval is then widened as if the sample were that many times smaller.
     """
     if not of:
         return Rate(value=None, low=None, high=None, count=hits, of=of)

@@ -91,7 +91,7 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
 
 
 def workload_metrics(metrics: BlockMetrics, pool: Pool, reached_ns: int, bytes_sent: int) -> WorkloadMetrics:
-    """Compute the `workload` part of a result."""
+    """Compute the `workload` part of a result: the counts, latencies, goodput and backlog of transactions."""
     seconds = reached_ns / 1e9
     final = int(metrics.final_counts.sum())
     submitted = final if isinstance(pool, FullBlocks) else pool.arrived(reached_ns)
@@ -120,7 +120,7 @@ def workload_metrics(metrics: BlockMetrics, pool: Pool, reached_ns: int, bytes_s
 
 
 def workload_warnings(found: WorkloadMetrics, cause: str | None = None) -> Iterator[str]:
-    """Yield a warning if the backlog grows. The warning blames the load unless another `cause` is given."""
+    """Yield a warning if the backlog of transactions grows. It blames the load, unless another `cause` is given."""
     if found.stable is False:
         refused = found.dropped.get(FULL, 0)
         more = f", and full mempools refused {refused:,}" if refused else ""
@@ -140,8 +140,10 @@ def format_growth(found: WorkloadMetrics) -> str:
 
 
 def _split_latencies_ms(metrics: BlockMetrics, pool: Pool) -> FloatArray:
-    """Split each final transaction's latency into submission to mempool, mempool to proposal, and proposal to finality.
-    Return float64[3, transactions] in ms."""
+    """Split each final transaction's latency into three parts, in ms, and return them as the three rows of an array.
+
+    The parts are submission to mempool entry, mempool entry to proposal, and proposal to finality.
+    """
     if isinstance(pool, FullBlocks):
         return np.zeros((3, 0))
     # Allocate once: with a hundred million transactions, concatenating pieces would double the memory.
@@ -161,9 +163,10 @@ def _split_latencies_ms(metrics: BlockMetrics, pool: Pool) -> FloatArray:
 def _steady_state(
     metrics: BlockMetrics, reached_ns: int, parts_ms: Sequence[FloatArray]
 ) -> tuple[float | None, float | None]:
-    """Return the throughput and the mean latency after the warm-up; `parts_ms` add up to each transaction's latency.
+    """Return the transactions per second and their mean latency in ms, excluding the first third of the run as warm-up.
 
-    The measurement runs from one commit to another, so that it has no partial block interval.
+    `parts_ms` has arrays whose sum is each final transaction's latency. The measurement begins at a commit, to avoid a
+    partial block interval. Both values are None if there are fewer than two commits after the warm-up.
     """
     final_ns, counts = metrics.final_ns[1], metrics.final_counts
     commits_ns = np.unique(final_ns[final_ns >= reached_ns // 3])
@@ -180,11 +183,14 @@ def _steady_state(
 
 
 def _estimate_backlog_growth(metrics: BlockMetrics, pool: Pool, reached_ns: int) -> Growth | None:
-    """Estimate the backlog's growth per second and its standard error. Return None if no transaction was submitted.
+    """Estimate how fast the backlog of transactions grew in the run's second half, and whether that is significant.
 
-    Under a stable load, neighbouring segments are negatively correlated, so the standard error is conservative. Of
-    400 queues with Poisson arrivals and blocks of 100 every 0.1 s for 60 s, none was called unstable at 98 % of what
-    the blocks can take, 2 % at 100 %, 86 % at 102 % and all at 105 %.
+    Return None if no transaction was submitted. The standard error comes from the growth in `SEGMENTS` equal periods.
+    It is conservative under a stable load, because neighbouring periods are then negatively correlated.
+
+    The test was calibrated on 400 queues with Poisson arrivals, each served by a block of 100 transactions every 0.1 s
+    for 60 s. It reported growth in none of them at 98 % of capacity, in 2 % at 100 %, in 86 % at 102 %, and in all at
+    105 %.
     """
     edges = [reached_ns // 2 + reached_ns * k // (2 * SEGMENTS) for k in range(SEGMENTS + 1)]
     lengths_s = np.diff(edges) / 1e9

@@ -219,8 +219,10 @@ def fault_report(fault: FaultEffect, recovered: FaultRecovery | None = None) -> 
 
 
 def _measure_recovery(fault: FaultEffect, metrics: BlockMetrics, honest: BoolArray) -> FaultRecovery | None:
-    """Measure the recovery from a fault. Return None if the fault affected no target or lasted until the end of the
-    run."""
+    """Measure how the replicas recovered from a fault.
+
+    Return None if the fault affected nothing, or lasted until the end of the run.
+    """
     if fault.struck_ns == ():
         return None
     begin_ns, *end_ns = map(seconds, fault.window_s)
@@ -241,7 +243,10 @@ def _warn_of_idle_faults(account: EngineReport) -> Iterator[str]:
 
 
 def _warn_of_stall(setup: Setup, metrics: BlockMetrics, workload: WorkloadMetrics) -> Iterator[str]:
-    """Yield a warning if the run ended in a stall, unless leaders merely had no transactions to propose."""
+    """Yield a warning if the run ends with an unusually long pause in commits.
+
+    There is no warning if the pause is expected, because no transactions wait and leaders do not propose empty blocks.
+    """
     idle = not getattr(protocol_parameters(setup.scenario, setup.protocol), "propose_empty", True)
     if workload.backlog or not idle:
         timeout_ns = view_ns_of(setup.scenario, setup.facts)

@@ -102,7 +102,10 @@ COLUMNS: Final[Mapping[str, Mapping[str, str]]] = {
 
 
 def blocks_table(metrics: BlockMetrics, bounds: BlockBounds, recorded: IntArray) -> Table:
-    """Build the table `blocks`. `recorded` has the rows of the blocks whose messages were recorded."""
+    """Build the result's table `blocks`, with one row per proposed block.
+
+    `recorded` has the row numbers of the blocks whose messages were recorded.
+    """
     import pyarrow as pa
 
     ledger, blocks = metrics.ledger, metrics.ledger.blocks
@@ -205,7 +208,10 @@ def messages_table(recorded: Table, end_ns: int) -> Table:
 
 
 def events_table(disturbances: Sequence[Disturbance], turns: Mapping[int, ReconfigurationCounts] | None) -> Table:
-    """Build the table `events`, in order of time. `turns` has the link reconfigurations, by time."""
+    """Build the result's table `events`, which lists view changes, crashes, restarts and new links in order of time.
+
+    `disturbances` has the replicas' events. `turns` has the numbers of new links, by time.
+    """
     import pyarrow as pa
 
     of_links = [(at_ns, event, None, None, count) for at_ns, event, count in _new_links(turns or {})]
@@ -215,7 +221,10 @@ def events_table(disturbances: Sequence[Disturbance], turns: Mapping[int, Reconf
 
 
 def records_table(records: Sequence[tuple[int, bytes]]) -> Table:
-    """Build the table `records` from (replica, encoded event) pairs, which are ordered by replica and then by time."""
+    """Build the result's table `records`, which stores the event logs of replicas that ran as real processes.
+
+    `records` has (replica, encoded event) pairs, ordered by replica and then by time.
+    """
     import pyarrow as pa
 
     kinds = (pa.int32(), pa.binary())

@@ -20,8 +20,10 @@ def _table(found: Mapping[str, Any], name: str) -> Table:
 
 
 def _from_first_format(found: dict[str, Any]) -> dict[str, Any]:
-    """Migrate format 1 to 2. Format 1 gained keys and columns while it was in use, so each is added only where it is
-    missing."""
+    """Migrate a stored result from format 1 to format 2.
+
+    Results in format 1 differ in which keys and columns they have. Each is therefore added only if it is missing.
+    """
     return _with_messages(_with_block_bounds(_with_intervals(found)))
 
 
@@ -36,7 +38,11 @@ def _with_intervals(found: dict[str, Any]) -> dict[str, Any]:
 
 
 def _with_block_bounds(found: dict[str, Any]) -> dict[str, Any]:
-    """Add null columns for the bounds of single blocks, and derive `bound.ok` from the text of the check."""
+    """Add to a format 1 result the missing data about the lower bound on finality.
+
+    The table `blocks` gets null columns for each block's bound. The flag `bound.ok` is derived from the text in
+    `bound.check`.
+    """
     import pyarrow as pa
 
     blocks, check = _table(found, "blocks"), found["bound"]["check"]

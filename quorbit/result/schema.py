@@ -83,14 +83,17 @@ class Definition(NamedTuple):
 
     @property
     def type_name(self) -> str:
-        """The type in words."""
+        """The key's type as the documentation shows it, such as "number or null"."""
         name = _NAMES.get(self.type) or ("array" if get_origin(self.type) is Sequence else "object")
         return name + " or inf" * self.infinite + " or null" * self.nullable
 
 
 def definitions(part: type[ReportPart], *, tables: bool = False) -> Iterator[Definition]:
-    """Yield the definition of each attribute of a struct, in order. For `Result`, yield only the tables if `tables` is
-    true, and only the other attributes otherwise."""
+    """Yield the definition (key, type, unit and meaning) of each attribute of the result struct `part`, in order.
+
+    `tables` matters only for the class `Result`. If it is true, only the attributes that are tables are yielded.
+    Otherwise those are skipped.
+    """
     meanings = field_docstrings(part)
     for field in msgspec.structs.fields(part):
         if part is Result and (field.name in TABLES) != tables:
@@ -115,8 +118,10 @@ def definitions(part: type[ReportPart], *, tables: bool = False) -> Iterator[Def
 
 
 def all_keys(part: type[ReportPart] = Result, above: str = "") -> Iterator[Definition]:
-    """Yield the definitions of a struct's keys recursively, with full dotted paths. Summaries and rates are not
-    expanded."""
+    """Yield the definitions of all keys of the result struct `part`, including nested keys with their dotted paths.
+
+    `above` is a prefix for all paths. The inner keys of `Summary` and `Rate` values are not listed.
+    """
     for definition in definitions(part):
         qualified = definition._replace(key=above + definition.key)
         yield qualified

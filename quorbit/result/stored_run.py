@@ -32,12 +32,18 @@ LARGE_BYTES: Final = 2**20
 
 
 class LazyTable:
-    """A large table that is read on first use. Its file is memory-mapped, so it may be replaced or deleted
-    meanwhile."""
+    """A large Parquet table that is read on first use.
+
+    The file is memory-mapped when this object is created. The table stays readable even if the file is later replaced
+    or deleted.
+    """
 
     def __init__(self, file: Path, damaged: Callable[[str], Exception]) -> None:
-        """Open the file and read its metadata. `damaged` turns a description of damage into an exception. Raises
-        OSError and pyarrow's errors."""
+        """Open the Parquet file and read its metadata. Raises OSError or a pyarrow error if that fails.
+
+        `damaged` is a function that builds the exception to raise, from a message, if the table later proves to be
+        corrupt.
+        """
         import pyarrow
         from pyarrow import parquet
 
@@ -82,7 +88,11 @@ class TabledReport(ReportPart, frozen=True):
 
 
 class RunFiles(msgspec.Struct, frozen=True):
-    """The layout of a run's folder: the name of its JSON file (`numbers`), its format and its tables."""
+    """Reads and writes the folder of one kind of run.
+
+    `numbers` is the name of the folder's JSON file, `format` is its versioned format, and `tables` names its Parquet
+    tables.
+    """
 
     numbers: str
     format: StoredFormat
@@ -128,10 +138,10 @@ class RunFiles(msgspec.Struct, frozen=True):
         return portable
 
     def read(self, folder: Path) -> dict[str, Any]:
-        """Read a run's folder into one dictionary: the JSON content migrated to the current format, the tables, and the
-        scenario.
+        """Read a run's folder into one dictionary, which has the JSON file's keys, the tables and the scenario.
 
-        Raises OSError if there is no run, `UnreadableRunError` if the run is damaged, and `NewerFormatError`.
+        Data in an earlier format is migrated. Raises OSError if the folder has no run, `UnreadableRunError` if the run
+        is damaged, and `NewerFormatError` if a later release wrote it.
         """
         file = folder / self.numbers
         try:
@@ -172,8 +182,11 @@ class RunFiles(msgspec.Struct, frozen=True):
                 raise self.damage_error(folder, damage)
 
     def _scenario(self, folder: Path, copy: object) -> Scenario:
-        """Read a run's scenario.toml, and check it for lost keys against `copy`, the scenario stored in the
-        JSON file."""
+        """Read and return the scenario in a run's scenario.toml.
+
+        `copy` is the same scenario as stored in the run's JSON file. Raises `UnreadableRunError` if scenario.toml is
+        broken or lacks a key of that copy.
+        """
         file = folder / SCENARIO_FILE
         try:
             scenario, tables = stored_scenario(file), tomllib.loads(file.read_text(encoding="utf-8-sig"))
@@ -202,7 +215,11 @@ class RunFiles(msgspec.Struct, frozen=True):
 
 
 def _find_lost_key(copy: object, written: object, key: str = "") -> str | None:
-    """Find a key of a scenario's `copy` in JSON that its TOML file lacks, or has with a value of another type."""
+    """Return the path of the first key of `copy` that `written` lacks or has with another type; None if there is none.
+
+    The two are the same scenario, parsed from a run's JSON file and from its TOML file. `key` is the path so far, for
+    recursion.
+    """
     if isinstance(copy, dict) and isinstance(written, dict):
         inner = [(value, written.get(name), f"{key}.{name}") for name, value in copy.items()]
     elif isinstance(copy, list) and isinstance(written, list) and len(copy) <= len(written):
@@ -215,11 +232,11 @@ def _find_lost_key(copy: object, written: object, key: str = "") -> str | None:
 
 
 def decode_attributes(kind: type[msgspec.Struct], found: Mapping[str, Any], typed: Sequence[str]) -> dict[str, Any]:
-    """Convert stored JSON values into the constructor arguments of a struct. Attributes named in `typed` are passed
-    unchanged.
+    """Convert the stored JSON values in `found` into constructor arguments for the struct class `kind`.
 
-    The string "inf" becomes a number again. Keys that an earlier release did not write become None. Raises
-    msgspec.ValidationError.
+    Attributes named in `typed` are already decoded, and are passed unchanged. The string "inf" becomes a number again.
+    A required key that an earlier release did not write becomes None. Raises msgspec.ValidationError if a value has the
+    wrong type.
     """
     made = {}
     for field in msgspec.structs.fields(kind):

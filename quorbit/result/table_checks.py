@@ -43,7 +43,10 @@ _REFERS_TO: Final[Mapping[str, Mapping[str, str]]] = {
 
 
 def find_layout_damage(name: str, schema: Schema, rows: Mapping[str, int]) -> str | None:
-    """Describe what is wrong with a table's columns or length, if anything. `rows` has the length of each table."""
+    """Return a message that says what is wrong with the columns or the length of the table `name`; None if nothing is.
+
+    `rows` has the number of rows of each of the run's tables.
+    """
     for column in COLUMNS.get(name, _LOG_EVENTS):
         if schema.names.count(column) != 1:
             return f"{name}.parquet has {'more than one' if column in schema.names else 'no'} column `{column}`"
@@ -59,7 +62,10 @@ def find_layout_damage(name: str, schema: Schema, rows: Mapping[str, int]) -> st
 
 
 def find_value_damage(name: str, table: Table, rows: Mapping[str, int]) -> str | None:
-    """Describe what is wrong with the values of a table whose layout is right, if anything."""
+    """Return a message if a table has a forbidden null or refers to a missing row of another table; None otherwise.
+
+    The table must already have the right columns. `rows` has the number of rows of each of the run's tables.
+    """
     from pyarrow import compute
 
     for column in _NEVER_NULL.get(name, ()):
