@@ -161,7 +161,7 @@ def test_hotstuff_equals_the_published_table(n: int) -> None:
     assert away(ours, published(ROTATING[n].period, ROTATING[n].three_links)) <= 3
 
 
-@pytest.mark.parametrize("n", [*COMMITTEES, *validated([32])])
+@pytest.mark.parametrize("n", validated([16, 32, 64, 128]))
 def test_hotstuff_equals_the_oracle(n: int) -> None:
     """The same with 2f+1 votes, from order statistics alone."""
     quorum = 2 * faulty(n) + 1

@@ -64,7 +64,9 @@ def test_a_page_of_many_satellites_needs_no_routes(monkeypatch: pytest.MonkeyPat
     result = simulate(load_scenario("smoke", ["duration_s=1"]))
     monkeypatch.setattr("quorbit.report.replay.MOST_SATELLITES", 60)
     monkeypatch.setattr("quorbit.report.globe.drawn_network.MOST_LINKED", 60)
-    monkeypatch.setattr("quorbit.network.routes.orbit_delays.OrbitDelays._choose", Mock(side_effect=AssertionError))
+    monkeypatch.setattr(
+        "quorbit.network.routes.orbit_delays.OrbitDelays._build_interval", Mock(side_effect=AssertionError)
+    )
     words = Text(report_page(result, Path("runs/one"))).words
     assert "everything else" in words
     assert "every satellite could have it after" in words
