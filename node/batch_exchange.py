@@ -38,11 +38,11 @@ from quorbit.node.trace import Trace
 from quorbit.node.wire import Envelope, parts_of
 
 FETCH_WINDOW: Final = 64
-"""Largest number of batches of one lane that a replica requests ahead of those that it has stored."""
+"""The largest number of one creator's batches that a replica requests beyond those that it has already stored."""
 MAX_BACKOFF: Final = 8
 """Largest factor by which the timeout of a repeated request grows."""
 _DEALT_AT_ONCE: Final = 4096
-"""Mean number of transactions without a client that are given to the replicas in one step."""
+"""The mean number of generated transactions that one call of `Dealer.deal` distributes among the replicas."""
 
 
 @dataclass(frozen=True)
@@ -53,7 +53,7 @@ class BatchRules:
     max_bytes: int
     max_delay_ns: int
     needs_quorum: bool
-    """True if the author waits for a quorum's acknowledgements, its own included."""
+    """True if a batch's creator stores the batch only after a quorum has acknowledged it. The creator counts too."""
 
 
 class SealedBatch(NamedTuple):
@@ -100,15 +100,15 @@ class _Author:
     """The state that a replica keeps about the batches it creates: its timers and the acknowledgements received."""
 
     timer_ns: int
-    """A time from which the batch timer counts its periods."""
+    """The time at which the periodic timer for closing batches was last started."""
     acknowledged: list[int]
-    """By peer: the number of batches that it has acknowledged."""
+    """For each peer, the number of this replica's batches that the peer has acknowledged."""
     votes: list[int] = field(default_factory=list)
-    """By batch: the votes of the replicas that have acknowledged it."""
+    """For each batch, the total voting weight of the replicas that have acknowledged the batch."""
     seal_ns: int | None = None
-    """The time at which the next batch is to be sealed; None if no transaction waits."""
+    """The time at which the next batch will be closed and broadcast; None if no transaction is waiting."""
     reminds: bool = False
-    """True while the alarm for reminders is set."""
+    """True while a timer is set to remind peers of overdue acknowledgements."""
 
 
 @dataclass(slots=True)
@@ -135,9 +135,10 @@ class _Fetch:
     """Batches numbered below `wanted` are needed; those below `requested` have been requested."""
     backoff: int = 1
     early: set[int] = field(default_factory=set)
-    """Batches that arrived after a gap."""
+    """The numbers of the batches that have arrived while an earlier batch is still missing."""
     blocked: list[tuple[int, _Blocked]] = field(default_factory=list)
-    """The messages that wait, each with the number of batches that it needs."""
+    """The consensus messages that are held back, as (count, message). Each needs the creator's first `count`
+    batches."""
 
 
 class BatchExchange(Intake):
@@ -163,7 +164,7 @@ class BatchExchange(Intake):
         self._votes_needed = committee.quorum if rules.needs_quorum else 0
         self._authors = [_Author(-rng.randrange(rules.max_delay_ns), [0] * len(hosts)) for _ in hosts]
         self._fetches: dict[tuple[int, int], _Fetch] = {}
-        """By (replica, lane), while batches are missing."""
+        """The requests in progress for missing batches, keyed by (requesting replica, creator of the batches)."""
         self._needs_of = lru_cache(maxsize=64)(self._find_needs)  # all receivers share one envelope
 
     def add_transactions(self, arrivals_ns: list[int], size_bytes: int, replicas: Sequence[int]) -> None:

@@ -32,11 +32,12 @@ class BatchedLanes(Lanes):
     def __init__(self, n: int, max_bytes: int | None) -> None:
         super().__init__(n, max_bytes)
         self.bounds: list[list[int]] = [[0] for _ in range(n)]
-        """By lane: batch k has the transactions from `bounds[k]` to `bounds[k + 1] - 1`."""
+        """The batch boundaries in each replica's sequence of transactions. Batch k of replica r holds the transactions
+        numbered `bounds[r][k]` to `bounds[r][k + 1] - 1`."""
         self.sealed_ns: list[list[int]] = [[] for _ in range(n)]
-        """By lane: the time at which each batch was sealed."""
+        """`sealed_ns[r][k]` is the time at which replica r closed its batch k."""
         self.stored = [[0] * n for _ in range(n)]
-        """By replica and lane: the number of batches that the replica has stored, from the first and without a gap."""
+        """`stored[r][c]` counts the batches created by replica c that replica r has stored, up to the first gap."""
 
     def deal(self, arrivals_ns: list[int], size_bytes: int, replicas: Sequence[int]) -> None:
         """Add generated transactions, which no client sent, to the mempools of `replicas` in round-robin order.

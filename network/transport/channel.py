@@ -21,7 +21,8 @@ from quorbit.network.transport.sparse import SparseRow
 from quorbit.network.transport.uplinks import Rates, Uplinks
 
 ARRAYS_FROM: Final = 16
-"""The least number of receivers for which a small message is faster to send with array operations."""
+"""The number of receivers from which a one-segment message is sent with NumPy arrays, which is then faster
+than a loop."""
 
 
 class TransportChannel(Channel):

@@ -12,7 +12,7 @@ from typing import ClassVar, Final
 from quorbit.network.transport.rules import Control, TransportRules
 
 LONG_AGO_NS: Final = -1e18
-"""A time far in the past, used as the time of the last occurrence of an event that has never occurred."""
+"""A time far in the past. It stands for "never" in fields that hold the time of the latest event of some kind."""
 
 
 class Flight:
@@ -35,7 +35,7 @@ class Flight:
     def __init__(self, start_ns: float, end_ns: float, segments: int, size_bytes: int, round_trip_ns: float) -> None:
         self.start_ns = start_ns
         self.end_ns = end_ns
-        """Time at which the last byte leaves for the first time."""
+        """Time at which the last byte of these segments is sent, not counting retransmissions."""
         self.repaired_ns = end_ns
         """Time at which the last retransmission leaves; `end_ns` if nothing is lost."""
         self.segments = segments
@@ -61,9 +61,9 @@ class Reno:
     __slots__ = ("_limited", "_peak", "_peak_until_ns", "_reduced_ns", "rules", "threshold", "window")
 
     beta: ClassVar[float] = 0.5
-    """Share of the window that is left after a loss."""
+    """The factor by which a packet loss multiplies the congestion window."""
     measures_rate: ClassVar[bool] = False
-    """True if flights need their `delivery_rate`."""
+    """True if the algorithm needs a measured `delivery_rate` for each group of segments that is sent."""
 
     def __init__(self, rules: TransportRules) -> None:
         self.rules = rules
@@ -72,7 +72,7 @@ class Reno:
         self._peak = 0
         """Most segments in flight during the last round trip of sending (Linux, tcp_cwnd_validate)."""
         self._limited = False
-        """True if data waited for the window during that round trip."""
+        """True if a full congestion window held data back during the last round trip of sending."""
         self._peak_until_ns = self._reduced_ns = LONG_AGO_NS
 
     @property
@@ -201,20 +201,23 @@ class Bbr(Reno):
     measures_rate = True
     _STARTUP_GAIN: ClassVar[float] = 2 / math.log(2)
     _PROBE_GAIN: ClassVar[float] = 1.25
-    """Gain in one of the `_PHASES` of PROBE_BW, and the growth in three rounds below which STARTUP ends."""
+    """The factor by which BBR raises its sending rate to probe for bandwidth. The STARTUP state also uses it: that
+    state ends when the bandwidth estimate grows by less than this factor in three round trips."""
     _PHASES: ClassVar[int] = 7
-    """Linux has eight, but the one that drains the queue ends at once where there is none."""
+    """The number of phases in a cycle of BBR's PROBE_BW state. Linux has eight; the phase that drains the queue is
+    omitted, because it ends at once if the queue is empty."""
     _FILTER_ROUNDS: ClassVar[int] = 10
 
     def __init__(self, rules: TransportRules) -> None:
         super().__init__(rules)
         self._rates = [(0, 0.0)]
-        """Rounds and their delivery rates in segments per ns. The first is the best, and later ones are newer."""
+        """Recent samples as (round-trip number, delivery rate in segments per ns). The first has the highest rate; each
+        later one is newer and lower."""
         self._round = self._stalled_rounds = 0
         self._round_ns = LONG_AGO_NS
         self._full_rate = self._prior_window = 0.0
         self._phase: int | None = None
-        """Phase of PROBE_BW, of which 0 probes; None in STARTUP."""
+        """The current phase of the PROBE_BW state; phase 0 probes for more bandwidth. None in the STARTUP state."""
 
     @property
     def sparse_window(self) -> float:

@@ -27,11 +27,12 @@ from quorbit.network.transport.rules import TICK_NS, TransportRules
 SPARSE_PER_ROUND_TRIP: Final = 4
 """How many one-segment messages per round trip may bypass the congestion window; see `Connection.send_sparse`."""
 MOST_EXPECTED_MESSAGES: Final = 64
-"""Limit on the later messages that a connection expects while its path is down. It bounds the work."""
+"""The largest number of further messages that the model assumes to be sent while a path is down. The limit bounds the
+cost of computing when the loss is detected."""
 FIRST_TIMEOUT_NS: Final = 1e9
 """Retransmission timeout before a round trip has been measured (RFC 6298, 2.1)."""
 LONGEST_TIMEOUT_NS: Final = 120e9
-"""Linux's TCP_RTO_MAX."""
+"""The upper limit of the retransmission timeout (Linux's TCP_RTO_MAX)."""
 GIVE_UP_NS: Final = 924.6e9
 """Time without an acknowledgement after which Linux closes a connection (tcp_retries2 = 15)."""
 
@@ -42,15 +43,15 @@ class Path:
 
     delay_ns: float
     round_trip_ns: float
-    """More than 0."""
+    """The round-trip time, which must be positive."""
     ns_per_byte: float = 0.0
     loss: float = 0.0
     """Share of packets that are lost; 1 while the path is down."""
     until_ns: float = math.inf
-    """Time from which `later` describes the path."""
+    """The time at which these conditions end. The callback `later` returns the conditions from then on."""
     later: Callable[[float], Path] | None = None
     end_ns: float = math.inf
-    """Time after which nothing is computed. A message that is unsent by then gets some later arrival time."""
+    """The time at which the simulation stops. A message still unsent by then gets an arbitrary later arrival time."""
 
     def at(self, at_ns: float) -> Path:
         """Return the network conditions at `at_ns`: this object if it is still valid then, and otherwise its
@@ -111,11 +112,11 @@ class Connection:
         self._gap_ns = math.inf
         self._flight_sent_ns = self._handed_ns = self._small_acked_ns = self._ack_clock_ns = LONG_AGO_NS
         self._acked: Flight | None = None
-        """The flight whose acknowledgements began to arrive last."""
+        """The latest group of segments whose acknowledgements have begun to arrive."""
         self._acked_ns = LONG_AGO_NS
         """When the last `send_sparse` message was acknowledged, or when the idle connection resumed sending."""
         self._busy_from_ns = LONG_AGO_NS
-        """Time at which a message last found nothing waiting to be sent."""
+        """The start of the current busy period: when a message was last submitted with no earlier data waiting."""
         self._broken_until_ns = self.clock_ns = until_ns
         """`clock_ns` is the earliest time at which the next flight can leave."""
         # `send_sparse` uses these four alone, so that `SparseRow` can keep them in arrays.
@@ -124,7 +125,7 @@ class Connection:
         self.delivered_ns = LONG_AGO_NS
         self.sparse_from_ns = until_ns
         self.idle_timeouts = 0.0
-        """Idle time, counted in retransmission timeouts, for which the window has not yet been reduced."""
+        """Idle time that has yet to shrink the congestion window, as a number of retransmission timeouts."""
 
     def send(self, now_ns: float, size_bytes: int, path: Path, *, lost: bool = False) -> float:
         """Send a message and return when its last byte is delivered; infinity if the connection gives up first.

@@ -35,12 +35,11 @@ class TransportAccount:
 
     retransmitted_bytes: float = 0.0
     messages: list[int] = field(default_factory=lambda: [0, 0])
-    """Number of copies delivered within the run, as [one-segment messages, larger ones]. The next two lists
-    match it."""
+    """The number of messages delivered within the run, counted once per receiver, as [one-segment, larger]."""
     delay_ns: list[float] = field(default_factory=lambda: [0.0, 0.0])
-    """Sum of their times from sending to delivery."""
+    """The total time from sending to delivery of the delivered messages, as [one-segment, larger]."""
     added_ns: list[float] = field(default_factory=lambda: [0.0, 0.0])
-    """The part of that sum that exceeds propagation and transmission on an idle route."""
+    """The part of `delay_ns` beyond propagation and transmission on an idle route, as [one-segment, larger]."""
 
     def count(self, large: bool, copies: int, delay_ns: float, idle_ns: float) -> None:
         """Record `copies` delivered messages. `large` is True if each is larger than one segment.
@@ -73,11 +72,11 @@ class Connections:
         self.rules = config.rules
         self.account = TransportAccount()
         self.lane = 0
-        """The lane of the message that is being sent; see `ByLane`."""
+        """The lane (class of messages with its own connections) of the message that is being sent."""
         self.crashes_ns: dict[int, Sequence[int]] = {
             member: [begin_ns for begin_ns, _ in windows] for member, windows in enumerate(config.down) if windows
         }
-        """When each member that ever crashes does so."""
+        """The crash times of each replica. Replicas that never crash have no entry."""
         self._down = config.down
         self.rng = rng
         self._open: dict[tuple[int, int], dict[int, Connection]] = {}

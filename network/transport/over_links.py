@@ -30,9 +30,10 @@ from quorbit.network.transport.connection import LONGEST_TIMEOUT_NS, Connection,
 from quorbit.network.transport.connections import Connections
 
 BURST_BYTES: Final = 65_536
-"""Most bytes that enter the links at once: what Linux hands to a network card with segmentation offload."""
+"""The largest size of a burst, the data that enters the links as one piece. Linux hands this much to a network card
+with segmentation offload."""
 FAST_RETRANSMISSIONS: Final = 3
-"""Number of times that a dropped burst is sent again after one round trip, before the pauses begin to double."""
+"""How often a dropped burst of packets is resent after just one round trip. Further attempts back off exponentially."""
 
 Lost = Callable[[object, str, int], None]
 """The callback `lost(message, reason, now_ns)`, called when a message is dropped after it was sent."""
@@ -46,11 +47,12 @@ class _Message:
     handed_ns: int
     path: Path
     due_ns: float = 0.0
-    """Earliest time of delivery, as far as it is known."""
+    """A lower bound on the message's delivery time, which rises as the message's packets arrive."""
     missing: int = 1
-    """Bursts that have not arrived, and one more until the last has been planned."""
+    """The number of the message's bursts (groups of packets) that have not arrived, plus 1 until all are scheduled."""
     at_sender: int = 1
-    """Bursts that the sender has yet to send or to send again, and one more until the last has been planned."""
+    """The number of the message's bursts (groups of packets) still to be sent or resent, plus 1 until all are
+    scheduled."""
 
 
 @dataclass(eq=False, slots=True)
@@ -64,7 +66,8 @@ class _Stream:
     unsent: deque[_Message] = field(default_factory=deque)
     undelivered: dict[_Message, None] = field(default_factory=dict)
     unconfirmed: dict[Flight, int] = field(default_factory=dict)
-    """For each flight, oldest first, the number of bursts that must still arrive before its first acknowledgement."""
+    """For each flight (segments sent together), oldest first: how many of its pieces must still arrive before the
+    sender gets the flight's first acknowledgement."""
     delivered_ns: float = 0.0
     asleep: bool = False
 
@@ -75,10 +78,10 @@ class _Burst:
     message: _Message
     size_bytes: int
     planned_ns: float
-    """Time at which the connection has planned to deliver the flight."""
+    """The time at which the flight (segments sent together) that contains this burst would arrive without queueing."""
     flight: Flight | None = None
     confirms: bool = False
-    """True if the first acknowledgement of the flight waits for this burst."""
+    """True if this burst must arrive before the sender gets the first acknowledgement for `flight`."""
     expected_ns: float = math.inf
     """Time at which the burst would arrive over idle links."""
     entered_ns: int = 0

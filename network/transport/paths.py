@@ -22,7 +22,8 @@ from quorbit.network.delivery.faults import Impairment, NetworkFault
 from quorbit.network.transport.connection import Path
 
 LEAST_ROUND_TRIP_NS: Final = 1_000.0
-"""The minimum round-trip time. It makes time advance between two windows of data even on a route without delay."""
+"""The minimum round-trip time. It ensures that waiting for an acknowledgement takes time even on a route
+without delay."""
 
 
 class Phase(NamedTuple):

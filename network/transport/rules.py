@@ -18,9 +18,10 @@ class TransportRules:
     kind: Literal["tcp", "quic"] = "tcp"
     control: Control = "cubic"
     restart_after_idle: bool = True
-    """net.ipv4.tcp_slow_start_after_idle. It has no effect under BBR or QUIC."""
+    """True if the congestion window shrinks while the connection is idle (net.ipv4.tcp_slow_start_after_idle). The
+    setting has no effect under BBR or QUIC."""
     initial_window: int = 10
-    """In segments (RFC 6928)."""
+    """The congestion window of a new connection, in segments (RFC 6928)."""
     buffer_bytes: float = 4_194_304
     """Limit on the bytes in flight: the last value of net.ipv4.tcp_wmem."""
     nagle: bool = False

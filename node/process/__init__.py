@@ -1,1 +1,1 @@
-"""One replica as an operating-system process, over a broker that may lose messages."""
+"""Runs one replica as an operating-system process (a node), which talks to other nodes through an MQTT broker."""

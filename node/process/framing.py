@@ -1,8 +1,9 @@
-"""Frames: the signed envelopes in which nodes and their launcher talk over a broker.
+"""Frames: the signed envelopes that the processes of a real-time run exchange through an MQTT broker.
 
-A frame names its run, its sender and the incarnation of that sender's process, and holds one of the bodies below.
-`MessageFrame` carries the replicas' messages; all other bodies are between nodes, or between a node and the
-launcher. An invalid frame is dropped, and counted under its `Refusal`.
+The processes are the nodes, which run one replica each, and the launcher, which coordinates the run. A frame names its
+run, its sender and the sender's incarnation (a number that grows with each restart). It holds one body: a
+`MessageFrame` for a replica's message, or one of the control messages below. An invalid frame is dropped and counted by
+reason (`Refusal`).
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ _DOMAIN: Final = b"quorbit/frame/1"
 
 
 class Refusal(Enum):
-    """Reasons for which a frame is dropped."""
+    """The reasons for which a frame (a signed message received from the MQTT broker) is dropped."""
 
     OVERSIZED = "larger than any frame may be"
     TRUNCATED = "ends too early"
@@ -42,7 +43,7 @@ class Refusal(Enum):
 
 
 class MessageFrame(msgspec.Struct, frozen=True, array_like=True, tag=0):
-    """A replica's message, as one element of a stream."""
+    """A replica's encoded message, with its sequence number and the time at which each receiver must deliver it."""
 
     sequence: int
     """The message's sequence number in its stream, from 1."""
@@ -52,8 +53,10 @@ class MessageFrame(msgspec.Struct, frozen=True, array_like=True, tag=0):
 
 
 class Greeting(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """A node's broadcast on each connection: the messages that it has sent, and the sequence numbers that it
-    expects."""
+    """The message that a node broadcasts after connecting to the broker, so that lost messages can be resent.
+
+    It states how many messages the node has sent, and which sequence numbers the node expects next from each peer.
+    """
 
     sent_to_all: int
     """Number of messages that the node has broadcast."""
@@ -66,7 +69,7 @@ class Greeting(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
 
 class ResendRequest(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """A node's request that a peer resend one of its streams, starting at `sequence`."""
+    """A node's request that a peer resend its broadcast or its unicast messages, starting at the number `sequence`."""
 
     to_all: bool
     """True for the peer's broadcast stream, False for its unicast stream to the requester."""
@@ -76,8 +79,10 @@ class ResendRequest(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
 
 class Resumption(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """A notice that a stream skips ahead to `sequence`, because the earlier messages are not needed or no longer
-    buffered."""
+    """A sender's notice that its messages continue at the number `sequence`, and that earlier ones will not be resent.
+
+    The skipped messages are either not needed by the receiver, or no longer in the sender's buffer.
+    """
 
     to_all: bool
     sequence: int
@@ -111,7 +116,7 @@ class Piece(msgspec.Struct, frozen=True, array_like=True, tag=5):
 
 
 class RunStatus(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """The state of the run, which the launcher publishes to all nodes and the broker retains."""
+    """The state of the run, which the launcher publishes to all nodes as a retained MQTT message."""
 
     start_unix_ns: int = 0
     """Start of the run; 0 while it is not decided."""
@@ -122,11 +127,11 @@ class RunStatus(msgspec.Struct, frozen=True, array_like=True, tag=6):
 
 
 class LastWill(msgspec.Struct, frozen=True, array_like=True, tag=8):
-    """The launcher's MQTT last will, which the broker publishes to all nodes when it loses the launcher."""
+    """The MQTT last will of the launcher: the broker sends it to all nodes if the launcher's connection breaks."""
 
 
 class NodeConfigFrame(msgspec.Struct, frozen=True, array_like=True, tag=7):
-    """One node's configuration, which the launcher publishes and the broker retains."""
+    """One node's configuration, which the launcher publishes as a retained MQTT message."""
 
     launcher_key: bytes
     """The launcher's public key, whose hash is the run's name."""
@@ -135,8 +140,10 @@ class NodeConfigFrame(msgspec.Struct, frozen=True, array_like=True, tag=7):
 
 
 class RetainedRequest(msgspec.Struct, frozen=True, array_like=True, tag=9):
-    """A node's request that the launcher republish its retained messages, because another client has
-    overwritten them."""
+    """A node's request that the launcher publish the node's configuration and the run's status again.
+
+    Both are retained MQTT messages, which another client of the broker may have overwritten.
+    """
 
     refused: dict[str, int]
     """Frames dropped so far, by reason."""
@@ -157,7 +164,7 @@ Body = (
 
 
 class Frame(msgspec.Struct, frozen=True, array_like=True):
-    """The signed content of a frame."""
+    """A message between the processes of a run: a `body`, and a header that names the run, sender and receiver."""
 
     run: str
     sender: int
@@ -178,8 +185,10 @@ _decode = msgspec.msgpack.Decoder(Frame).decode
 
 
 def run_name(launcher_key: bytes) -> str:
-    """Return the run's name: a hash of the launcher's public key, so that no other client can impersonate the
-    launcher."""
+    """Return the name of a run, which is a hash of the public key of its launcher (the coordinating process).
+
+    A node that knows the name can check that key, so no other client of the broker can impersonate the launcher.
+    """
     return blake2b(launcher_key, digest_size=12).hexdigest()
 
 
@@ -211,7 +220,10 @@ def parse_frame(payload: bytes) -> Frame:
 
 
 def authenticate(frame: Frame, payload: bytes, run: str, members: Mapping[int, bytes]) -> None:
-    """Check that a member of this run signed the frame; `members` holds their public keys. Raises `Refused`."""
+    """Raise `Refused` unless `frame` belongs to `run` and carries a valid signature of its sender.
+
+    `payload` is the signed bytes from which `frame` was decoded. `members` maps each allowed sender to its public key.
+    """
     if frame.run != run:
         raise Refused(Refusal.WRONG_RUN)
     key = members.get(frame.sender)
@@ -221,8 +233,10 @@ def authenticate(frame: Frame, payload: bytes, run: str, members: Mapping[int, b
 
 
 def open_node_config(payload: bytes, run: str, replica: int) -> NodeConfigFrame:
-    """Decode the configuration frame for `replica`, and verify that the launcher of `run` signed it. Raises
-    `Refused`."""
+    """Decode `payload` and return the configuration that it holds for the node of `replica`.
+
+    Raises `Refused` unless the launcher of `run` signed the payload and addressed it to `replica`.
+    """
     frame = parse_frame(payload)
     if frame.run != run or frame.sender != LAUNCHER or not isinstance(frame.body, NodeConfigFrame):
         raise Refused(Refusal.WRONG_RUN)

@@ -1,7 +1,8 @@
-"""The inbox: received frames wait here until shortly before their messages are due.
+"""A queue that delays the signature check of each received frame until shortly before its message is due.
 
-A broadcast reaches all its receivers at the same moment, and they share a machine: if all verified it at once, the one
-that needs it first might get it last. Their due times differ, so each verifies it a little before its own.
+A broadcast reaches all nodes at the same moment, and the nodes share a machine. If all checked the signature at once,
+the node that needs the message first might get the CPU last. The due times differ between nodes, so waiting for them
+spreads the work.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ send them."""
 MAX_WAITING_BYTES = 16 << 20
 """Limit on the total size of the waiting frames."""
 MAX_WAIT_NS = 1_000_000_000
-"""The longest wait of a frame, in wall time: the due time that it states may be a lie."""
+"""The longest wall time for which a frame waits. The limit is needed because its stated due time may be forged."""
 
 
 class ReceivedFrame(NamedTuple):
@@ -33,9 +34,10 @@ class ReceivedFrame(NamedTuple):
 
 
 class Inbox:
-    """A queue that passes frames to `accept` in order of arrival, each at least `VERIFY_AHEAD_NS` before it is due.
+    """A queue that holds received frames (signed messages) until shortly before they are due for delivery.
 
-    `due_ns(frame, body)` returns the time at which a message is due at this node.
+    Frames are passed to the callback `accept` in order of arrival. A frame waits no longer than until `VERIFY_AHEAD_NS`
+    before its due time. The callback `due_ns(frame, body)` returns that due time for this node.
     """
 
     def __init__(
@@ -70,7 +72,10 @@ class Inbox:
             self._clock.at(release_ns, self._on_time, self._count)
 
     def release(self, last: int | None = None) -> None:
-        """Pass the waiting frames to `accept`: all of them, or those up to number `last`."""
+        """Pass the waiting frames to the `accept` callback, oldest first.
+
+        Frames are numbered from 1 in order of arrival. If `last` is given, frames with a higher number keep waiting.
+        """
         waiting = self._waiting
         while waiting and (last is None or waiting[0][0] <= last):
             _, received = waiting.popleft()

@@ -1,7 +1,8 @@
-"""The life of a node: an operating-system process that runs one replica over a broker.
+"""The life cycle of a node: an operating-system process that runs one replica and talks through an MQTT broker.
 
-It connects, receives its configuration, reports that it is ready, starts when all nodes are, runs to the end, and sends
-its trace and counters to the launcher. Killed at any instant and started again, it resumes from its store.
+The node connects, receives its configuration from the launcher (the coordinating process), and reports that it is
+ready. It starts its replica once all nodes are ready. At the end of the run it sends its trace and counters to the
+launcher. A node that is killed and restarted resumes from its store on disk.
 """
 
 from __future__ import annotations
@@ -35,7 +36,8 @@ PIECE_BYTES = 256 << 10
 TIMEOUT_S = 60.0
 """Time that a node waits for the broker, for its configuration, and for the launcher to take its report."""
 CONFIG_RETRY_S = 5.0
-"""Interval of subscriptions to the configuration: a busy NATS may not yet deliver what was just retained."""
+"""Interval at which a node subscribes again to its configuration topic. A busy NATS broker may fail to deliver a
+message that was retained just before the subscription."""
 REPORT_RETRY_S = 5.0
 """Interval at which the report is sent again until the launcher confirms it."""
 RETAINED_REQUEST_S = 1.0
@@ -63,18 +65,20 @@ class NodeAssignment:
 
 
 class NodeReport(msgspec.Struct, frozen=True, array_like=True):
-    """Everything that a node recorded: the records of its trace, and the counters of each incarnation."""
+    """A node's encoded results: its trace records, and one set of counters for each start of its process."""
 
     records: list[bytes]
     counters: list[bytes]
 
 
 class Node:
-    """One node, from connecting to the broker to handing over its report."""
+    """The main object of a replica's process: it connects to the broker, runs the replica, and reports the results."""
 
     def __init__(self, assignment: NodeAssignment) -> None:
-        """Open the node's store and prepare its connection. Needs a running event loop; raises `NodeError` for a bad
-        store."""
+        """Open the node's SQLite store and prepare the connection to the broker.
+
+        An asyncio event loop must be running. Raises `NodeError` if the store cannot be used.
+        """
         self._run = assignment.run
         self._me = assignment.replica
         try:
@@ -104,9 +108,9 @@ class Node:
         self._shutdown.set()
 
     async def run(self) -> None:
-        """Run the node until the launcher has confirmed its report or `shut_down` is called.
+        """Run the node until the launcher confirms receipt of the node's results, or until `shut_down` is called.
 
-        Raises `NodeError`, `BrokerError` when the broker cannot be used, and `ProtocolError`.
+        Raises `BrokerError` if the broker cannot be used. May also raise `NodeError` or `ProtocolError`.
         """
         async with asyncio.TaskGroup() as group:
             link = group.create_task(self._link.run())
@@ -204,7 +208,10 @@ class Node:
         self._store.save_counters(encode_counters(counters))
 
     async def _send_report(self) -> None:
-        """Send the report until the launcher confirms that it has all of it."""
+        """Send the node's trace and counters to the launcher, repeatedly, until the launcher confirms receipt.
+
+        Raises `NodeError` if no confirmation comes within `TIMEOUT_S`.
+        """
         self._save_counters()
         pieces = list(_pieces(self._store))
         deadline_s = time.monotonic() + TIMEOUT_S
@@ -240,8 +247,11 @@ class Node:
                 self._request_retained()
 
     def _request_retained(self) -> None:
-        """Ask the launcher to republish its retained messages, which any client of an open broker can overwrite.
-        Rate-limited."""
+        """Ask the launcher to publish this node's configuration and the run's status again.
+
+        Both are retained MQTT messages, which any client of an open broker can overwrite. At most one request is sent
+        per `RETAINED_REQUEST_S`.
+        """
         if time.monotonic() - self._requested_s >= RETAINED_REQUEST_S:
             self._requested_s = time.monotonic()
             self._publish(LAUNCHER, self._signer.sign(LAUNCHER, RetainedRequest(self._counters.refused)))
@@ -265,7 +275,7 @@ class Node:
 
 
 def report_from(store: SqliteStore) -> NodeReport:
-    """Read a node's report, its trace records and counters, from its `store`."""
+    """Read a node's trace records and counters from `store`, and return them as a report."""
     return NodeReport(list(store.records()), store.counters())
 
 

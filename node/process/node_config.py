@@ -16,7 +16,10 @@ _COMPRESSION_LEVEL = 6
 
 
 class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """Everything that one node must know. Arrays travel as the bytes of little-endian int64 or float64."""
+    """The configuration of one replica's process: the run's settings, all public keys, and its network delays.
+
+    Arrays are stored as the bytes of little-endian int64 or float64 values.
+    """
 
     run: RunConfig
     replica: ReplicaId
@@ -24,7 +27,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     members: tuple[bytes, ...]
     """The public keys of all nodes, in replica order."""
     windows_down: tuple[tuple[int, int | None], ...]
-    """Periods, in ns, in which the scenario has this node down; a process that starts meanwhile waits for the end."""
+    """The (begin, end) times in ns at which the scenario has this node down; an end of None means for ever. A process
+    that starts within such a period delays its replica until the period ends."""
     time_scale: float
     """Seconds of wall time for one second of the run."""
     watched: bool
@@ -37,13 +41,14 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     hops: bytes
     ns_per_byte: bytes
     jitter_draws: bytes
-    """The `draws` array of the timetable's `Jitter`. It and `jitter_mean_ns` are empty if no delay is random."""
+    """The number of exponential random variables in each route's jitter (`Jitter.draws`). This field and
+    `jitter_mean_ns` are empty if no delay is random."""
     jitter_mean_ns: bytes
     return_ns: bytes = b""
-    """The delays back to this node; empty without a transport."""
+    """The delays from all endpoints back to this node; empty unless TCP or QUIC is modelled."""
 
     def timetable(self) -> Timetable:
-        """Decode the timetable of delays from this node to all others, for the whole run."""
+        """Decode and return the network delays from this node to all others, as they change during the run."""
         count = len(self.endpoints)
         draws = np.frombuffer(self.jitter_draws, dtype="<i8").reshape(-1, count)
         mean_ns = np.frombuffer(self.jitter_mean_ns, dtype="<f8").reshape(-1, count)
@@ -58,8 +63,10 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
         )
 
     def boot_ns(self, passed_ns: int) -> int | None:
-        """Return when a process that is ready at `passed_ns` should start its replica; None if the replica
-        stays down."""
+        """Return the time at which to start the replica, given that its process is ready `passed_ns` into the run.
+
+        If the scenario has the node down at that time, return the end of the downtime, or None if it never ends.
+        """
         begin_ns = max(0, passed_ns)
         for down_ns, up_ns in self.windows_down:
             if down_ns <= begin_ns and (up_ns is None or begin_ns < up_ns):
@@ -77,7 +84,11 @@ def node_config_for(
     *,
     watched: bool = False,
 ) -> NodeConfig:
-    """Build the configuration of one replica's node. `timetable` holds its delays to all other nodes."""
+    """Build the configuration for the process that runs `replica`.
+
+    `timetable` holds the delays from that replica to all others, and `members` the public keys of all replicas.
+    `windows_down` lists the (begin, end) times in ns of the replica's scheduled downtimes.
+    """
     jitter = timetable.jitter
     return NodeConfig(
         run=run,
@@ -108,6 +119,8 @@ def pack(config: NodeConfig) -> bytes:
 
 
 def unpack(data: bytes) -> NodeConfig:
-    """Decompress and decode a configuration. Authenticate its sender first: a decompression bomb could
-    exhaust memory."""
+    """Decompress and decode a node's configuration.
+
+    The caller must first authenticate the sender of `data`, because a decompression bomb could exhaust memory.
+    """
     return _decode(zlib.decompress(data))

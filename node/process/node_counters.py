@@ -1,4 +1,4 @@
-"""The counters that a node keeps beside its trace, and a histogram of how late its deliveries were."""
+"""The statistics of a replica's process: its counters, and a histogram of how late it delivered messages."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _DIGITS = 3
 
 
 class NodeCounters(msgspec.Struct, kw_only=True):
-    """The counters of one incarnation of a node, or the sum of several."""
+    """The counters of a replica's process from one start to its exit, or the sum of several such sets of counters."""
 
     verifications: int = 0
     """Distinct signatures that were verified."""
@@ -28,7 +28,7 @@ class NodeCounters(msgspec.Struct, kw_only=True):
     resent: int = 0
     """Messages sent again because a receiver had missed them."""
     transport: TransportAccount = msgspec.field(default_factory=TransportAccount)
-    """What the modelled connections from this node have done."""
+    """Statistics of the modelled TCP or QUIC connections from this node."""
     outages: list[tuple[int, int]] = msgspec.field(default_factory=list)
     """Periods without a broker: beginning and end, as Unix times in ns."""
     cpu_s: float = 0.0
@@ -47,21 +47,25 @@ def refusal_text(refused: Mapping[str, int]) -> str:
 
 
 class Lateness:
-    """A histogram of delivery lateness in microseconds of emulated time, with three significant digits."""
+    """A histogram of how long after their due times messages were delivered.
+
+    Values are microseconds of emulated time, rounded down to three significant digits.
+    """
 
     def __init__(self) -> None:
         self.count = 0
         self._buckets: Counter[int] = Counter()
 
     def add(self, lateness_us: int) -> None:
-        """Count one delivery; an early one counts as on time."""
+        """Count one message that was delivered `lateness_us` after its due time. A negative value counts as 0."""
         self.count += 1
         self._buckets[_rounded(max(0, lateness_us))] += 1
 
     def at(self, share: float, missing: int = 0) -> float:
-        """Return the quantile `share` of lateness in µs (the ⌈share·m⌉-th smallest of m values); 0 if there are none.
+        """Return a quantile of the delivery lateness in µs; for example, `share` = 0.99 gives the 99th percentile.
 
-        The `missing` deliveries, which never happened, count as infinitely late.
+        The result is the ⌈share·m⌉-th smallest of the m values, or 0 if there are none. `missing` is the number of
+        messages that were never delivered; each counts as an infinite value.
         """
         wanted = max(1, math.ceil(share * (self.count + missing) - 1e-9))
         seen = 0
@@ -73,7 +77,7 @@ class Lateness:
 
 
 def total(several: Iterable[NodeCounters]) -> NodeCounters:
-    """Sum the counters of several nodes or incarnations. Peak memory is the maximum instead of the sum."""
+    """Sum the counters of several replica processes. For peak memory, take the maximum instead of the sum."""
     result = NodeCounters()
     refused, affected = Counter[str](), Counter[int]()
     for counters in several:
@@ -91,7 +95,7 @@ def total(several: Iterable[NodeCounters]) -> NodeCounters:
 
 
 def _rounded(value: int) -> int:
-    """Round down to three digits, which bounds the number of buckets."""
+    """Round `value` down to three significant digits, which limits the number of histogram buckets."""
     scale: int = 10 ** max(0, len(str(value)) - _DIGITS)
     return value // scale * scale
 

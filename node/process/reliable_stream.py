@@ -1,8 +1,10 @@
-"""Reliable streams over a broker that may lose messages: each is delivered once and in order.
+"""Delivers messages between nodes once and in order, although the MQTT broker may lose some.
 
-A node has one stream to all others and one to each of them. Messages are numbered from 1 in each incarnation of the
-node. A receiver that finds a number missing requests it, and a node that connects announces its position in every
-stream. Sent messages are kept for resending in a buffer of limited size; a lost message that has been evicted from it
+A stream is a sequence of messages numbered from 1. Each node sends one broadcast stream, and one unicast stream to each
+peer. The numbering restarts when the node's process does. A receiver that sees a gap requests the missing messages. A
+node that connects to the broker announces its position in every stream.
+
+Sent messages are kept for resending in a buffer of limited size. A lost message that has been evicted from this buffer
 is never delivered.
 """
 
@@ -32,7 +34,7 @@ REQUEST_TIMEOUT_NS = 500_000_000
 
 
 class _Sent(NamedTuple):
-    """A message in the buffer."""
+    """A sent message that is kept in case it must be resent."""
 
     to: int
     sequence: int
@@ -42,7 +44,10 @@ class _Sent(NamedTuple):
 
 @dataclass(slots=True)
 class _Peer:
-    """Our progress with another node: its incarnation, and the next sequence numbers of its two streams."""
+    """The receiving state for one peer: the next sequence numbers expected in its broadcast and unicast messages.
+
+    `incarnation` identifies the start of the peer's process to which these numbers belong.
+    """
 
     incarnation: int = 0
     serial: int = 0
@@ -63,10 +68,10 @@ class _Peer:
 
 
 class ReliableStream:
-    """One node's streams to the others, and theirs to it.
+    """One node's reliable, ordered messaging with all other nodes: it numbers messages and resends lost ones.
 
-    `sign(to, body)` makes the bytes of a frame, `publish(to, payload)` publishes them to one node or to `ALL`, and
-    `now_ns()` reads a monotonic clock.
+    It uses three callbacks. `sign(to, body)` returns a signed frame as bytes. `publish(to, payload)` sends those bytes
+    to one node or to `ALL`. `now_ns()` reads a monotonic clock.
     """
 
     def __init__(
@@ -97,7 +102,10 @@ class ReliableStream:
     # Sending
 
     def send(self, to: int, due_ns: tuple[int, ...], message: bytes) -> None:
-        """Send a message to one node or to `ALL`; `due_ns` holds one time for each receiver."""
+        """Send `message` to the node `to`, or to `ALL`, and keep a copy for resending.
+
+        `due_ns` holds, for each receiver, the time at which that receiver must deliver the message.
+        """
         self._sent_count[to] += 1
         sequence = self._sent_count[to]
         payload = self._sign(to, MessageFrame(sequence, due_ns, message))
@@ -108,7 +116,10 @@ class ReliableStream:
         self._publish(to, payload)
 
     def greet(self) -> None:
-        """Broadcast this node's position in all streams, so that both sides can detect and resend lost messages."""
+        """Broadcast how many messages this node has sent, and which sequence numbers it expects next from each peer.
+
+        The peers then request the messages that they have missed, and resend those that this node has missed.
+        """
         expected = tuple((peer.incarnation, peer.next_to_all, peer.next_to_me) for peer in self._peers)
         sent_to = tuple(self._sent_count[member] for member in range(self._n))
         self._publish(ALL, self._sign(ALL, Greeting(self._sent_count[ALL], sent_to, expected, self.boot_ns)))
@@ -116,9 +127,9 @@ class ReliableStream:
     # Receiving
 
     def receive(self, frame: Frame) -> MessageFrame | None:
-        """Process a peer's frame. Returns its message if that is the next in its stream, otherwise None.
+        """Process a frame from a peer, and return the replica's message in it if that message is next in sequence.
 
-        Raises `Refused` for a replayed or malformed frame.
+        Returns None for a control frame or a message after a gap. Raises `Refused` for a replayed or malformed frame.
         """
         peer = self._peers[frame.sender]
         if frame.incarnation < peer.incarnation:
@@ -180,8 +191,11 @@ class ReliableStream:
         self._resend(sender, False, next_to_me if known else 1, greeting.boot_ns)
 
     def _request(self, sender: int, peer: _Peer) -> None:
-        """Ask `sender` to resend both its streams from the first missing message, since an outage usually
-        affects both."""
+        """Ask `sender` to resend its broadcast and its unicast messages, each from the first one that is missing.
+
+        Both kinds are requested because an outage usually affects both. Does nothing within `REQUEST_TIMEOUT_NS` of the
+        previous request.
+        """
         now_ns = self._now_ns()
         if peer.requested_ns and now_ns - peer.requested_ns < REQUEST_TIMEOUT_NS:
             return
@@ -191,8 +205,11 @@ class ReliableStream:
             self._publish(sender, self._sign(sender, request))
 
     def _resend(self, to: int, to_all: bool, sequence: int, boot_ns: int) -> None:
-        """Resend a stream to the node `to`, starting at `sequence` but skipping leading messages due before
-        `boot_ns`."""
+        """Resend buffered messages to the node `to`, starting at the number `sequence`.
+
+        `to_all` selects this node's broadcasts instead of its unicasts. `boot_ns` is the start time of the receiver's
+        replica; leading messages that were due before it are skipped.
+        """
         stream = ALL if to_all else to
         sent_count = self._sent_count[stream]
         if sequence > sent_count:
@@ -211,7 +228,10 @@ class ReliableStream:
 
 
 def _receiver_index(receiver: int, sender: int, to: int) -> int:
-    """Return the receiver's index in a message's due times. A broadcast lists all nodes in order, except the sender."""
+    """Return the index of `receiver` in the list of due times of a message from `sender` to `to`.
+
+    A unicast has one due time. A broadcast has one for each node except the sender, in node order.
+    """
     if to != ALL:
         return 0
     return receiver if receiver < sender else receiver - 1

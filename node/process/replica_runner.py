@@ -1,4 +1,4 @@
-"""Running one replica over a broker: its host, its outgoing bus, and the delivery of received frames to the host."""
+"""Runs one replica in real time, and connects its outgoing and incoming messages to an MQTT broker."""
 
 from __future__ import annotations
 
@@ -36,13 +36,15 @@ from quorbit.node.wire import Envelope, decoder, encode
 
 
 def domain(run: str) -> bytes:
-    """Return the prefix of everything that replicas sign in `run`, which makes their signatures invalid in
-    other runs."""
+    """Return the prefix that replicas add to all data that they sign in `run`.
+
+    The prefix contains the run's name, so a signature from one run is invalid in any other.
+    """
     return b"quorbit/" + run.encode()
 
 
 class ReplicaProgress(Observer):
-    """The replica's view and the height of its last committed block, for the heartbeat."""
+    """An observer that tracks a replica's current view and committed height, for the node's status reports."""
 
     def __init__(self) -> None:
         self.view = 0
@@ -56,9 +58,10 @@ class ReplicaProgress(Observer):
 
 
 class NodeBus:
-    """The `Bus` of one node. The modelled channel computes each message's due times, and the reliable stream sends it.
+    """Sends a replica's messages through the broker, each with the delivery times that the network model computes.
 
-    Messages are held back until `flush`, which first commits the persisted state that they depend on.
+    Messages are queued until `flush`. That method first makes the replica's persisted state durable, because the
+    messages depend on it.
     """
 
     def __init__(
@@ -69,7 +72,10 @@ class NodeBus:
         commit: Callable[[], None],
         connections: Connections | None = None,
     ) -> None:
-        """Create the bus for a committee of `n`. `commit` must make all persisted state and trace records durable."""
+        """Create the sender for one of `n` replicas.
+
+        The callback `commit` must make the replica's persisted state and trace records durable.
+        """
         self._channel = channel
         self._connections = connections
         self._stream = stream
@@ -78,15 +84,22 @@ class NodeBus:
         self._outgoing: list[tuple[int, tuple[int, ...], bytes]] = []
 
     def broadcast(self, source: int, size_bytes: int, parcel: Envelope, now_ns: int) -> IntArray:
-        """Queue `parcel` for all other replicas until the next `flush`. Returns its due time at each."""
+        """Queue the message `parcel` for all other replicas, and return the time at which it is due at each.
+
+        The next `flush` sends the message.
+        """
         return self._send(source, None, size_bytes, parcel, now_ns)
 
     def send(self, source: int, target: int, size_bytes: int, parcel: Envelope, now_ns: int) -> IntArray:
-        """Queue `parcel` for `target` until the next `flush`. Returns its due time, as an array of one."""
+        """Queue the message `parcel` for replica `target`, and return its due time as a one-element array.
+
+        The next `flush` sends the message.
+        """
         return self._send(source, target, size_bytes, parcel, now_ns)
 
     def flush(self) -> None:
-        """Commit the store, and then send all queued messages."""
+        """Make the replica's persisted state durable, and then send all queued messages. Does nothing if none are
+        queued."""
         if not self._outgoing:
             return
         self._commit()
@@ -121,8 +134,10 @@ class ReplicaRunner:
         signer: FrameSigner,
         publish: Callable[[int, bytes], None],
     ) -> None:
-        """Load the protocol and set up keys, channel and streams. Raises `LookupError` if the protocol cannot be
-        loaded."""
+        """Load the consensus protocol, and set up signing, the network model and reliable messaging.
+
+        Raises `LookupError` if the protocol cannot be loaded.
+        """
         me, n = config.replica, config.run.committee.n
         self.members = dict(enumerate(config.members))
         self.progress = ReplicaProgress()
@@ -163,8 +178,10 @@ class ReplicaRunner:
         return self._host is not None and self._host.up
 
     def start(self, clock: RealTimeClock, boot_ns: int | None) -> Host:
-        """Create and return the replica's host, and start receiving. The replica starts at `boot_ns`, or never if it is
-        None."""
+        """Begin accepting messages from peers, and create and return the `Host` that drives the replica.
+
+        The replica starts at `boot_ns`, or never if `boot_ns` is None.
+        """
         config, mempool = self._config, self._config.mempool(self._protocol.facts)
         self._clock = clock
         self._inbox = Inbox(clock, self.stream.due_ns, self._accept)
@@ -185,11 +202,11 @@ class ReplicaRunner:
         return self._host
 
     def flush(self) -> None:
-        """Commit the store and publish the replica's queued messages."""
+        """Publish the replica's queued messages, after making its persisted state durable."""
         self._bus.flush()
 
     def commit(self) -> None:
-        """Commit the replica's persisted state, the trace and the lateness records in one transaction."""
+        """Write the replica's pending state, trace records and delivery lateness to its store in one transaction."""
         if self._lateness_us:
             assert self._clock is not None, "nothing is delivered before start()"
             self._trace_log.delivered(self._clock.now_ns, self._lateness_us)
@@ -202,12 +219,15 @@ class ReplicaRunner:
             self._clock.stop()
 
     def finish(self) -> None:
-        """Verify the frames still in the inbox at the end of the run, so that invalid ones are counted."""
+        """Verify the received frames that are still queued at the end of the run, so that invalid ones are counted."""
         if self._inbox is not None:
             self._inbox.release()
 
     def receive(self, topic: str, payload: bytes) -> None:
-        """Queue a payload from another node. Before `start` it is dropped, and the stream requests it again later."""
+        """Queue the bytes received from another node for verification and delivery.
+
+        Before `start` is called, the payload is dropped; the node later asks the sender to resend it.
+        """
         if self._inbox is not None:
             with self._counting_refusals():
                 self._inbox.put(topic, payload)
@@ -224,7 +244,7 @@ class ReplicaRunner:
         }
 
     def _accept(self, received: ReceivedFrame) -> None:
-        """Verify a frame, and schedule the delivery of its message if it is the next of its stream."""
+        """Verify a received frame, and schedule the delivery of its message if that message is next in sequence."""
         topic, payload, frame = received
         with self._counting_refusals():
             check_sender(topic, payload, frame, self._run, self._me, self.members)
@@ -266,5 +286,5 @@ class ReplicaRunner:
             self._counters.refuse(refused.reason.name.lower())
 
     def _rng(self, consumer: str) -> np.random.Generator:
-        """Return the random generator `consumer` for this node's channel. Each node has its own streams."""
+        """Return this node's own random generator for the part of the network model that is named `consumer`."""
         return self._config.rng(f"{consumer}/{self._me}")

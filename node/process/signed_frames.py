@@ -25,7 +25,7 @@ from quorbit.node.signing import SigningKey
 
 
 class FrameSigner:
-    """Makes the frames of one sender: numbers and signs them."""
+    """Wraps the outgoing messages of one process in frames, each with a serial number and a signature."""
 
     def __init__(self, run: str, sender: int, incarnation: int, key: SigningKey) -> None:
         self._run = run
@@ -41,7 +41,10 @@ class FrameSigner:
 
 
 class LauncherListener:
-    """A node's reader of the launcher's frames, which refuses forged and replayed ones."""
+    """Authenticates the frames that a node receives from the launcher, the process that coordinates the run.
+
+    Forged and replayed frames are refused.
+    """
 
     def __init__(self, run: str, replica: int) -> None:
         self._run = run
@@ -51,17 +54,19 @@ class LauncherListener:
         self._will_serial = 0
 
     def read_config(self, payload: bytes) -> NodeConfigFrame:
-        """Authenticate the node's configuration, and store the launcher's key from it for later frames. Raises
-        `Refused`."""
+        """Authenticate and return the node's configuration in `payload`. Raises `Refused` if it is invalid.
+
+        The launcher's public key, which the configuration contains, is kept for checking later frames.
+        """
         config = open_node_config(payload, self._run, self._replica)
         self._launcher_key = config.launcher_key
         return config
 
     def read_status(self, payload: bytes) -> RunStatus | LastWill | None:
-        """Authenticate and return the run's status or the launcher's last will. Raises `Refused` for a forgery or a
-        replay.
+        """Authenticate and return the run status in `payload`, or the notice that the launcher has disconnected.
 
-        Returns None for a repeat of the current status, or if the launcher's key is not known yet.
+        Returns None for a repeat of the current status, or if the launcher's key is not known yet. Raises `Refused` for
+        a forged or replayed frame.
         """
         if self._launcher_key is None:
             # The launcher's key is not known yet. One broker delivers this before it is asked, and will do so again.
@@ -88,7 +93,10 @@ class LauncherListener:
 def check_sender(
     topic: str, payload: bytes, frame: Frame, run: str, receiver: int, members: Mapping[int, bytes]
 ) -> None:
-    """Check that a member signed the frame, for this receiver, and sent it on its own topic. Raises `Refused`."""
+    """Raise `Refused` unless `frame` is authentic, is addressed to `receiver`, and came on its sender's MQTT topic.
+
+    `payload` is the signed bytes from which `frame` was decoded. `members` maps each allowed sender to its public key.
+    """
     authenticate(frame, payload, run, members)
     allowed = (receiver,) if receiver == LAUNCHER else (ALL, receiver)
     if frame.to not in allowed or topics.sender_of(topic) != str(frame.sender):
@@ -96,8 +104,10 @@ def check_sender(
 
 
 def publisher(link: MqttLink, run: str, sender: int) -> Callable[[int, bytes], None]:
-    """Return a function `publish(to, payload)` that publishes on the topic from `sender` to a node, `ALL` or
-    `LAUNCHER`."""
+    """Return a function `publish(to, payload)` that publishes bytes from `sender` over the MQTT connection `link`.
+
+    `to` is a node's number, `ALL` or `LAUNCHER`; it selects the topic.
+    """
 
     def publish(to: int, payload: bytes) -> None:
         link.publish(topics.outgoing(run, sender, to), payload)

@@ -1,10 +1,10 @@
-"""A node's store on disk: it keeps the replica's persisted state, the trace and the counters over a crash.
+"""A node's SQLite file, which preserves the replica's persisted state, trace and counters across a crash.
 
-Everything since the last `commit` is one transaction, and nothing leaves the node before it is committed. So whenever
-the process is killed, its persisted state, its trace and the messages that it has sent are consistent.
+All state and trace records since the last `commit` form one transaction. The node commits before it sends the replica's
+messages. Its state, its trace and its sent messages therefore agree, no matter when the process is killed.
 
-Committed data has been handed to the operating system: it survives the process, which is what a crash means here. It is
-not forced to the disk, which would stop the node for tens of milliseconds now and then, so a power cut may lose it.
+Committed data survives the death of the process, but a power cut may lose it. The data is not forced to the disk,
+because that would occasionally stall the node for tens of milliseconds.
 """
 
 from __future__ import annotations
@@ -37,13 +37,13 @@ _decode_records = msgspec.msgpack.Decoder(list[bytes]).decode
 
 
 class SqliteStore:
-    """A `Store` in a file, which also keeps the trace's records and the counters of each incarnation of the node."""
+    """A SQLite file that holds a replica's persisted state, its trace records, and its process's counters."""
 
     def __init__(self, file: Path, owner: str = "") -> None:
-        """Open or create the file, and begin a new incarnation, numbered higher than all before.
+        """Open or create the store in `file`, and give this start of the process a new, higher `incarnation` number.
 
-        Raises ValueError for the store of another `owner` or of a later release, sqlite3.Error for a file that is not a
-        store.
+        `owner` names the run and replica that the store belongs to. Raises ValueError if the store has another owner or
+        was written by a later release. Raises sqlite3.Error if the file is not a store.
         """
         self._database = sqlite3.connect(file, isolation_level=None)
         (number,) = self._database.execute("PRAGMA user_version").fetchone()
@@ -74,7 +74,10 @@ class SqliteStore:
         self._promises[key] = value
 
     def recover(self) -> Recovered:
-        """Commit, and return the latest value of each key, in the order in which the keys were first stored."""
+        """Return the latest stored value of each key, after committing any pending writes.
+
+        The keys are in the order in which they were first stored.
+        """
         self.commit()
         rows = self._database.execute("SELECT key, type, value FROM promises ORDER BY place")
         return {key: msgspec.msgpack.decode(value, type=_known_type(name)) for key, name, value in rows}
@@ -89,11 +92,11 @@ class SqliteStore:
             yield from _decode_records(records)
 
     def save_counters(self, counters: bytes) -> None:
-        """Replace this incarnation's counters."""
+        """Save the encoded `counters` of the current process, replacing those that this process saved earlier."""
         self._database.execute("UPDATE incarnations SET counters = ? WHERE number = ?", (counters, self.incarnation))
 
     def counters(self) -> list[bytes]:
-        """Return the encoded counters of every incarnation that saved any, oldest first."""
+        """Return the encoded counters that were saved for each start of the node's process, oldest first."""
         rows = self._database.execute("SELECT counters FROM incarnations WHERE counters IS NOT NULL ORDER BY number")
         return [counters for (counters,) in rows]
 
@@ -113,13 +116,16 @@ class SqliteStore:
         self._records.clear()
 
     def close(self) -> None:
-        """Commit and close."""
+        """Commit any pending writes and close the database."""
         self.commit()
         self._database.close()
 
 
 def _known_type(name: str) -> type[msgspec.Struct]:
-    """Resolve "module:Class" among the modules already loaded. A store's content must never cause an import."""
+    """Return the struct class that `name` specifies as "module:Class", or raise TypeError if there is none.
+
+    Only modules that are already loaded are searched, because a store's content must never cause an import.
+    """
     module, _, path = name.partition(":")
     found: object = sys.modules.get(module)
     for part in path.split("."):

@@ -1,4 +1,8 @@
-"""The MQTT topics of a run. A node publishes only under its own number; a broker that Quorbit starts enforces this."""
+"""The names of the MQTT topics of a run.
+
+A node publishes only on topics that contain its own replica number as the sender. A broker started by Quorbit enforces
+this.
+"""
 
 from __future__ import annotations
 
@@ -11,17 +15,17 @@ def root(run: str) -> str:
 
 
 def node_config(run: str, replica: int) -> str:
-    """Return the topic on which the launcher retains the configuration of the node for `replica`."""
+    """Return the MQTT topic on which the launcher publishes the configuration for `replica`, as a retained message."""
     return f"{root(run)}/config/{replica}"
 
 
 def run_status(run: str) -> str:
-    """Return the topic on which the launcher retains the state of the run."""
+    """Return the MQTT topic on which the launcher publishes the state of the run, as a retained message."""
     return f"{root(run)}/status"
 
 
 def last_will(run: str) -> str:
-    """Return the topic on which the broker announces that it has lost the launcher."""
+    """Return the MQTT topic on which the broker announces that the launcher's connection has broken."""
     return f"{root(run)}/will"
 
 

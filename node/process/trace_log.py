@@ -1,6 +1,7 @@
-"""The trace log: the records in which a node stores its replica's events, with their writer and decoder.
+"""The records in which a node stores its replica's events, and the code that encodes and decodes them.
 
-A record has the fields of the event in `Observer`, except the replica, because each log belongs to one replica.
+Each record type stores the arguments of one `Observer` method. The replica's number is omitted, because each log
+belongs to one replica.
 """
 
 from __future__ import annotations
@@ -32,9 +33,11 @@ class TraceRecord(msgspec.Struct, frozen=True, array_like=True):
 
 
 class SentRecord(TraceRecord, Generic[SomeMessage], frozen=True, array_like=True, tag=0):
-    """The record of a sent message (`Observer.sent`). `to` is None for a broadcast; for `second_copy` see `Send`.
+    """The record of a replica sending a message (`Observer.sent`).
 
-    `size_bytes` is the envelope's size. Logs of Quorbit 0.1 lack it, so there it is computed from the message.
+    `to` is None for a broadcast. `second_copy` is True if the sender is the second instance of a Byzantine replica that
+    runs twice. `size_bytes` is the size of the message with its envelope. Logs of Quorbit 0.1 lack that size, so it is
+    computed from the message when they are replayed.
     """
 
     taken_ns: int
@@ -91,7 +94,7 @@ class HeldRecord(TraceRecord, frozen=True, array_like=True, tag=3):
 
 
 class AdoptedRecord(TraceRecord, frozen=True, array_like=True, tag=4):
-    """The record of a replica choosing a block as its tip (`Observer.adopted`)."""
+    """The record of a replica choosing `block` as the head of the chain that it would extend (`Observer.adopted`)."""
 
     block: Block
 
@@ -100,7 +103,10 @@ class AdoptedRecord(TraceRecord, frozen=True, array_like=True, tag=4):
 
 
 class SpeculatedRecord(TraceRecord, frozen=True, array_like=True, tag=10):
-    """The record of a block becoming speculatively final for a replica (`Observer.speculated`)."""
+    """The record of a replica treating `block` as speculatively final (`Observer.speculated`).
+
+    Only an equivocation by the block's proposer can revert such a block.
+    """
 
     block: Block
 
@@ -118,7 +124,10 @@ class CommittedRecord(TraceRecord, frozen=True, array_like=True, tag=5):
 
 
 class SettledRecord(TraceRecord, frozen=True, array_like=True, tag=11):
-    """The record of a replica committing a block within a group (`Observer.settled`)."""
+    """The record of a replica committing `block` on the separate chain of a group of replicas (`Observer.settled`).
+
+    `members` lists the replicas of that group.
+    """
 
     members: tuple[ReplicaId, ...]
     group: bytes
@@ -153,22 +162,23 @@ class StoppedRecord(TraceRecord, frozen=True, array_like=True, tag=9):
 
 
 class DeliveredRecord(TraceRecord, frozen=True, array_like=True, tag=8):
-    """The record of how late a batch of messages was delivered. Only real-time runs have it, for their report."""
+    """The record of how long after their due times several messages were delivered. Only real-time runs write it."""
 
     lateness_us: tuple[int, ...]
     """For each message, the time from when it was due until it was delivered, measured by the wall clock."""
 
     def replay(self, trace: Trace, replica: ReplicaId) -> None:
-        """Do nothing: lateness is a property of the emulation, not an event of the emulated run."""
+        """Do nothing, because observers have no event for late deliveries: lateness only measures the emulator's
+        accuracy."""
 
 
 def record_decoder(
     messages: Sequence[type[Message]], added: type[TraceRecord] | None = None
 ) -> Callable[[bytes], TraceRecord]:
-    """Return a decoder for the trace records of a protocol with these `messages`, plus the launcher's record type
-    `added`.
+    """Return a function that decodes one trace record from bytes.
 
-    The decoder raises `msgspec.DecodeError` for anything else.
+    `messages` lists the protocol's message types, which records may contain. `added` is an optional further record type
+    to accept. The function raises `msgspec.DecodeError` for bytes that are not such a record.
     """
     some: Any = messages[0]
     for message in messages[1:]:
@@ -213,7 +223,7 @@ class BlockLog(Observer):
 
 
 class TraceLog(BlockLog):
-    """An observer that encodes all of a replica's logged events as records and passes each to `append`."""
+    """An observer that encodes a replica's events as trace records, and passes each to the callback `append`."""
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
         self._write(

@@ -17,11 +17,12 @@ from quorbit.study.units import DisplayUnit, count_decimals, format_interval
 from quorbit.time_units import three_digits
 
 MOST_SENTENCES: Final = 5
-"""Maximum number of variants that get a sentence each, or that are named in a tie."""
+"""The largest number of variants that a study's answer describes in a sentence each, or lists by name as tied."""
 WITH_THE_WAIT: Final = "consensus.transaction_latency_ms.mean"
 """The metric for the latency that clients see. Unlike finality, it includes a transaction's wait for a block."""
 LONGER: Final = 1.1
-"""A ranking by finality gets a remark if its winner's transaction latency exceeds the best by this factor."""
+"""Threshold for a remark on a ranking by finality. The remark is added if the winner's transaction latency is more than
+this many times the lowest of any variant."""
 
 
 def write_answer(comparison: Comparison) -> list[str]:

@@ -26,15 +26,19 @@ Runs = Mapping[str, Sequence[Row]]
 """The runs of each variant."""
 
 STOPPED_TAIL_SHARE: Final = 0.25
-"""A run counts as stopped if nothing became final in this last fraction of it, while another variant continued."""
+"""The fraction of a run, at its end, that must pass without a final block for the run to count as stopped. Another
+variant must also have kept finalising blocks."""
 COMPLETE: Final = 0.9
-"""A time is marked if it covers less than this share of the blocks or transactions that had time to finish."""
+"""A measured latency gets a footnote if less than this share of the blocks or transactions finished. Only those that
+had enough time to finish are counted."""
 MIN_RANKED_SHARE: Final = 0.5
-"""A variant is not ranked if it finishes less than this fraction of the share that the best variant finishes."""
+"""A variant is not ranked if its share of finished blocks or transactions is below this fraction of the highest such
+share among the variants."""
 UNREACHABLE: Final = 0.01
-"""A longest chain counts as partitioned if more than this share of its messages has no route."""
+"""A run of a longest-chain protocol counts as partitioned if more than this share of its messages has no route."""
 FILLED: Final = 0.5
-"""Blocks count as unfilled if their mean size is less than this share of a varied limit."""
+"""In a study that varies the block size limit, blocks count as unfilled if their mean size is below this
+share of it."""
 
 
 @dataclass(frozen=True)
@@ -43,8 +47,8 @@ class Caveats:
 
     found: list[Caveat]
     unranked: dict[str, str]
-    """The reason why each unranked variant is not ranked, such as "stopped after 1 s". At least one variant
-    is ranked."""
+    """For each variant that is left out of the ranking, the reason, such as "stopped after 1 s". At least one variant
+    is always ranked."""
 
 
 def find_caveats(metric: Metric, runs: Runs, design: Design) -> Caveats:
@@ -77,7 +81,7 @@ class _Progress:
     share: float
     """The share of all blocks or transactions that finished."""
     due: float
-    """The share that was submitted early enough to finish before the run ended. The rest is still in progress."""
+    """The share of all blocks or transactions that were submitted early enough to finish before the run ended."""
     overloaded: bool
 
     @property

@@ -20,7 +20,7 @@ from quorbit.study.ranking import NEGLIGIBLE, Contender, Estimate, find_differen
 from quorbit.study.row import Row
 
 LEAST_IN_GRID: Final = 6
-"""Minimum number of variants for which JSON and CSV include the keys `row` and `column`, if several keys vary."""
+"""The number of variants from which a study of several varied keys adds `row` and `column` to its JSON and CSV."""
 
 
 def default_metric(*, mined: bool) -> str:

@@ -15,7 +15,7 @@ import msgspec
 from quorbit.scenario.labels import Label
 
 MOST_NAMED: Final = 4
-"""Largest number of variants or levels that a sentence lists by name."""
+"""The largest number of variants, or of values of a varied key, that a sentence lists by name."""
 VARIANT: Final = "Variant"
 """Column heading for named variants that do not share a varied key."""
 
@@ -28,20 +28,20 @@ class Level(msgspec.Struct, frozen=True):
     phrase: str
     """The value as shown without a heading, such as "16 replicas"."""
     number: float | None = None
-    """The value in the unit of the factor's label; None for a category, and for "unlimited"."""
+    """The numeric value, in the unit shown in the heading; None for a category and for "unlimited"."""
 
 
 class Factor(msgspec.Struct, frozen=True):
     """One dimension of a study: a varied key, several keys that vary together, or a set of named variants."""
 
     key: str
-    """The first scenario key, or the heading of named variants."""
+    """The varied scenario key (the first, if several vary together), or the heading of a set of named variants."""
     label: Label
     levels: list[Level]
     numeric: bool = False
-    """True if the levels are numbers, in ascending order."""
+    """True if this factor's values (`levels`) are numbers, in ascending order."""
     named: bool = False
-    """True if the user chose the names of the levels, which are then never capitalised."""
+    """True if the user named this factor's values (`levels`). Such names are never capitalised."""
 
     @classmethod
     def of_names(cls, heading: str, names: Iterable[str]) -> Factor:
@@ -54,7 +54,8 @@ class Design(msgspec.Struct, frozen=True):
 
     factors: list[Factor]
     variants: dict[str, list[int]]
-    """The index of each factor's level, by the name of the variant."""
+    """For each variant's name, the value that the variant takes in each factor, as an index into that factor's
+    `levels`."""
     values: dict[str, dict[str, str]] = {}
     """The varied scenario keys with their values in TOML, by the name of the variant."""
     main: int = 0

@@ -16,7 +16,7 @@ from quorbit.study.units import DisplayUnit
 
 AxisScale = Literal["auto", "linear", "log"]
 WARNED: Final = ("no_effect", "unfilled")
-"""The kinds of caveats that are listed among the warnings, and not in the verdict."""
+"""The kinds of caveats that are listed among a study's warnings instead of in its concluding sentences."""
 _MARKS: Final = "†‡§¶"
 
 
@@ -26,11 +26,11 @@ class Caveat(msgspec.Struct, frozen=True):
     kind: str
     variants: list[str]
     summary: str
-    """A short clause for the answer: "the chain is overloaded"."""
+    """A short clause for the study's conclusion, such as "the chain is overloaded"."""
     text: str
     """The footnote's text. It names the variants only if `marked` is False."""
     marked: bool = True
-    """True if the values get a mark in tables and a hollow marker in figures."""
+    """True if the affected values get a footnote symbol in tables and a hollow marker in figures."""
 
 
 class Point(msgspec.Struct, frozen=True, kw_only=True):
@@ -128,7 +128,7 @@ class Capacity(msgspec.Struct, frozen=True):
     bottleneck: str
     """The limiting resource; empty if doubling any single resource does not raise the throughput."""
     gain: float
-    """The factor by which doubling that resource raised the throughput, in the first repetition."""
+    """The factor by which doubling the `bottleneck` resource raised the throughput, in the first repetition."""
 
 
 class Findings(Measure, frozen=True, kw_only=True):
@@ -141,7 +141,7 @@ class Findings(Measure, frozen=True, kw_only=True):
     columns: dict[str, Measure] = {}
     """The metrics to show, by heading; empty to show the main one."""
     x: Measure | None = None
-    """The metric on the x axis of the figure; None for the design's main factor."""
+    """The metric on the figure's x axis; None if that axis shows the study's main varied setting (`design.main`)."""
     x_scale: AxisScale = "auto"
     y_scale: AxisScale = "auto"
     warnings: list[RunWarning] = []
@@ -158,7 +158,7 @@ class Findings(Measure, frozen=True, kw_only=True):
     asked: str = ""
     """A hash of the scenarios and metrics. Stored studies with different hashes are different studies, not reruns."""
     runs: str = ""
-    """A hash of the runs, which `runs.parquet` has in its metadata too. Empty in studies of release 0.1.0."""
+    """A hash of the study's runs, also stored in the metadata of `runs.parquet`. Empty in studies of release 0.1.0."""
 
     def __post_init__(self) -> None:
         for measure in (self, *self.columns.values(), *filter(None, [self.x])):

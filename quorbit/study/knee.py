@@ -19,13 +19,15 @@ from quorbit.study.row import Row
 THROUGHPUT: Final = "workload.steady_transactions_per_s"
 LATENCY: Final = "workload.steady_latency_ms"
 LEAST_BLOCKS: Final = 30
-"""The number of final blocks that a run needs for a steady state."""
+"""The number of final blocks that a run needs to count as having reached a steady state."""
 SUSTAINED: Final = 0.95
 """A chain keeps up if its throughput is at least this share of the offered load."""
 BRACKET: Final = 1.25
-"""The search ends when the lowest load that fails is at most this many times the highest that is sustained."""
+"""The precision of the search for the highest sustainable load. The search ends when the lowest failing load is at most
+this many times the highest sustained load."""
 LEAST_GAIN: Final = 1.1
-"""A resource limits the throughput only if doubling it gives at least this factor."""
+"""A resource counts as the bottleneck only if doubling the resource multiplies the throughput by at least
+this factor."""
 MOST_STEPS: Final = 12
 TIMEOUTS: Final = "the protocol's timeouts"
 _RATES: Final = ("isl_rate_gbps", "terrestrial_rate_gbps", "up", "down")
@@ -34,7 +36,7 @@ _WINDOWS: Final = ("initial_window", "buffer_mb")
 _Found = TypeVar("_Found")
 _Table = TypeVar("_Table", bound=Table)
 Search: TypeAlias = Generator[Scenario, Row, _Found]
-"""A search yields each scenario to run, and is sent that run's row."""
+"""A generator that yields each scenario to run, receives that run's results as a `Row`, and returns what it found."""
 
 
 @dataclass(frozen=True)
@@ -48,9 +50,9 @@ class Knee:
     bottleneck: str = ""
     """The limiting resource; empty if doubling no single resource helps."""
     gain: float = 1.0
-    """The factor by which doubling that resource raises the throughput."""
+    """The factor by which doubling the `bottleneck` resource raises the throughput."""
     bracketed: bool = True
-    """False if the search ended before it found a sustained load and a failing load within `BRACKET` of each other."""
+    """True if the search converged: it found a failing load that is at most `BRACKET` times a sustained load."""
 
 
 def with_load(scenario: Scenario, rate: float | None, duration_s: float) -> Scenario:

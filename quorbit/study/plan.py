@@ -38,7 +38,7 @@ class Plan:
     warnings: Sequence[str] = ()
     """Warnings about options and settings that have no effect."""
     knees: Mapping[str, Knee] | None = None
-    """The knee of each curve, once the search of a saturation study has found them."""
+    """The maximum throughput found for each curve of a saturation study; None until that search has run."""
 
     @property
     def metric(self) -> str:

@@ -42,15 +42,15 @@ class Published(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     value: Positive
     """The published number, in the unit of the study's metric."""
     within_percent: Positive
-    """The largest error of the mean of our runs that counts as a hit."""
+    """The largest difference, in percent, between our mean and the published `value` that still counts as a match."""
     because: str = ""
-    """The known reason for a miss."""
+    """The known reason why our result does not match the published number."""
     target: bool = True
     """False if no model could be expected to predict the number; `because` then gives the reason."""
     statistic: Statistic | None = None
     """The statistic that was published, if it is not the study's metric."""
     window_s: tuple[float, float] = (0.0, math.inf)
-    """`statistic` covers the blocks that are proposed between these times."""
+    """The (start, end) times in seconds within which a block must be proposed to count towards `statistic`."""
     cases: tuple[Case, ...] = ()
     """The cells of a published table, each run once. `value` is then their mean."""
     ours: Positive

@@ -24,11 +24,15 @@ if TYPE_CHECKING:
     from quorbit.world.build import World
 
 Statistic = Literal["first_commit", "pair_mean", "pair_bucket_median"]
-"""first_commit: the mean over transactions of the time from their block's proposal to its first commit anywhere.
-pair_mean: the mean time from submission to commit over all pairs of transaction and replica.
-pair_bucket_median: the median of those pairs as Prometheus interpolates it from `BUCKETS_MS`."""
+"""The names of the latency statistics that publications use:
+
+- first_commit: the mean over transactions of the time from their block's proposal to its first commit anywhere.
+- pair_mean: the mean time from submission to commit over all pairs of transaction and replica.
+- pair_bucket_median: the median over the same pairs, as Prometheus interpolates it from `BUCKETS_MS`.
+"""
 BUCKETS_MS: Final = (0, 100, 250, 500, 750, 1000, 1250, 1500, 1750, 2000, 2500, 3000, 4000, 5000, 10_000)
-"""The lower buckets of github.com/asonnino/mysticeti, crates/dag/src/metrics/coarse.rs at 96dee8d."""
+"""The bounds of the lower buckets of Mysticeti's latency histogram. Source: github.com/asonnino/mysticeti,
+crates/dag/src/metrics/coarse.rs at 96dee8d."""
 
 
 class _Commits(Observer):

@@ -17,11 +17,13 @@ from quorbit.scenario import Scenario, Walker
 DAY_S: Final = 86_400
 YEAR_DAYS: Final = 365
 MOST: Final = 2**16
-"""Upper limit for random placement offsets and first leaders. Values wrap around at the actual count."""
+"""The upper limit for a randomly drawn placement offset or first leader. A drawn value is later reduced modulo the
+number of actual choices."""
 OVER: Final = {"start": "the start time", "places": "the placement", "leader": "the first leader", "chance": "the seed"}
-"""What repetitions vary by default, by its name in `--over`, and its name in sentences."""
+"""The inputs that differ between repetitions by default. Each name for `--over` maps to its wording in sentences."""
 CAN_VARY: Final = {**OVER, "season": "the day of the year"}
-"""Everything that `--over` accepts. The season is not a default, because element sets are only good for days."""
+"""All inputs that `--over` can vary. The season is not varied by default, because orbital element sets are accurate
+only for days."""
 
 
 def check_over(names: Iterable[str]) -> None:

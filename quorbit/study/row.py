@@ -23,14 +23,15 @@ from quorbit.world.build import World, build_world, world_for
 from quorbit.world.resource_estimate import NoMemoryError
 
 PROCESS_DIED: Final = "the process that ran it has ended, or was out of memory"
-"""Error text of a run whose process was killed. Old rows are recognised by it, so it must not change."""
+"""The error text of a run whose process was killed. It must not change, because it identifies such runs in
+old files."""
 
 
 class Row(msgspec.Struct, frozen=True, kw_only=True):
     """The stored summary of one run of a study."""
 
     key: str
-    """Hash of all inputs that determine the run, see `run_key`."""
+    """A hash of all inputs that determine the run, computed by `run_key`."""
     variant: str
     repetition: int
     ok: bool
@@ -48,7 +49,7 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
     overloaded: bool = False
     """True if the backlog of transactions grew significantly in the second half of the run."""
     mined: bool = False
-    """True if the protocol is a longest chain."""
+    """True if the run used a longest-chain protocol."""
     digest: str = ""
     cpu_s: float = 0.0
     numbers: Mapping[str, float] = {}
@@ -82,7 +83,8 @@ class Job(msgspec.Struct, frozen=True):
     repetition: int
     scenario: Scenario
     probe: Probe | None = None
-    """A statistic to add to the numbers of the row, under its name. The key must depend on it."""
+    """An extra statistic to compute for the run and add to `Row.numbers` under its name. `key` must depend on this
+    field."""
 
 
 def append_rows(file: Path, rows: Sequence[Row]) -> None:

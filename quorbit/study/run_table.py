@@ -16,7 +16,7 @@ _FIELDS: Final = (
     *("key", "variant", "repetition", "ok", "error", "digest", "cpu_s"),
     *("warnings", "never_committed", "last_final_s", "overloaded", "mined"),
 )
-"""The fields of a row that are columns too. Tables of releases before 0.3.0 have the first seven."""
+"""The fields of `Row` that become columns of the table of runs. Releases before 0.3.0 wrote only the first seven."""
 
 
 def tabulate_runs(rows: Sequence[Row], jobs: Sequence[Job], design: Design) -> pa.Table:

@@ -22,7 +22,7 @@ from quorbit.study.row import Job, Row
 from quorbit.study.sweep import Sweep
 
 LOADS: Final = (0.1, 0.4, 0.7, 0.9, 1.0, 1.2)
-"""The offered loads of a curve, as shares of the throughput at the knee."""
+"""The offered loads at which each curve is measured, as multiples of that curve's maximum throughput."""
 RATE: Final = "workload.transactions_per_s"
 _OF_THE_MODEL: Final = (
     "The knee is the model's, given the scenario's link rates and CPU costs: no model here has predicted where a real"
@@ -31,7 +31,8 @@ _OF_THE_MODEL: Final = (
 _BEYOND: Final = "At or beyond the knee: a backlog builds up, so latency depends on the run length."
 _DRAINING: Final = "No steady state: the backlog from the start is still draining, so both values are too high."
 _EXCESS: Final = 0.02
-"""In a steady state, throughput exceeds the offered load by at most this share, apart from random arrivals."""
+"""The share by which throughput may exceed the offered load in a steady state. A margin for random arrivals
+is added."""
 
 
 def check_saturable(scenarios: Sequence[Scenario], design: Design, x: str) -> None:

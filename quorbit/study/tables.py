@@ -16,7 +16,8 @@ from quorbit.study.ranking import UNSURE_FACTOR
 from quorbit.study.units import DisplayUnit, count_decimals, format_interval
 
 MOST_COLUMNS: Final = 6
-"""Maximum number of series shown as columns. With more series, each variant gets a row."""
+"""The largest number of series (curves of the figure) that a table shows as columns. With more series, the table has
+one row per variant."""
 DENSE: Final = 0.75
 """A table with one column per series is used only if at least this share of its cells has a value."""
 _COSTS: Final = (

@@ -18,9 +18,9 @@ from quorbit.study.design import Design, Factor, Level
 from quorbit.study.units import rescale_label
 
 Varied = str | tuple[str, ...]
-"""`key=a,b,c`, or several such texts whose values change together."""
+"""A scenario key with the values to try, written `key=a,b,c`; or a tuple of such texts whose values change together."""
 NamedVariants = Mapping[str, Mapping[str, Sequence[str]]]
-"""Sets of named variants by their headings. Each variant has settings, as after `--set`."""
+"""Sets of named variants, as {heading: {variant name: settings}}. Settings are written as after `--set`."""
 _IDENTIFIERS: Final = ("seed", "first_leader", "offset")
 """Keys whose numeric values are identifiers, and are therefore treated as unordered categories."""
 
@@ -33,7 +33,8 @@ class Variant(NamedTuple):
     values: tuple[tuple[str, str], ...]
     """The scenario keys that the variant sets, with their values in TOML."""
     levels: tuple[tuple[str, str], ...] = ()
-    """The variant's level of each factor, as (key, value) or (heading, variant name). If empty, `values` is used."""
+    """The variant's position in each dimension of the study, as (key, value) or (heading, variant name). If this is
+    empty, `values` is used instead."""
 
     @property
     def settings(self) -> tuple[Setting, ...]:
