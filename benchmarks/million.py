@@ -22,8 +22,8 @@ from quorbit.analysis.block_propagation import arrivals, plan_from, times_ms
 from quorbit.network.arrays import FloatArray
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.scenario import load_scenario
+from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.network_keys import Walker
-from quorbit.scenario.places import Places
 from quorbit.world.build import build_world
 
 PAGE: Final = Path(__file__).parent.parent / "docs/a-million-satellites.md"

@@ -23,8 +23,8 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.fuzz.draw import is_within_fault_bound
 from quorbit.fuzz.search import play_search
 from quorbit.network.arrays import IntArray
-from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
-from quorbit.node.trace import Observer
+from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
+from quorbit.node.trace_observers import Observer
 from quorbit.node.wire import Envelope
 from quorbit.scenario.models import label_of
 

@@ -10,7 +10,7 @@ from quorbit.fuzz.twins.arena import Arena
 from quorbit.fuzz.twins.branching import play_all
 from quorbit.fuzz.twins.enumeration import has_schedules, space_of
 from quorbit.fuzz.twins.schedules import FANS, Choices
-from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
+from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.virtual.simulation import gc_disabled
 
 _FAMILY = math.prod(FANS)

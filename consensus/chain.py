@@ -23,7 +23,7 @@ from typing import ClassVar
 import msgspec
 
 from quorbit.consensus.blocktree import BlockTree
-from quorbit.consensus.bounded import BoundedDict
+from quorbit.consensus.bounded_dict import BoundedDict
 from quorbit.consensus.effects import Committed, Held, Persist, Reason, Send, SetTimer
 from quorbit.consensus.fetching import AnswerQuota, Request, block_bytes
 from quorbit.consensus.messages import Ancestors, Block, Fetch, Message

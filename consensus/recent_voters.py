@@ -22,7 +22,7 @@ from functools import lru_cache
 from itertools import accumulate, chain
 from random import Random
 
-from quorbit.consensus.bounded import BoundedDict
+from quorbit.consensus.bounded_dict import BoundedDict
 from quorbit.consensus.messages import Block
 from quorbit.consensus.types import BlockId, Committee, ReplicaId
 

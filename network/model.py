@@ -33,7 +33,7 @@ from quorbit.network.routes.contact_graph import ContactDelays
 from quorbit.network.routes.contacts import ContactPlan, links_in_contact
 from quorbit.network.routes.mesh import LinkClass, MeshSource, PrivateLinks
 from quorbit.network.routes.orbit_delays import OrbitDelays
-from quorbit.network.routes.timetable import Timetable
+from quorbit.network.routes.precomputed_delays import Timetable
 from quorbit.network.space.constants import DAY_S, SECOND_NS
 from quorbit.network.space.terrestrial import MILLISECOND_NS
 from quorbit.network.traffic_statistics import (

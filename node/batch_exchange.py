@@ -34,7 +34,7 @@ from quorbit.node.batches import DIGEST_BYTES, BatchedLanes
 from quorbit.node.client_intake import ACKNOWLEDGEMENT, BATCH, BATCH_BYTES, REMINDER, REQUEST, Intake, Parcel
 from quorbit.node.host import Host
 from quorbit.node.mempool import Mempool
-from quorbit.node.trace import Trace
+from quorbit.node.trace_observers import Trace
 from quorbit.node.wire import Envelope, parts_of
 
 FETCH_WINDOW: Final = 64

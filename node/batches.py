@@ -1,6 +1,7 @@
 """The mempools of a run with `[workload.batches]`, in which blocks contain hashes of batches instead of transactions.
 
-Each replica splits its lane (its own sequence of transactions; see `node.lanes`) into batches, numbered from 0. A chain
+Each replica splits its lane (its own sequence of transactions; see `node.client_mempools`) into batches, numbered from
+0. A chain
 includes the batches of each lane in order. Therefore no transaction is committed twice, and the batches of a stale
 block are proposed again. `node.batch_exchange` sends batches to the other replicas.
 """
@@ -17,7 +18,7 @@ from typing import Final
 from quorbit.consensus.messages import AnyPayload, Block, LanePayload, Span
 from quorbit.consensus.replica import Payloads
 from quorbit.consensus.types import ReplicaId
-from quorbit.node.lanes import Lanes
+from quorbit.node.client_mempools import Lanes
 
 DIGEST_BYTES: Final = 32
 """Size of the hash by which a block or a request names one batch."""

@@ -17,9 +17,9 @@ from quorbit.network.bus import Bus
 from quorbit.network.clock import Clock
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.spreading.dissemination import Receiver
+from quorbit.node.client_mempools import Lanes
 from quorbit.node.host import Host
-from quorbit.node.lanes import Lanes
-from quorbit.node.trace import Trace
+from quorbit.node.trace_observers import Trace
 from quorbit.node.wire import Envelope
 
 Stream = Iterator[tuple[int, int]]

@@ -51,7 +51,7 @@ from quorbit.node.cpu import Cpu, Processor
 from quorbit.node.effect_validation import short_repr
 from quorbit.node.keys import Notary
 from quorbit.node.store import Store
-from quorbit.node.trace import Trace
+from quorbit.node.trace_observers import Trace
 from quorbit.node.wire import Envelope
 
 _MAX_SELF_MESSAGES = 10_000

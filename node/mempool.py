@@ -2,7 +2,7 @@
 
 In a run without clients, every replica knows a transaction as soon as it arrives. A chain takes transactions in arrival
 order: each block continues where its parent ended. Arrivals therefore need no simulation events, and forks need no
-bookkeeping. For runs with clients, `node.lanes` keeps a separate sequence of transactions for each replica.
+bookkeeping. For runs with clients, `node.client_mempools` keeps a separate sequence of transactions for each replica.
 """
 
 from __future__ import annotations

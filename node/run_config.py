@@ -29,7 +29,7 @@ from quorbit.network.arrays import NEVER_NS, IntArray
 from quorbit.network.delivery.channel_stack import ChannelConfig
 from quorbit.node.cpu import Cpu
 from quorbit.node.mempool import FullBlocks, Gaps, Mempool, PartitionedMempool
-from quorbit.node.protocol_menu import protocol_of
+from quorbit.node.protocol_registry import protocol_of
 from quorbit.node.random_streams import numpy_random, python_random
 
 _BASE_RECURSION_LIMIT: Final = 1000

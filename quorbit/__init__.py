@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from quorbit import protocol as protocol
     from quorbit.network.clock import TimeStandsStillError
     from quorbit.node.contract import ProtocolError
-    from quorbit.node.trace import Observer
+    from quorbit.node.trace_observers import Observer
     from quorbit.result.model import Result
     from quorbit.scenario import Scenario, ScenarioError, load_scenario, make_scenario
     from quorbit.study.study_result import StudyResult, load_study, run_study
@@ -51,7 +51,7 @@ __all__ = [
 ]
 
 _HOMES = {
-    "Observer": "quorbit.node.trace",
+    "Observer": "quorbit.node.trace_observers",
     "ProtocolError": "quorbit.node.contract",
     "Result": "quorbit.result.model",
     "Scenario": "quorbit.scenario",

@@ -9,8 +9,8 @@ import msgspec
 import pytest
 
 from quorbit.node.process.trace_log import TraceLog
-from quorbit.node.protocol_menu import load_protocol
-from quorbit.node.trace import Observer
+from quorbit.node.protocol_registry import load_protocol
+from quorbit.node.trace_observers import Observer
 from quorbit.protocol import Broadcast, Effect, Replica, Send
 from quorbit.result.model import Result
 from quorbit.virtual import simulation

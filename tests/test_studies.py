@@ -9,7 +9,7 @@ import pytest
 from benchmarks.studies import BLOCK, PAGES
 from quorbit import load_scenario
 from quorbit.example_menu import STUDIES
-from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
+from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.protocol import Committee, Lottery
 from quorbit.report.number_format import number
 from quorbit.scenario.models import label_of

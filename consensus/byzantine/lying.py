@@ -8,7 +8,7 @@ from hashlib import blake2b
 
 import msgspec
 
-from quorbit.consensus.bounded import BoundedDict
+from quorbit.consensus.bounded_dict import BoundedDict
 from quorbit.consensus.byzantine.wrapper import Byzantine, Part, proposed_block, rewritten
 from quorbit.consensus.effects import Broadcast, Committed, Effect, Send
 from quorbit.consensus.messages import GENESIS, AnyPayload, Block, Message, QuorumCertificate, Vote

@@ -14,7 +14,7 @@ import msgspec
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
-from quorbit.consensus.bounded import BoundedDict
+from quorbit.consensus.bounded_dict import BoundedDict
 from quorbit.consensus.byzantine.signature_pool import CACHE_SIZE, SignaturePool, fields, structs_within
 from quorbit.consensus.byzantine.wrapper import Byzantine, Part, rewritten
 from quorbit.consensus.effects import Broadcast, Effect, Send

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from quorbit.consensus.bounded import BoundedDict
+from quorbit.consensus.bounded_dict import BoundedDict
 from quorbit.consensus.byzantine.lying import CACHE_SIZE, Fork, ForkBelowLocks
 from quorbit.consensus.byzantine.wrapper import Part, rewritten
 from quorbit.consensus.effects import Broadcast, Effect, Send

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple, get_args, get_type_hints
 from msgspec import Struct
 from msgspec.structs import replace
 
-from quorbit.consensus.bounded import BoundedDict
+from quorbit.consensus.bounded_dict import BoundedDict
 from quorbit.consensus.messages import GENESIS, Block, Certificate, Message
 from quorbit.consensus.types import BlockId, Committee, ReplicaId, View
 

@@ -1,1 +1,1 @@
-"""The protocols, one file each. `quorbit.node.protocol_menu` finds them by name."""
+"""The protocols, one file each. `quorbit.node.protocol_registry` finds them by name."""

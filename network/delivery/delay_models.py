@@ -14,7 +14,7 @@ from dataclasses import dataclass
 import numpy as np
 
 from quorbit.network.arrays import FloatArray
-from quorbit.network.menu import Key
+from quorbit.network.key_declarations import Key
 
 
 @dataclass(frozen=True)

@@ -19,7 +19,7 @@ from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
 from quorbit.network.clock import Actions, Cargo
 from quorbit.network.delivery.channel import Channel, Drop
 from quorbit.network.delivery.forwarding import UNDER_WAY, Forwarding
-from quorbit.network.menu import Key
+from quorbit.network.key_declarations import Key
 
 RngFactory = Callable[[str], np.random.Generator]
 """A factory that returns an independent random generator for each stream name."""
@@ -45,7 +45,7 @@ FuzzStream = Literal["with the others", "alone", "never"]
 class FaultKind:
     """Base class whose class attributes describe one kind of fault: its name, its settings and what it affects.
 
-    Scenario validation, fuzzing and the launcher read these attributes (see `network.menu`).
+    Scenario validation, fuzzing and the launcher read these attributes (see `network.key_declarations`).
     """
 
     name: ClassVar[str]

@@ -12,7 +12,7 @@ import numpy as np
 
 from quorbit.network.arrays import UNREACHABLE, BoolArray, FloatArray, IntArray
 from quorbit.network.space.constants import propagation_ns
-from quorbit.network.space.endpoints import Endpoints
+from quorbit.network.space.endpoint_names import Endpoints
 from quorbit.network.space.ground import GroundStation
 from quorbit.network.space.links import LinkRates, Links
 from quorbit.network.space.terrestrial import MILLISECOND_NS

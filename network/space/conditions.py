@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated, ClassVar, Final
 import numpy as np
 
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
-from quorbit.network.menu import FromOne
+from quorbit.network.key_declarations import FromOne
 from quorbit.network.space.constants import SECOND_NS
 
 if TYPE_CHECKING:

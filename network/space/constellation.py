@@ -17,11 +17,11 @@ from sgp4.api import Satrec, SatrecArray
 from quorbit.network.arrays import FloatArray, IntArray
 from quorbit.network.cache import Cache
 from quorbit.network.space.constants import EARTH_TURNS_RAD_S
-from quorbit.network.space.element_fleet import fleet_at
 from quorbit.network.space.elements import median_epoch
-from quorbit.network.space.endpoints import Endpoints, WalkerNames
+from quorbit.network.space.endpoint_names import Endpoints, WalkerNames
 from quorbit.network.space.frames import Epoch, itrs_from_teme
 from quorbit.network.space.planes import OrbitalPlanes
+from quorbit.network.space.usable_satellites import fleet_at
 from quorbit.network.space.walker import WalkerShell, walker_models
 
 

@@ -17,8 +17,8 @@ from typing import Final
 import numpy as np
 from sgp4.api import Satrec
 
+from quorbit.network.space.duplicate_element_sets import satellite_names
 from quorbit.network.space.element_set import ParsedElements, epoch_of
-from quorbit.network.space.identities import satellite_names
 from quorbit.network.space.omm import read_omm
 from quorbit.network.space.omm_records import csv_records, json_records, kvn_records, xml_records
 from quorbit.network.space.tle import read_tle

@@ -216,7 +216,7 @@ class GroundSegment:
 
 @dataclass(frozen=True)
 class GslRule:
-    """A named cost function by which stations choose satellites (see `network.menu`)."""
+    """A named cost function by which stations choose satellites (see `network.key_declarations`)."""
 
     name: str
     does: str

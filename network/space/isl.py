@@ -201,7 +201,7 @@ def _cross_plane_pairs(shell: WalkerShell, policy: IslPolicy) -> IntArray:
 
 @dataclass(frozen=True)
 class IslRule:
-    """A named pattern of links within a shell, such as `plus_grid` (see `network.menu`)."""
+    """A named pattern of links within a shell, such as `plus_grid` (see `network.key_declarations`)."""
 
     name: str
     does: str

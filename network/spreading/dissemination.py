@@ -72,7 +72,8 @@ class Medium:
 class Dissemination(ABC):
     """Base class of the methods that spread a broadcast from one replica to all others.
 
-    Its class attributes declare everything that the rest of Quorbit needs to know about a method (see `network.menu`).
+    Its class attributes declare everything that the rest of Quorbit needs to know about a method (see
+    `network.key_declarations`).
     """
 
     name: ClassVar[str]

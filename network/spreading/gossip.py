@@ -21,7 +21,7 @@ import numpy as np
 
 from quorbit.network.arrays import NEVER_NS, IntArray
 from quorbit.network.delivery.forwarding import UNDER_WAY
-from quorbit.network.menu import FromOne, FromZero, TableFile, TimeNs
+from quorbit.network.key_declarations import FromOne, FromZero, TableFile, TimeNs
 from quorbit.network.spreading.dissemination import Dissemination, Medium, Peers, complete_graph
 
 

@@ -17,7 +17,7 @@ import numpy as np
 
 from quorbit.network.arrays import IntArray
 from quorbit.network.delivery.forwarding import UNDER_WAY
-from quorbit.network.menu import FromOne, FromZero
+from quorbit.network.key_declarations import FromOne, FromZero
 from quorbit.network.spreading.dissemination import Dissemination, Medium
 
 

@@ -17,8 +17,8 @@ from quorbit.network.arrays import AFTER_ANY_RUN_NS, IntArray
 from quorbit.network.delivery.channel import Channel, Drop
 from quorbit.network.transport.connection import Path
 from quorbit.network.transport.connections import Connections
-from quorbit.network.transport.sparse import SparseRow
 from quorbit.network.transport.uplinks import Rates, Uplinks
+from quorbit.network.transport.vectorised_votes import SparseRow
 
 ARRAYS_FROM: Final = 16
 """The number of receivers from which a one-segment message is sent with NumPy arrays, which is then faster

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from quorbit.network.mqtt.realtime import RealTimeClock
-from quorbit.node.process.framing import Frame, MessageFrame, parse_frame
+from quorbit.node.process.frame_types import Frame, MessageFrame, parse_frame
 
 VERIFY_AHEAD_NS = 12_000_000
 """Wall time between the verification of a message and its due time: enough for a certificate of 100 signatures."""

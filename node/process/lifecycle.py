@@ -23,7 +23,7 @@ from quorbit.network.mqtt.connection import MqttLink
 from quorbit.network.mqtt.realtime import RealTimeClock
 from quorbit.node import watchdog
 from quorbit.node.process import topics
-from quorbit.node.process.framing import LAUNCHER, Heartbeat, LastWill, Piece, Refused, RetainedRequest, RunStatus
+from quorbit.node.process.frame_types import LAUNCHER, Heartbeat, LastWill, Piece, Refused, RetainedRequest, RunStatus
 from quorbit.node.process.node_config import NodeConfig, unpack
 from quorbit.node.process.node_counters import NodeCounters, encode_counters, refusal_text
 from quorbit.node.process.replica_runner import ReplicaRunner

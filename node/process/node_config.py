@@ -9,7 +9,7 @@ import numpy as np
 
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.delay_map import Jitter
-from quorbit.network.routes.timetable import Timetable
+from quorbit.network.routes.precomputed_delays import Timetable
 from quorbit.node.run_config import RunConfig
 
 _COMPRESSION_LEVEL = 6

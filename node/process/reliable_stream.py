@@ -15,7 +15,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from quorbit.node.process.framing import (
+from quorbit.node.process.frame_types import (
     ALL,
     Body,
     Frame,

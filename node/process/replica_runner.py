@@ -21,7 +21,7 @@ from quorbit.node.connection_lanes import lane_of
 from quorbit.node.contract import Contract
 from quorbit.node.host import Host
 from quorbit.node.keys import Ed25519, Modelled, Notary, SignatureScheme
-from quorbit.node.process.framing import ALL, UNDECODABLE, Frame, MessageFrame, Refusal, Refused
+from quorbit.node.process.frame_types import ALL, UNDECODABLE, Frame, MessageFrame, Refusal, Refused
 from quorbit.node.process.inbox import Inbox, ReceivedFrame
 from quorbit.node.process.node_config import NodeConfig
 from quorbit.node.process.node_counters import Lateness, NodeCounters
@@ -31,7 +31,7 @@ from quorbit.node.process.sqlite_store import SqliteStore
 from quorbit.node.process.trace_log import BlockLog, TraceLog
 from quorbit.node.random_streams import seed_bytes
 from quorbit.node.signing import SigningKey
-from quorbit.node.trace import Observer, Trace
+from quorbit.node.trace_observers import Observer, Trace
 from quorbit.node.wire import Envelope, decoder, encode
 
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 
 from quorbit.network.mqtt.connection import MqttLink
 from quorbit.node.process import topics
-from quorbit.node.process.framing import (
+from quorbit.node.process.frame_types import (
     ALL,
     LAUNCHER,
     Body,

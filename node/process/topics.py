@@ -6,7 +6,7 @@ this.
 
 from __future__ import annotations
 
-from quorbit.node.process.framing import ALL, LAUNCHER
+from quorbit.node.process.frame_types import ALL, LAUNCHER
 
 
 def root(run: str) -> str:

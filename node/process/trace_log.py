@@ -15,7 +15,7 @@ import numpy as np
 from quorbit.consensus.messages import Block, Message
 from quorbit.consensus.types import ReplicaId, View
 from quorbit.network.arrays import IntArray
-from quorbit.node.trace import Observer, Trace
+from quorbit.node.trace_observers import Observer, Trace
 from quorbit.node.wire import Envelope
 
 SomeMessage = TypeVar("SomeMessage", bound=Message)

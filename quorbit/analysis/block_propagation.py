@@ -8,13 +8,13 @@ from typing import Final
 
 import numpy as np
 
-from quorbit.analysis.survey import Steps, unwatched
+from quorbit.analysis.network_statistics import Steps, unwatched
 from quorbit.network.arrays import UNREACHABLE, FloatArray, IntArray
 from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM, SECOND_NS, propagation_ns
 from quorbit.network.space.ground import positions_itrs_km
 from quorbit.network.space.terrestrial import MILLISECOND_NS
-from quorbit.scenario.places import ORBIT, place_of
+from quorbit.scenario.name_lookup import ORBIT, place_of
 from quorbit.world.build import World
 
 SHARES: Final = {"t50_ms": 0.5, "t90_ms": 0.9, "t99_ms": 0.99, "t100_ms": 1.0}

@@ -13,9 +13,9 @@ from typing import Final
 
 import numpy as np
 
-from quorbit.analysis.coded_data import Coding, columns_left, orbits_of
 from quorbit.analysis.cuts import Cut, VotingGraph, fewest_with_votes, smallest_cut
-from quorbit.analysis.survey import Steps, unwatched
+from quorbit.analysis.data_availability import Coding, columns_left, orbits_of
+from quorbit.analysis.network_statistics import Steps, unwatched
 from quorbit.consensus.replica import Lottery
 from quorbit.consensus.types import Committee
 from quorbit.network.arrays import NOWHERE, BoolArray, FloatArray, IntArray
@@ -25,12 +25,12 @@ from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.walker import WalkerShell
-from quorbit.node.protocol_menu import protocol_of
+from quorbit.node.protocol_registry import protocol_of
 from quorbit.scenario import Scenario
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.network_keys import GroundStationTable
 from quorbit.world.build import World
-from quorbit.world.episodes import Episodes, outages_of
+from quorbit.world.fault_windows import Episodes, outages_of
 from quorbit.world.network_objects import build_delay_map
 from quorbit.world.run_settings import committee_of
 

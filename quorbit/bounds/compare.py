@@ -34,9 +34,9 @@ from quorbit.consensus.byzantine.censoring import Censor
 from quorbit.consensus.byzantine.withholding import SendLate, Silent, SilentLeader, WithholdBlock, WithholdCommit
 from quorbit.consensus.replica import AllToAll, Chained, Dag, LaneCuts, Lottery
 from quorbit.consensus.types import Leaders, View
-from quorbit.measure.ledger import Ledger
+from quorbit.measure.block_ledger import Ledger
 from quorbit.measure.metrics import BlockMetrics
-from quorbit.measure.report_part import DW13, NEITHER, OR_INF, ReportPart, Source, Unit
+from quorbit.measure.result_structs import DW13, NEITHER, OR_INF, ReportPart, Source, Unit
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 from quorbit.network.spreading import DISSEMINATIONS

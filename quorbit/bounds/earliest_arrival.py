@@ -23,7 +23,7 @@ from quorbit.network.model import AHEAD_NS
 from quorbit.network.routes.mesh import Mesh, MeshSource
 from quorbit.network.routes.routing import HOPS, Graph
 from quorbit.network.spreading import DISSEMINATIONS
-from quorbit.scenario.places import ORBIT, place_of
+from quorbit.scenario.name_lookup import ORBIT, place_of
 from quorbit.world.build import World
 
 MANY: Final = 1 << 62

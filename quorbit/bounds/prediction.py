@@ -15,10 +15,10 @@ from quorbit.bounds.earliest_arrival import earliest_arrivals
 from quorbit.bounds.zero_load import FAR, Arrive, Proposals, block_bounds, first_views, rank, turns_needed
 from quorbit.consensus.replica import Dag, LaneCuts, Lottery, ProtocolFacts, Shape
 from quorbit.consensus.types import Committee, View, round_robin
-from quorbit.measure.report_part import Beside, ReportPart, Unit
+from quorbit.measure.result_structs import Beside, ReportPart, Unit
 from quorbit.measure.statistics import MS, Summary, reached_at, summary
 from quorbit.network.arrays import FloatArray, IntArray
-from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.random_streams import numpy_random
 from quorbit.scenario.quantities import seconds
 from quorbit.world.run_settings import committee_of, epoch_length_ns, protocol_parameters

@@ -16,13 +16,13 @@ from quorbit.checks.proposers import ProposerRule
 from quorbit.consensus.messages import GENESIS, Block, Certificate, Message, QuorumCertificate, votes_in
 from quorbit.consensus.replica import NUMBERED, Dag, Lottery, ProtocolFacts, ViewNames
 from quorbit.consensus.types import BlockId, Committee, ReplicaId, View
-from quorbit.measure.report_part import ReportPart, Unit
+from quorbit.measure.result_structs import ReportPart, Unit
 from quorbit.network.arrays import IntArray
 from quorbit.network.cache import Cache
 from quorbit.network.traffic_statistics import CopyCounts
 from quorbit.node.keys import Notary
 from quorbit.node.mempool import Pool
-from quorbit.node.trace import Observer
+from quorbit.node.trace_observers import Observer
 from quorbit.node.wire import Envelope
 from quorbit.time_units import format_duration
 

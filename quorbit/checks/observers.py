@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from quorbit.checks.elections import Elections
 from quorbit.checks.fetched_bytes import FetchedBytes
 from quorbit.checks.invariants import (
     Agreement,
@@ -18,17 +17,18 @@ from quorbit.checks.invariants import (
     Validity,
 )
 from quorbit.checks.proposers import proposer_rule
+from quorbit.checks.raft_guarantees import Elections
 from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import Dag, Lottery
 from quorbit.consensus.types import Committee, ReplicaId
+from quorbit.measure.block_ledger import Ledger
 from quorbit.measure.dag_as_chain import DagAsChain
 from quorbit.measure.digest import Digest
-from quorbit.measure.ledger import Ledger
-from quorbit.measure.recorder import ListeningRecorder, Recorder
+from quorbit.measure.message_recorder import ListeningRecorder, Recorder
 from quorbit.node.batches import BatchedLanes
 from quorbit.node.keys import Notary
 from quorbit.node.mempool import Pool
-from quorbit.node.trace import Observer
+from quorbit.node.trace_observers import Observer
 from quorbit.node.wire import can_aggregate
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.world.run_settings import Setup, protocol_parameters

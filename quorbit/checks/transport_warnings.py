@@ -16,7 +16,7 @@ from quorbit.network.transport.rules import TransportRules
 from quorbit.world.features import Feature
 
 if TYPE_CHECKING:
-    from quorbit.measure.ledger import Ledger
+    from quorbit.measure.block_ledger import Ledger
     from quorbit.measure.metrics import BlockMetrics
     from quorbit.world.run_settings import Setup
 

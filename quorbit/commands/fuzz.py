@@ -161,7 +161,7 @@ def _fuzz_engine(
     """
     from quorbit.commands.fuzz_findings import campaign_table, engine_report, write_failure
     from quorbit.fuzz.engine import DETERMINISM, HASH_SEEDS, run_engine_campaign
-    from quorbit.node.protocol_menu import PROTOCOLS
+    from quorbit.node.protocol_registry import PROTOCOLS
 
     if protocol is not None:
         _load_fuzzable(protocol)
@@ -198,7 +198,7 @@ def _exit_code(campaign: "Campaign") -> int:
 def _load_fuzzable(protocol: str) -> "type[Replica]":
     """Load the class of `protocol`. Raises `typer.BadParameter` if it is unknown or has a parameter without a
     default."""
-    from quorbit.node.protocol_menu import load_protocol
+    from quorbit.node.protocol_registry import load_protocol
 
     try:
         replica = load_protocol(protocol)

@@ -20,7 +20,7 @@ from quorbit.fuzz.trial import FEATURES, Trial
 from quorbit.fuzz.twins.checks import FEATURES as TWINS_FEATURES
 from quorbit.fuzz.twins.checks import Outcome
 from quorbit.fuzz.twins.enumeration import AIMED_ROUNDS, ROUNDS, Enumeration, space_of
-from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.report.number_format import counted
 
 if TYPE_CHECKING:

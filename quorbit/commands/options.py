@@ -25,7 +25,7 @@ def complete_scenario(typed: str) -> list[str]:
 
 def complete_protocol(typed: str) -> list[str]:
     """Return the names of protocols that start with `typed`, for tab completion."""
-    from quorbit.node.protocol_menu import protocol_names
+    from quorbit.node.protocol_registry import protocol_names
 
     return [name for name in protocol_names() if name.startswith(typed)]
 

@@ -66,7 +66,7 @@ def plot(
 ) -> int:
     """Draw a figure of a run or a study for a paper."""
     import_matplotlib()
-    from quorbit.report.figures.gallery import FIGURES
+    from quorbit.report.figures.registry import FIGURES
 
     run, name = _run_and_figure(words or (), FIGURES)
     width_mm = None if width is None else _width_mm(width)
@@ -86,7 +86,7 @@ def plot(
 
 def _draw(result: "Result", name: str, file: Path, width_mm: float | None, block: str | None) -> None:
     from quorbit.report.figures.canvas import FULL_IN
-    from quorbit.report.figures.gallery import FIGURES, figures_of
+    from quorbit.report.figures.registry import FIGURES, figures_of
 
     entry = FIGURES[name]
     if not entry.applies(result):
@@ -150,7 +150,7 @@ def _run_and_figure(words: Sequence[str], figures: Collection[str]) -> tuple[Pat
 
 
 def _list_figures(result: "Result") -> int:
-    from quorbit.report.figures.gallery import FIGURES, figures_of
+    from quorbit.report.figures.registry import FIGURES, figures_of
 
     names = figures_of(result)
     for name in names:

@@ -5,8 +5,8 @@ from typing import Any, Final, Literal, get_args, get_origin
 
 import msgspec
 
-from quorbit.network.menu import field_docstring
-from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
+from quorbit.network.key_declarations import field_docstring
+from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 
 LABELS: Final = {
     "paper": "paper",

@@ -47,7 +47,7 @@ def protocols(
 def _show_protocol(name: str, as_json: bool) -> int:
     """Print the declared properties and the parameters of one protocol."""
     from quorbit.commands.protocol_facts import describe, describe_parameters
-    from quorbit.node.protocol_menu import load_protocol
+    from quorbit.node.protocol_registry import load_protocol
 
     try:
         described = describe(name) | {"meanings": describe_parameters(load_protocol(name).Parameters)}
@@ -63,7 +63,7 @@ def _show_protocol(name: str, as_json: bool) -> int:
 def _show_protocols(as_json: bool) -> int:
     """Print a line for each protocol. An installed protocol that fails to load gives an error and exit code 2."""
     from quorbit.commands.protocol_facts import LABELS, describe
-    from quorbit.node.protocol_menu import hidden_entries, protocol_names
+    from quorbit.node.protocol_registry import hidden_entries, protocol_names
 
     if not as_json:
         heads = {"name": "", **LABELS, "commit_delays": "final after", "messages_per_block": "messages"}

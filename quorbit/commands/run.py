@@ -246,9 +246,9 @@ def _run_nodes(
 
 def _show_nodes(table: NodesTable | None, view: "LiveView", scenario: "Scenario", progress: "NodesProgress") -> None:
     from quorbit.launch.collect import ledger_so_far
-    from quorbit.node.process.framing import UNDECODABLE
+    from quorbit.node.process.frame_types import UNDECODABLE
     from quorbit.node.process.trace_log import record_decoder
-    from quorbit.node.protocol_menu import load_protocol
+    from quorbit.node.protocol_registry import load_protocol
 
     if table is not None:
         table(progress)

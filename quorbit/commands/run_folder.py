@@ -37,7 +37,7 @@ def run_folder(name: str, scenario: "Scenario", bus: str) -> Path:
 
     The eight-digit hash covers the resolved scenario, the files that it refers to, the protocol's files and the bus.
     """
-    from quorbit.node.protocol_menu import files_of
+    from quorbit.node.protocol_registry import files_of
 
     contents = [file.read_bytes() for file in (*scenario.files(), *files_of(scenario.consensus.protocol))]
     digest = blake2b(digest_size=4)
@@ -100,7 +100,7 @@ def read_run(folder: Path) -> "Result":
 
 def load_run_protocol(result: "Result") -> None:
     """Import the protocol of a stored run, after printing which file is about to run. Raises ScenarioError."""
-    from quorbit.node.protocol_menu import file_to_import, needs_import
+    from quorbit.node.protocol_registry import file_to_import, needs_import
     from quorbit.scenario import ScenarioError
     from quorbit.scenario.check_protocol import load_scenario_protocol
 

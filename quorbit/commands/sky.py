@@ -77,7 +77,7 @@ def sky(
         loaded = load_scenario(scenario, settings, to_run=domains)
     loaded = with_cities(loaded, [*(between or ()), *(spread_from or ())])
     if view:
-        from quorbit.commands.sky_files import write_view
+        from quorbit.commands.sky_exports import write_view
 
         write_view(out or Path("sky.html"), loaded, at_s, show)
     elif domains or data:
@@ -125,9 +125,9 @@ def _show_network(
     If `between` names endpoints, print instead how the routes between those endpoints change over time. `delays` is an
     optional CSV file to write the delays to. `graph` is an optional GraphML file to write the links to.
     """
+    from quorbit.analysis.network_statistics import span_s, survey
     from quorbit.analysis.station_coverage import watched_s, why_uncounted
-    from quorbit.analysis.survey import span_s, survey
-    from quorbit.commands.sky_files import DELAY_COLUMNS, delay_rows, write_delays, write_links
+    from quorbit.commands.sky_exports import DELAY_COLUMNS, delay_rows, write_delays, write_links
     from quorbit.world.build import build_world
     from quorbit.world.contact_waits import describe_disconnected_replicas, longest_wait_s
 
@@ -188,7 +188,7 @@ def _check_span(scenario: "Scenario", until_s: float, *, delays: bool) -> None:
 
 def _contacts(world: "World") -> dict[str, object]:
     from quorbit.bounds.contact_timeouts import contact_row
-    from quorbit.node.protocol_menu import protocol_of
+    from quorbit.node.protocol_registry import protocol_of
 
     consensus = world.scenario.consensus
     try:
@@ -225,7 +225,7 @@ def _plan_between(world: "World", names: Sequence[str]) -> "DelayMap":
 
 
 def _histories(plan: "DelayMap", until_s: float, line: ProgressLine) -> list[dict[str, object]]:
-    from quorbit.analysis.survey import route_histories
+    from quorbit.analysis.network_statistics import route_histories
 
     pairs = list(combinations(range(len(plan.endpoints)), 2))
     return [asdict(history) for history in route_histories(plan, pairs, round(until_s * 1e9), line.each)]

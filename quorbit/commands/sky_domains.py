@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import typer
 
-from quorbit.analysis.coded_data import Coding, data_in_orbit
+from quorbit.analysis.data_availability import Coding, data_in_orbit
 from quorbit.analysis.domains import domain_rows
 from quorbit.commands.progress import ProgressLine
 from quorbit.commands.sky_tables import data_tables, domain_table, in_short

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import msgspec
 
 from quorbit.emulate.event_times import EventTimes, EventWay, log_events_table
-from quorbit.measure.report_part import ReportPart, Unit, plain
+from quorbit.measure.result_structs import ReportPart, Unit, plain
 from quorbit.result.model import FaultReport, LatenessPercentiles
 from quorbit.result.stored_run import RunFiles, TabledReport, decode_attributes
 from quorbit.scenario import Scenario

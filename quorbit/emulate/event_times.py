@@ -17,7 +17,7 @@ import msgspec
 import numpy as np
 
 from quorbit.emulate.log_events import LoggedEvent
-from quorbit.measure.report_part import ReportPart, Unit
+from quorbit.measure.result_structs import ReportPart, Unit
 from quorbit.measure.statistics import MS, Summary, summary
 from quorbit.network.arrays import UNREACHABLE
 from quorbit.network.space.constants import SECOND_NS

@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from quorbit.emulate.log_text import without_colours
 from quorbit.emulate.log_values import read_value
-from quorbit.scenario.formulas import Formula
+from quorbit.scenario.log_formulas import Formula
 
 if TYPE_CHECKING:
-    from quorbit.emulate.log_clock import LogGrowth
+    from quorbit.emulate.timestamp_output import LogGrowth
     from quorbit.scenario.programs import LogEvent
 
 PORTION_BYTES: Final = 1 << 17

@@ -12,7 +12,7 @@ from quorbit.network.delivery.channel_stack import channels
 from quorbit.network.delivery.faults import NetworkFault, RandomFault, with_duplicates
 from quorbit.network.delivery.forwarding import Direct, Forwarding
 from quorbit.network.model import DeliveryParts
-from quorbit.network.routes.timetable import EVERYBODY, Timetable
+from quorbit.network.routes.precomputed_delays import EVERYBODY, Timetable
 from quorbit.node.random_streams import numpy_random, python_random
 from quorbit.world.network_objects import build_delay_map
 from quorbit.world.run_settings import conditions_of

@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from quorbit.emulate.isolation import IsolationError
-from quorbit.emulate.log_clock import LogClock, LogGrowth
 from quorbit.emulate.log_events import LoggedEvent, LogPattern, RunStart, needs_clock, read_log_events
 from quorbit.emulate.log_text import last_line, without_colours
+from quorbit.emulate.timestamp_output import LogClock, LogGrowth
 
 if TYPE_CHECKING:
     from quorbit.scenario import Program

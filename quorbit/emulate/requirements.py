@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from quorbit.scenario.check_programs import check_program
 from quorbit.scenario.mistakes import ABSENT, Mistake
-from quorbit.scenario.places import Places
+from quorbit.scenario.name_lookup import Places
 from quorbit.world.features import Feature, features_of
 from quorbit.world.resource_estimate import check_needs
 

@@ -28,7 +28,7 @@ from quorbit.fuzz.twins.enumeration import AIMED_BATCH, BATCH, Enumeration, play
 from quorbit.fuzz.twins.to_scenario import schedule_tables
 from quorbit.launch.worker_process import begin_worker, pool_size, shield_children_from_ctrl_c
 from quorbit.node.contract import ProtocolError
-from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario import ScenarioError
 
 TASK_SHARES = {"steps": 180, "drawn": 40, "aimed": 12, "twins": 3, "search": 1}

@@ -19,7 +19,7 @@ from quorbit.fuzz.draw import ORBITS_MS, STATIONS, Tables, draw
 from quorbit.network.delivery.delay_models import MODELS
 from quorbit.network.space.conditions import CONDITIONS
 from quorbit.network.spreading import DISSEMINATIONS, delays_needed
-from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.random_streams import python_random
 from quorbit.scenario import ScenarioError, make_scenario
 from quorbit.scenario.check_protocol import is_lottery

@@ -17,10 +17,10 @@ from quorbit.consensus.replica import Chained, Lottery, ProtocolFacts, Replica
 from quorbit.consensus.types import Committee, Planes, ReplicaId, View, round_robin
 from quorbit.network.delivery.faults import FaultKind
 from quorbit.network.spreading import DISSEMINATIONS, delays_needed
-from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
+from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.node.random_streams import python_random
 from quorbit.scenario.fault_kinds import FAULTS
-from quorbit.scenario.places import LABORATORY
+from quorbit.scenario.name_lookup import LABORATORY
 
 Tables = dict[str, Any]
 

@@ -18,7 +18,7 @@ from quorbit.fuzz.draw import Tables, is_within_fault_bound
 from quorbit.fuzz.hash_worker import HashWorker
 from quorbit.fuzz.shrink import shrink
 from quorbit.fuzz.trial import Trial
-from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario import ScenarioError, make_scenario
 
 HASH_SEEDS = ("1", "2")

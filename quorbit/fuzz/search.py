@@ -26,9 +26,9 @@ from quorbit.consensus.replica import Replica
 from quorbit.consensus.types import ReplicaId
 from quorbit.fuzz.draw import Tables, is_within_fault_bound
 from quorbit.fuzz.trial import Trial, attempt
-from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.random_streams import python_random
-from quorbit.node.trace import Observer
+from quorbit.node.trace_observers import Observer
 from quorbit.node.watchdog import patience_s, watched
 from quorbit.scenario import make_scenario
 from quorbit.virtual.assemble import assemble

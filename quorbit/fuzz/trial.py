@@ -10,7 +10,7 @@ from quorbit.consensus.replica import Replica
 from quorbit.consensus.types import ReplicaId, View
 from quorbit.fuzz.draw import Tables, committee_size, faulty_replicas
 from quorbit.network.arrays import IntArray
-from quorbit.node.trace import Observer
+from quorbit.node.trace_observers import Observer
 from quorbit.node.watchdog import patience_s
 from quorbit.node.wire import Envelope
 from quorbit.result.model import Result

@@ -12,9 +12,9 @@ import numpy as np
 from msgspec.structs import replace
 
 from quorbit.consensus.types import ReplicaId
-from quorbit.measure.ledger import Ledger
+from quorbit.measure.block_ledger import Ledger
 from quorbit.network.bus import Directions
-from quorbit.node.process.framing import UNDECODABLE, Piece
+from quorbit.node.process.frame_types import UNDECODABLE, Piece
 from quorbit.node.process.lifecycle import NodeReport
 from quorbit.node.process.node_counters import NodeCounters, decode_counters
 from quorbit.node.process.trace_log import (
@@ -27,7 +27,7 @@ from quorbit.node.process.trace_log import (
     StoppedRecord,
     TraceRecord,
 )
-from quorbit.node.trace import Trace
+from quorbit.node.trace_observers import Trace
 
 MOST_BYTES = 1 << 30
 """Limit on the decompressed size of a node's report. Real reports are far smaller."""

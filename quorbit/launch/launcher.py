@@ -29,11 +29,11 @@ from quorbit.launch.supported_on_nodes import check_for_nodes
 from quorbit.network.mqtt.broker_address import CA_FILE, PASSWORD, USER, BrokerAddress
 from quorbit.network.mqtt.connection import BrokerError
 from quorbit.node.contract import BreachError, ProtocolError
-from quorbit.node.process.framing import run_name
+from quorbit.node.process.frame_types import run_name
 from quorbit.node.process.lifecycle import report_from
 from quorbit.node.process.node_config import NodeConfig, node_config_for
 from quorbit.node.process.sqlite_store import SqliteStore
-from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.signing import SigningKey
 from quorbit.world.run_settings import Setup
 

@@ -15,7 +15,7 @@ from quorbit.launch.collect import ReportAssembler
 from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.network.mqtt.connection import MqttLink
 from quorbit.node.process import topics
-from quorbit.node.process.framing import (
+from quorbit.node.process.frame_types import (
     ALL,
     LAUNCHER,
     Heartbeat,

@@ -19,17 +19,17 @@ from quorbit.network.bus import Directions
 from quorbit.network.delivery.channel_stack import channels
 from quorbit.network.traffic_statistics import RouteCounter
 from quorbit.node.keys import Ed25519, Modelled, Notary, SignatureScheme
-from quorbit.node.process.framing import UNDECODABLE
+from quorbit.node.process.frame_types import UNDECODABLE
 from quorbit.node.process.node_counters import Lateness, NodeCounters, total
 from quorbit.node.process.replica_runner import domain
 from quorbit.node.process.trace_log import DeliveredRecord, RestartedRecord, StoppedRecord, TraceRecord, record_decoder
-from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.random_streams import seed_bytes
-from quorbit.node.trace import Observer, Trace
+from quorbit.node.trace_observers import Observer, Trace
 from quorbit.node.wire import Envelope
 from quorbit.result.build_result import EngineReport, build_result
-from quorbit.world.episodes import merge_intervals
 from quorbit.world.fault_effects import fault_effects
+from quorbit.world.fault_windows import merge_intervals
 from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:

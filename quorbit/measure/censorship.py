@@ -8,7 +8,7 @@ from typing import Annotated
 import numpy as np
 
 from quorbit.measure.metrics import BlockMetrics
-from quorbit.measure.report_part import LESS, MORE, AtMost, ReportPart, Unit
+from quorbit.measure.result_structs import LESS, MORE, AtMost, ReportPart, Unit
 from quorbit.measure.statistics import MS, Summary, summary
 from quorbit.network.arrays import BoolArray, IntArray
 from quorbit.node.mempool import Pool

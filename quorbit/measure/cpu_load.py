@@ -7,7 +7,7 @@ from typing import Annotated
 
 import numpy as np
 
-from quorbit.measure.report_part import NEITHER, AtMost, ReportPart, Source, Unit
+from quorbit.measure.result_structs import NEITHER, AtMost, ReportPart, Source, Unit
 from quorbit.measure.statistics import MS, Summary, summary
 from quorbit.node.cpu import Work
 

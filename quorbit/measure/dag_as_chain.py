@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 from quorbit.consensus.messages import GENESIS, Block, Message
 from quorbit.consensus.types import BlockId, Height, ReplicaId
-from quorbit.measure.ledger import Ledger
-from quorbit.node.trace import Observer, Trace
+from quorbit.measure.block_ledger import Ledger
+from quorbit.node.trace_observers import Observer, Trace
 
 
 class DagAsChain(Trace):

@@ -11,7 +11,7 @@ import numpy.typing as npt
 from quorbit.consensus.messages import Block
 from quorbit.consensus.types import ReplicaId, View
 from quorbit.network.arrays import IntArray
-from quorbit.node.trace import Observer
+from quorbit.node.trace_observers import Observer
 from quorbit.node.wire import Envelope
 
 _EVENT = Struct("<cqI").pack

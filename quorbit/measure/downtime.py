@@ -7,8 +7,8 @@ from typing import Annotated
 
 import numpy as np
 
-from quorbit.measure.ledger import Ledger
-from quorbit.measure.report_part import ReportPart, Unit
+from quorbit.measure.block_ledger import Ledger
+from quorbit.measure.result_structs import ReportPart, Unit
 
 
 class Downtime(ReportPart, frozen=True, kw_only=True):

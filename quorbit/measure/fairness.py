@@ -7,10 +7,10 @@ from typing import Annotated
 
 import numpy as np
 
-from quorbit.measure.report_part import MORE, NEITHER, AtMost, ReportPart, Source
+from quorbit.measure.result_structs import MORE, NEITHER, AtMost, ReportPart, Source
 from quorbit.measure.statistics import gini
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
-from quorbit.scenario.places import group_of, plane_of
+from quorbit.scenario.name_lookup import group_of, plane_of
 
 WINDOW = 10
 """Number of neighbouring blocks in a window of chain quality."""

@@ -15,11 +15,11 @@ import numpy as np
 import numpy.typing as npt
 
 from quorbit.consensus.messages import Block
+from quorbit.measure.block_ledger import NOT_YET, Ledger
 from quorbit.measure.downtime import Downtime
 from quorbit.measure.fairness import GINI, ChainQuality, PlaneShare, ShareRatios, chain_quality, fairness, plane_share
-from quorbit.measure.ledger import NOT_YET, Ledger
 from quorbit.measure.pauses import pauses_ns
-from quorbit.measure.report_part import (
+from quorbit.measure.result_structs import (
     DW13,
     GERVAIS16,
     GKL15,

@@ -10,8 +10,8 @@ from typing import Annotated
 import msgspec
 import numpy as np
 
-from quorbit.measure.ledger import Ledger
-from quorbit.measure.report_part import GERVAIS16, NEITHER, AtMost, Beside, ReportPart, Source, Unit
+from quorbit.measure.block_ledger import Ledger
+from quorbit.measure.result_structs import GERVAIS16, NEITHER, AtMost, Beside, ReportPart, Source, Unit
 from quorbit.measure.statistics import MS, Summary, summary
 from quorbit.measure.transport_cost import TransportCost, transport_cost
 from quorbit.network.delivery.relay_buffers import Waiting
@@ -19,7 +19,7 @@ from quorbit.network.routes.handover import ReconfigurationCounts
 from quorbit.network.routes.mesh import LinkClass
 from quorbit.network.spreading.gossip import GossipAccount
 from quorbit.network.traffic_statistics import LinkUse, NetworkUsage
-from quorbit.scenario.places import ORBIT, place_of
+from quorbit.scenario.name_lookup import ORBIT, place_of
 
 _BUSIEST = 10
 

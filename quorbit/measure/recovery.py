@@ -7,9 +7,9 @@ from typing import Annotated
 
 import numpy as np
 
-from quorbit.measure.ledger import NOT_YET
+from quorbit.measure.block_ledger import NOT_YET
 from quorbit.measure.metrics import BlockMetrics, is_stale
-from quorbit.measure.report_part import MORE, ReportPart, Unit
+from quorbit.measure.result_structs import MORE, ReportPart, Unit
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import NEVER_NS, BoolArray
 

@@ -7,8 +7,8 @@ from typing import Final
 
 import numpy as np
 
-from quorbit.measure.ledger import Ledger
-from quorbit.measure.report_part import ReportPart
+from quorbit.measure.block_ledger import Ledger
+from quorbit.measure.result_structs import ReportPart
 from quorbit.measure.statistics import Rate, proportion
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 

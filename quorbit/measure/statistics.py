@@ -10,7 +10,7 @@ from typing import Annotated, Final
 
 import numpy as np
 
-from quorbit.measure.report_part import NEITHER, ReportPart
+from quorbit.measure.result_structs import NEITHER, ReportPart
 from quorbit.network.arrays import FloatArray, IntArray
 
 MS: Final = 1e6

@@ -15,7 +15,17 @@ import numpy as np
 
 from quorbit.measure.censorship import Censorship
 from quorbit.measure.metrics import BlockMetrics
-from quorbit.measure.report_part import LESS, MORE, NEITHER, OF_TRANSACTIONS, SIGNED, AtMost, ReportPart, Source, Unit
+from quorbit.measure.result_structs import (
+    LESS,
+    MORE,
+    NEITHER,
+    OF_TRANSACTIONS,
+    SIGNED,
+    AtMost,
+    ReportPart,
+    Source,
+    Unit,
+)
 from quorbit.measure.statistics import MS, Summary, summary
 from quorbit.network.arrays import FloatArray
 from quorbit.node.mempool import FullBlocks, Pool

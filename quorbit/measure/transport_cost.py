@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from quorbit.measure.report_part import AtMost, ReportPart, Unit
+from quorbit.measure.result_structs import AtMost, ReportPart, Unit
 from quorbit.measure.statistics import MS
 from quorbit.network.transport.connections import TransportAccount
 

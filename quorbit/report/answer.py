@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import numpy as np
 from msgspec.structs import replace
 
-from quorbit.measure.ledger import NOT_YET
+from quorbit.measure.block_ledger import NOT_YET
 from quorbit.measure.pauses import pauses_ns
 from quorbit.measure.statistics import MS
 from quorbit.network.space.constants import SECOND_NS

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from quorbit.report.answer import answer, other_violations
 from quorbit.report.figures.canvas import Drawing
-from quorbit.report.figures.gallery import FIGURES, figures_of
+from quorbit.report.figures.registry import FIGURES, figures_of
 from quorbit.report.run_tables import cells
 from quorbit.report.summary import summary_table
 

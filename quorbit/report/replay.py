@@ -7,7 +7,7 @@ from importlib.metadata import version
 from typing import TYPE_CHECKING, Final
 
 from quorbit.launch.nodes_result import replay_result
-from quorbit.node.protocol_menu import needs_import
+from quorbit.node.protocol_registry import needs_import
 from quorbit.report.trace.transcript import ReplicaEvent, Transcript
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.check_protocol import load_scenario_protocol

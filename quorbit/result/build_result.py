@@ -15,7 +15,6 @@ from quorbit.analysis.handover_counts import lasers_at_start, turns_until
 from quorbit.bounds.compare import BoundComparison, compare
 from quorbit.bounds.ignored_faults import ignored_faults
 from quorbit.bounds.reorg_theory import add_reversals
-from quorbit.checks.causes import cause_warnings
 from quorbit.checks.invariants import (
     Confirmations,
     Verdict,
@@ -27,11 +26,12 @@ from quorbit.checks.invariants import (
     something_happened_verdict,
 )
 from quorbit.checks.observers import Watch, setup_warnings
+from quorbit.checks.stall_warnings import cause_warnings
 from quorbit.consensus.replica import Lottery
+from quorbit.measure.block_ledger import NOT_YET, Ledger
 from quorbit.measure.censorship import censorship
 from quorbit.measure.cpu_load import compute_metrics
 from quorbit.measure.downtime import downtime
-from quorbit.measure.ledger import NOT_YET, Ledger
 from quorbit.measure.metrics import BlockMetrics, ConsensusMetrics, PropagationMetrics
 from quorbit.measure.network_load import network_metrics
 from quorbit.measure.pauses import standstill_warning
@@ -53,7 +53,7 @@ from quorbit.result.columns import (
 )
 from quorbit.result.model import CheckOutcome, EffectCount, EngineMetrics, FaultReport, Result, SafetyReport
 from quorbit.scenario.fault_kinds import FAULTS
-from quorbit.scenario.places import place_of
+from quorbit.scenario.name_lookup import place_of
 from quorbit.scenario.quantities import seconds
 from quorbit.world.fault_effects import FaultEffect
 from quorbit.world.run_settings import Setup, protocol_parameters, view_ns_of

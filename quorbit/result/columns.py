@@ -12,9 +12,9 @@ import numpy as np
 
 from quorbit.bounds.compare import BlockBounds
 from quorbit.bounds.zero_load import FAR
-from quorbit.measure.ledger import NOT_YET, Ledger
+from quorbit.measure.block_ledger import NOT_YET, Ledger
+from quorbit.measure.message_recorder import Disturbance
 from quorbit.measure.metrics import BlockMetrics
-from quorbit.measure.recorder import Disturbance
 from quorbit.network.arrays import IntArray
 from quorbit.network.routes.handover import ReconfigurationCounts
 from quorbit.network.traffic_statistics import NetworkUsage

@@ -14,11 +14,11 @@ import msgspec
 from quorbit.bounds.compare import BoundComparison
 from quorbit.checks.invariants import Violation
 from quorbit.measure.cpu_load import ComputeMetrics
+from quorbit.measure.message_recorder import KeptMessages
 from quorbit.measure.metrics import ConsensusMetrics, PropagationMetrics
 from quorbit.measure.network_load import NetworkMetrics
-from quorbit.measure.recorder import KeptMessages
 from quorbit.measure.recovery import FaultRecovery
-from quorbit.measure.report_part import LESS, MORE, NEITHER, OR_INF, Beside, ReportPart, Unit, plain
+from quorbit.measure.result_structs import LESS, MORE, NEITHER, OR_INF, Beside, ReportPart, Unit, plain
 from quorbit.measure.throughput import WorkloadMetrics
 from quorbit.result.columns import COLUMNS
 from quorbit.result.migrations import MIGRATIONS

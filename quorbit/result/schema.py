@@ -9,9 +9,9 @@ from typing import Annotated, Final, NamedTuple, TypeGuard, get_args, get_origin
 
 import msgspec
 
-from quorbit.measure.report_part import OR_INF, SIGNED, AtMost, Beside, Better, OutOf, ReportPart, Source, Unit
+from quorbit.measure.result_structs import OR_INF, SIGNED, AtMost, Beside, Better, OutOf, ReportPart, Source, Unit
 from quorbit.measure.statistics import Rate, Summary
-from quorbit.network.menu import field_docstrings
+from quorbit.network.key_declarations import field_docstrings
 from quorbit.result.columns import COLUMNS
 from quorbit.result.model import TABLES, Result
 from quorbit.scenario.reference import JsonSchema, scenario_schema

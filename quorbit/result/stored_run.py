@@ -18,10 +18,10 @@ import msgspec
 
 from quorbit.atomic_files import atomic_folder
 from quorbit.escaping import command_line
-from quorbit.measure.report_part import ReportPart
+from quorbit.measure.result_structs import ReportPart
 from quorbit.result.table_checks import find_layout_damage, find_value_damage
 from quorbit.scenario import Scenario, ScenarioError, stored_scenario
-from quorbit.scenario.bundle import SCENARIO_FILE, Portable
+from quorbit.scenario.bundle_files import SCENARIO_FILE, Portable
 from quorbit.stored_format import StoredFormat, UnreadableRunError
 
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ from pydantic import BaseModel, ConfigDict, Field, GetJsonSchemaHandler, create_
 from pydantic.json_schema import JsonSchemaValue
 from pydantic_core import CoreSchema
 
-from quorbit.network.menu import Key, field_docstring
+from quorbit.network.key_declarations import Key, field_docstring
 from quorbit.scenario.labels import label_of_key
 from quorbit.scenario.quantities import VALUES
 

@@ -3,7 +3,7 @@
 
 from typing import Annotated, Final
 
-from quorbit.network.menu import keys_of
+from quorbit.network.key_declarations import keys_of
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.scenario.base import Table, key_fields, with_fields
 from quorbit.scenario.labels import Label

@@ -11,7 +11,7 @@ from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.check_protocol import facts_of
 from quorbit.scenario.data_files import Transactions, read_rtts, read_transactions
 from quorbit.scenario.mistakes import Mistake
-from quorbit.scenario.places import Places
+from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.quantities import did_you_mean
 from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.scenario.workload import Client, Workload

@@ -9,8 +9,7 @@ from quorbit.scenario.broadcast_keys import FULL_BLOCKS_ONLY
 from quorbit.scenario.data_files import DelayMatrix, read_rtts
 from quorbit.scenario.mistakes import Mistake, key_text, until_unreadable
 from quorbit.scenario.models import CommitteeTable
-from quorbit.scenario.network_keys import LABORATORY_MODELS
-from quorbit.scenario.places import (
+from quorbit.scenario.name_lookup import (
     GROUND,
     LABORATORY,
     PLACES,
@@ -20,6 +19,7 @@ from quorbit.scenario.places import (
     format_shell_names,
     shells_of,
 )
+from quorbit.scenario.network_keys import LABORATORY_MODELS
 from quorbit.scenario.quantities import did_you_mean, unknown_name_message
 from quorbit.scenario.toml_line_numbers import KeyPath
 

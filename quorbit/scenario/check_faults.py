@@ -4,14 +4,14 @@ from collections.abc import Iterator
 
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.consensus.byzantine.message_assembler import Habit
-from quorbit.network.menu import keys_of
+from quorbit.network.key_declarations import keys_of
 from quorbit.network.space.conditions import CONDITIONS, Belt
-from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario.check_protocol import facts_of, is_lottery
 from quorbit.scenario.fault_kinds import FAULTS, Crash, Misbehaviour
 from quorbit.scenario.mistakes import Mistake, until_unreadable
 from quorbit.scenario.models import Fault
-from quorbit.scenario.places import Places
+from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.quantities import Choice
 from quorbit.scenario.toml_line_numbers import KeyPath
 

@@ -3,9 +3,9 @@
 import re
 from collections.abc import Iterator
 
-from quorbit.scenario.formulas import Formula
+from quorbit.scenario.log_formulas import Formula
 from quorbit.scenario.mistakes import Mistake
-from quorbit.scenario.places import Places
+from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.programs import NODE_PLACEHOLDER, Program, is_file_name
 from quorbit.scenario.toml_line_numbers import KeyPath
 

@@ -16,11 +16,11 @@ from typing import Final, Literal, get_args, get_origin
 import msgspec
 
 from quorbit.consensus.replica import Lottery, ProtocolFacts, Replica
-from quorbit.node.protocol_menu import PROTOCOLS, load_protocol, protocol_names, protocol_of
+from quorbit.node.protocol_registry import PROTOCOLS, load_protocol, protocol_names, protocol_of
 from quorbit.node.protocol_source import module_file
 from quorbit.scenario.mistakes import Mistake, ScenarioError
 from quorbit.scenario.models import Scenario
-from quorbit.scenario.places import Places
+from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.quantities import MAX_TIME_S, did_you_mean, whole
 from quorbit.scenario.toml_line_numbers import KeyPath
 

@@ -28,9 +28,9 @@ from quorbit.scenario.compute import VERIFICATION_KEYS
 from quorbit.scenario.data_files import read_peers, read_regions, read_rtts
 from quorbit.scenario.mistakes import ABSENT, Mistake, until_unreadable
 from quorbit.scenario.models import Scenario
+from quorbit.scenario.name_lookup import PLACES, Places
 from quorbit.scenario.network_keys import Elements, Shell, Walker
 from quorbit.scenario.place_names import place_key
-from quorbit.scenario.places import PLACES, Places
 from quorbit.scenario.quantities import unknown_name_message
 from quorbit.scenario.toml_line_numbers import KeyPath
 

@@ -1,7 +1,7 @@
 """Registry of the values of `fault.kind`: crash, outage, byzantine, and the faults that the network package defines."""
 
 from quorbit.network.delivery.faults import NETWORK_FAULTS, FaultKind
-from quorbit.network.menu import Key
+from quorbit.network.key_declarations import Key
 
 
 class Crash(FaultKind):

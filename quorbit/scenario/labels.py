@@ -16,7 +16,7 @@ from typing import Final, get_args
 
 from pydantic import BaseModel
 
-from quorbit.network.menu import Key
+from quorbit.network.key_declarations import Key
 
 UNITS: Final = {
     "_per_cm2_s": "1/(cm² s)",

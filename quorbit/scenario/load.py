@@ -17,14 +17,14 @@ from quorbit.scenario.compute import fill_in_compute
 from quorbit.scenario.constellations import expand_all_shells, expand_constellation
 from quorbit.scenario.crosscheck import cross_check
 from quorbit.scenario.data_files import read_stations
-from quorbit.scenario.draft import Reader
 from quorbit.scenario.exclusive_keys import convert_duration, drop_replaced_keys, fill_in_block_size
+from quorbit.scenario.key_validation import Reader
 from quorbit.scenario.mistakes import Mistake, ScenarioError, Sources
 from quorbit.scenario.models import DEFAULT_START, Scenario
+from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
 from quorbit.scenario.network_keys import GroundStationTable
 from quorbit.scenario.overrides import Setting, apply_overrides, settings_of
 from quorbit.scenario.place_names import PlaceNames
-from quorbit.scenario.places import GROUND, TERRESTRIAL
 from quorbit.scenario.programs import expand_scenario_folder
 from quorbit.scenario.quantities import did_you_mean, existing_file
 from quorbit.scenario.toml_line_numbers import KeyPath, index_lines

@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 import tomli_w
 from pydantic import AfterValidator, Field, PrivateAttr, Strict, WithJsonSchema
 
-from quorbit.network.menu import described, keys_of, optional, rules_from
+from quorbit.network.key_declarations import described, keys_of, optional, rules_from
 from quorbit.network.space.conditions import CONDITIONS, Condition
-from quorbit.node.protocol_menu import PROTOCOLS
+from quorbit.node.protocol_registry import PROTOCOLS
 from quorbit.scenario.base import Table, key_fields, with_fields
 from quorbit.scenario.compute import Compute
 from quorbit.scenario.constellations import CONSTELLATION_TITLES, CONSTELLATIONS

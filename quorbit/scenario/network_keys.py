@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Literal, TypeVar
 from pydantic import Discriminator, Field, Tag
 
 from quorbit.network.delivery.delay_models import MODELS
-from quorbit.network.menu import described, rules_from
+from quorbit.network.key_declarations import described, rules_from
 from quorbit.network.space.gsl import GSL_RULES
 from quorbit.network.space.isl import ISL_RULES
 from quorbit.network.spreading import DISSEMINATIONS

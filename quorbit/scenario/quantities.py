@@ -25,7 +25,7 @@ from pydantic import (
 )
 from pydantic_core import CoreSchema, PydanticCustomError, core_schema
 
-from quorbit.network.menu import Values
+from quorbit.network.key_declarations import Values
 from quorbit.network.space.ground import LONGEST_ACCESS_MS
 from quorbit.scenario.value_lists import values_of
 

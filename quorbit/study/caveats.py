@@ -13,7 +13,7 @@ from itertools import chain
 from statistics import mean, median
 from typing import Final
 
-from quorbit.measure.report_part import OutOf
+from quorbit.measure.result_structs import OutOf
 from quorbit.report.number_format import named_replicas
 from quorbit.scenario.labels import Label
 from quorbit.study.design import Design, drop_shared_words, list_levels

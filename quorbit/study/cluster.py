@@ -15,7 +15,7 @@ from distributed import Client, Future, KilledWorker, as_completed
 
 from quorbit.atomic_files import scratch_folder
 from quorbit.scenario import Scenario, load_scenario
-from quorbit.scenario.bundle import Portable
+from quorbit.scenario.bundle_files import Portable
 from quorbit.study.row import PROCESS_DIED, Job, Row, append_rows, error_row, run_jobs
 
 CONNECT_TIMEOUT_S: Final = 10

@@ -9,7 +9,7 @@ from fnmatch import fnmatchcase
 from functools import cache, cached_property
 from typing import Final, get_args, get_origin
 
-from quorbit.measure.report_part import LESS, MORE, OutOf
+from quorbit.measure.result_structs import LESS, MORE, OutOf
 from quorbit.measure.statistics import Rate, Summary
 from quorbit.result.schema import Definition, all_keys, definitions
 from quorbit.scenario.labels import PERCENT, Label

@@ -8,7 +8,7 @@ import numpy as np
 
 from quorbit.network.space.ground import positions_itrs_km
 from quorbit.scenario import CommitteeTable, Scenario
-from quorbit.scenario.places import GROUND, TERRESTRIAL, Places
+from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL, Places
 from quorbit.world.build import constellation_of
 from quorbit.world.network_objects import stations_of
 from quorbit.world.replica_placement import choose_members, weights_of

@@ -10,8 +10,8 @@ import msgspec
 import numpy as np
 
 from quorbit.consensus.replica import Dag
-from quorbit.node.protocol_menu import load_protocol
-from quorbit.node.trace import Observer
+from quorbit.node.protocol_registry import load_protocol
+from quorbit.node.trace_observers import Observer
 from quorbit.virtual.simulation import simulate
 from quorbit.world.run_settings import Setup
 

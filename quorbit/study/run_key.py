@@ -9,7 +9,7 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Final
 
-from quorbit.node.protocol_menu import files_of
+from quorbit.node.protocol_registry import files_of
 from quorbit.scenario import Scenario
 
 _DECIDE: Final = ("numpy", "scipy", "sgp4", "skyfield")

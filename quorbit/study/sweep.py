@@ -13,9 +13,9 @@ from pathlib import Path
 import msgspec
 
 from quorbit.consensus.replica import Lottery
-from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario import Scenario
-from quorbit.scenario.places import LABORATORY
+from quorbit.scenario.name_lookup import LABORATORY
 from quorbit.study.repetition import OVER, repetition, with_epochs
 from quorbit.study.row import Job, Row, read_row
 from quorbit.study.run_key import run_key

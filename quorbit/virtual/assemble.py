@@ -18,10 +18,10 @@ from quorbit.node.contract import Contract
 from quorbit.node.host import Host
 from quorbit.node.keys import Ed25519, Modelled, Notary
 from quorbit.node.mempool import Pool
-from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.random_streams import seed_bytes
 from quorbit.node.store import MemoryStore, NoStore
-from quorbit.node.trace import Observer, Trace
+from quorbit.node.trace_observers import Observer, Trace
 from quorbit.virtual.batched_votes.ballots import SUPPORTS, Ballots
 from quorbit.virtual.client_streams import build_clients, build_intake, build_lanes
 from quorbit.virtual.messaging import Messaging, build_messaging

@@ -12,13 +12,13 @@ from quorbit.network.delay_map import DelayMap, Snapshot
 from quorbit.node.batch_exchange import BatchExchange, Dealer
 from quorbit.node.batches import BatchedLanes
 from quorbit.node.client_intake import ChooseReplica, Intake, Stream
+from quorbit.node.client_mempools import Lanes
 from quorbit.node.host import Host
-from quorbit.node.lanes import Lanes
 from quorbit.node.random_streams import numpy_random, python_random
-from quorbit.node.trace import Trace
+from quorbit.node.trace_observers import Trace
 from quorbit.scenario.data_files import Transactions
+from quorbit.world.client_settings import Submission, SubmissionRules
 from quorbit.world.run_settings import Setup
-from quorbit.world.submissions import Submission, SubmissionRules
 
 _CHUNK = 1024
 _FIRST_CHUNK = 8

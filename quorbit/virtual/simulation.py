@@ -26,13 +26,13 @@ from quorbit.result.model import Result
 from quorbit.virtual.assemble import Machine, assemble, why_votes_need_events
 from quorbit.virtual.batched_mining.arrival_table import NeedsEventsError
 from quorbit.virtual.batched_mining.engine import mine, why_mining_needs_events
-from quorbit.virtual.lone_replica import check_pace
+from quorbit.virtual.single_replica_limit import check_pace
 from quorbit.world.fault_effects import fault_effects
 
 if TYPE_CHECKING:
     from quorbit.checks.observers import Watch
     from quorbit.consensus.replica import Replica
-    from quorbit.node.trace import Observer
+    from quorbit.node.trace_observers import Observer
     from quorbit.scenario import Scenario
     from quorbit.world.build import World
 

@@ -28,17 +28,17 @@ from quorbit.scenario import CommitteeTable, Fault, GroundStationTable, Network,
 from quorbit.scenario.check_protocol import load_scenario_protocol
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.mistakes import Mistake
+from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.place_names import PlaceNames
-from quorbit.scenario.places import Places
 from quorbit.scenario.quantities import unknown_name_message
-from quorbit.world.episodes import Episodes, episodes_of, outage_in, outages_of
+from quorbit.world.fault_targets import Directory, Target, victims_of
+from quorbit.world.fault_windows import Episodes, episodes_of, outage_in, outages_of
 from quorbit.world.file_warnings import file_warnings
+from quorbit.world.gossip_peers import peer_mistakes
 from quorbit.world.missing_routes import isl_limit_warning, missing_routes
 from quorbit.world.network_objects import build_delay_map, network_model_of, rules_of, shell_of, stations_of
-from quorbit.world.peers import peer_mistakes
 from quorbit.world.replica_placement import choose_members, weights_of
 from quorbit.world.resource_estimate import check_needs
-from quorbit.world.targets import Directory, Target, victims_of
 
 MAX_SAMPLED_TIMES: Final = 20
 """Approximate limit on the number of times that are sampled to measure an outage's effect."""

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from quorbit.network.delivery.faults import Window
 from quorbit.scenario.fault_kinds import FAULTS, OutageFault
 from quorbit.scenario.quantities import seconds
-from quorbit.world.episodes import active_intervals, merge_intervals
+from quorbit.world.fault_windows import active_intervals, merge_intervals
 
 if TYPE_CHECKING:
     from quorbit.scenario import Fault

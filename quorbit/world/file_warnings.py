@@ -15,7 +15,7 @@ from quorbit.network.space.terrestrial import MILLISECOND_NS, great_circle_km
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.scenario.data_files import read_region_table, read_rtts, read_transactions
 from quorbit.scenario.load import station_warnings
-from quorbit.scenario.places import Places
+from quorbit.scenario.name_lookup import Places
 from quorbit.world.network_objects import stations_of, terrestrial_delays_ns
 
 if TYPE_CHECKING:

@@ -26,7 +26,7 @@ from quorbit.node.random_streams import numpy_random
 from quorbit.scenario import Elements, Scenario, WalkerDelta, WalkerStar
 from quorbit.scenario import Shell as ShellTable
 from quorbit.scenario.data_files import read_regions, read_rtts
-from quorbit.scenario.places import Places
+from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.quantities import MAX_TIME_S, milliseconds, seconds
 from quorbit.world.replica_placement import region_indices
 

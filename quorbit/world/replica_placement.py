@@ -10,7 +10,7 @@ from quorbit.network.space.constellation import Constellation
 from quorbit.node.random_streams import sample_indices
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import CommitteeTable, Scenario
-from quorbit.scenario.places import GROUND, LABORATORY, PLANE, TERRESTRIAL, format_shell_names, shells_of
+from quorbit.scenario.name_lookup import GROUND, LABORATORY, PLANE, TERRESTRIAL, format_shell_names, shells_of
 
 
 def choose_members(

@@ -25,12 +25,12 @@ from quorbit.network.delivery.faults import NETWORK_FAULTS
 from quorbit.network.space.constants import DAY_S
 from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.network.spreading.shreds import ShredRules, Shreds
-from quorbit.node.protocol_menu import PROTOCOLS
+from quorbit.node.protocol_registry import PROTOCOLS
 from quorbit.scenario import Scenario
 from quorbit.scenario.check_protocol import PARAMETERS, load_scenario_protocol
 from quorbit.scenario.mistakes import ABSENT, Mistake, ScenarioError
+from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.network_keys import Walker
-from quorbit.scenario.places import Places
 from quorbit.scenario.toml_line_numbers import KeyPath
 
 LIMITS_VARIABLE: Final = "QUORBIT_LIMITS"

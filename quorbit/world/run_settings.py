@@ -18,17 +18,17 @@ from quorbit.network.delivery.channel_stack import ChannelConfig
 from quorbit.network.delivery.faults import NETWORK_FAULTS, FaultSpec, Strike
 from quorbit.network.transport.connections import TransportConfig
 from quorbit.node.cpu import Cpu
-from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.run_config import RunConfig
 from quorbit.scenario.mistakes import ScenarioError
-from quorbit.scenario.places import ORBIT, place_of
+from quorbit.scenario.name_lookup import ORBIT, place_of
 from quorbit.scenario.quantities import milliseconds, seconds
+from quorbit.world.client_settings import SubmissionRules, submission_rules_of
 from quorbit.world.fault_effects import crashes_of, windows_down
+from quorbit.world.fault_targets import victims_of
 from quorbit.world.features import Features, features_of
 from quorbit.world.messaging_rules import MessagingRules, messaging_rules_of
 from quorbit.world.stakes import committee_with, format_stake
-from quorbit.world.submissions import SubmissionRules, submission_rules_of
-from quorbit.world.targets import victims_of
 
 if TYPE_CHECKING:
     from quorbit.scenario import Fault, Scenario

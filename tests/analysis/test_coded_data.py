@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from quorbit import make_scenario
-from quorbit.analysis.coded_data import Coding, client_rows, column_holders, sample_rows
+from quorbit.analysis.data_availability import Coding, client_rows, column_holders, sample_rows
 from quorbit.world.build import build_world
 
 FIRST_SHELL = {"planes": 72, "satellites_per_plane": 22, "phasing": 1, "altitude_km": 550, "inclination_deg": 53}

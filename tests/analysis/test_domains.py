@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 
 from quorbit import make_scenario
-from quorbit.analysis.coded_data import Coding
 from quorbit.analysis.cuts import Cut, VotingGraph, fewest_with_votes, smallest_cut
+from quorbit.analysis.data_availability import Coding
 from quorbit.analysis.domains import domain_rows, voting_graph
 from quorbit.consensus.types import Committee
 from quorbit.network.arrays import NOWHERE

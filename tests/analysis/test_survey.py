@@ -10,8 +10,8 @@ import numpy as np
 import pytest
 
 from quorbit.analysis import condition_counts
+from quorbit.analysis.network_statistics import RouteHistory, route_histories, survey
 from quorbit.analysis.station_coverage import station_rows, why_uncounted
-from quorbit.analysis.survey import RouteHistory, route_histories, survey
 from quorbit.network.arrays import UNREACHABLE
 from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.conditions import Shadow
@@ -95,7 +95,7 @@ def test_a_long_history_is_read_at_the_choices_of_links(monkeypatch: pytest.Monk
     shell = {"planes": 12, "satellites_per_plane": 12, "altitude_km": 1200, "inclination_deg": 60.0}
     plan = build_world(scenario(shell=[shell])).plan_between(["tokyo", "quito"])
     (whole,) = route_histories(plan, [(0, 1)], 1500 * SECOND_NS)
-    monkeypatch.setattr("quorbit.analysis.survey.MOST_READ", 100)
+    monkeypatch.setattr("quorbit.analysis.network_statistics.MOST_READ", 100)
     (long,) = route_histories(plan, [(0, 1)], 1500 * SECOND_NS)
     assert long != whole
     assert (long.until_s, long.handovers) == (whole.until_s, whole.handovers)

@@ -29,7 +29,7 @@ from quorbit.bounds.zero_load import (
 from quorbit.network.arrays import UNREACHABLE, IntArray
 from quorbit.network.delay_map import DelayMap, MatrixDelays
 from quorbit.network.delivery.channel import Propagation
-from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.protocol import Committee, Replica, ReplicaId, Seat
 from quorbit.result.model import Result
 from quorbit.scenario import Scenario, make_scenario

@@ -10,8 +10,8 @@ import pytest
 from playwright.sync_api import Page
 
 from quorbit import Result, load_scenario, simulate
-from quorbit.report.figures.gallery import figure_svg
 from quorbit.report.figures.message_picker import message_picker
+from quorbit.report.figures.registry import figure_svg
 from quorbit.report.page.run_page import report_style
 from tests.browser.pages import OpenPage
 
@@ -74,7 +74,7 @@ def test_a_picked_block_is_drawn_as_matplotlib_draws_it(run: Result, page: Page)
             apart = np.abs(whole[:, None] - there).max(axis=(2, 3), initial=0.0).min(axis=1, initial=np.inf)
             assert (apart < 0.3 * scale).all(), (block, group)
             lost += len(there) * (group == "lost")
-        assert found(r"(block [^<]* s)</text>", expected) == found(r"(block [^<]* s)</text>", picked)
+        assert found(r"(Block [^<]* s)</text>", expected) == found(r"(block [^<]* s)</text>", picked)
         longer.add(scale)
     assert lost > 2
     assert len(longer) > 1, "the axis had to change for a long block"

@@ -9,7 +9,7 @@ from rich.console import Console
 
 from quorbit import simulate
 from quorbit.consensus.replica import Lottery
-from quorbit.node.protocol_menu import load_protocol, protocol_names
+from quorbit.node.protocol_registry import load_protocol, protocol_names
 from quorbit.report.answer import answer
 from quorbit.report.page.run_page import report_page
 from quorbit.report.summary import render_summary

@@ -7,7 +7,7 @@ import re
 import pytest
 
 from quorbit.cli import main
-from quorbit.node.protocol_menu import PROTOCOLS
+from quorbit.node.protocol_registry import PROTOCOLS
 from tests.laboratory import constant, run_matrix
 
 

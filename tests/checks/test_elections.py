@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from quorbit.checks.elections import Elections
+from quorbit.checks.raft_guarantees import Elections
 from quorbit.consensus.protocols.raft import AppendEntries, Raft
 from quorbit.protocol import GENESIS, Block, Committee, Height, Payload, ReplicaId, View
 

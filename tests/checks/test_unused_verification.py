@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
+from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.node.wire import can_aggregate
 from tests.laboratory import constant, run_matrix
 

@@ -21,7 +21,7 @@ from quorbit.commands.terminal import exit_code, print_line, report_user_errors
 from quorbit.consensus.protocols.mysticeti import FAMILIES
 from quorbit.launch.launcher import NodesProgress
 from quorbit.launch.launcher_channel import NodeStatus
-from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
+from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.protocol import BftParameters
 from quorbit.scenario.data_files import read_delays
 

@@ -2,7 +2,7 @@
 
 from copy import deepcopy
 
-from quorbit.consensus.bounded import BoundedDict
+from quorbit.consensus.bounded_dict import BoundedDict
 
 
 def test_the_key_that_was_put_first_is_evicted_first_even_if_it_was_put_again():

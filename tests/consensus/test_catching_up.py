@@ -9,7 +9,7 @@ import pytest
 from quorbit import Observer, make_scenario, simulate
 from quorbit.consensus.protocols.orbitbft import InPlane, OrbitBft
 from quorbit.consensus.protocols.pbft import PREPARE, PrePrepare
-from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
+from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.protocol import GENESIS, Ancestors, Block, Broadcast, ChainReplica, Payload, Send, Vote
 from quorbit.starter.my_protocol import MyProtocol
 from tests.laboratory import constant, run_matrix

@@ -12,8 +12,8 @@ from msgspec.structs import replace as replace_struct
 from quorbit.consensus.effects import Settled
 from quorbit.consensus.groups import Group, Within
 from quorbit.consensus.protocols.pbft import NewView, Pbft, PbftParameters, PrePrepare, StableCheckpoint
-from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
-from quorbit.node.trace import Observer
+from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
+from quorbit.node.trace_observers import Observer
 from quorbit.protocol import (
     GENESIS,
     Adopted,

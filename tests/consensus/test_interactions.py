@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
+from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from tests.consensus.interaction import COLUMNS, played
 
 SCRIPTS = Path(__file__).parent / "interactions"

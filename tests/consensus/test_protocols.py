@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from quorbit.consensus.replica import NOT_SAID
-from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
+from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.protocol import Replica
 from tests.consensus.stage import seat
 

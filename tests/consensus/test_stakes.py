@@ -14,7 +14,7 @@ from quorbit.bounds.prediction import scenario_bound
 from quorbit.bounds.zero_load import first_views
 from quorbit.consensus.tally import Ballot
 from quorbit.consensus.types import round_robin
-from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
+from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.protocol import GENESIS, Committee, ReplicaId, Tally, View
 from quorbit.scenario import ScenarioError, make_scenario
 from tests.consensus.stage import certificate, child, vote

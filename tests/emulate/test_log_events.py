@@ -14,13 +14,13 @@ import numpy as np
 import pytest
 
 from quorbit.emulate.event_times import EventRow, event_rows, event_times, event_ways, log_events_table
-from quorbit.emulate.log_clock import LogClock
 from quorbit.emulate.log_events import LoggedEvent, LogPattern, RunStart, read_log_events
+from quorbit.emulate.timestamp_output import LogClock
 from quorbit.network.delay_map import MatrixDelays
 from quorbit.report.figures.event_timeline import event_durations, event_summary, event_timeline
 from quorbit.report.page.emulation_page import answer_from_events, event_latency_header, event_latency_rows
 from quorbit.scenario import make_scenario
-from quorbit.scenario.formulas import Formula
+from quorbit.scenario.log_formulas import Formula
 from quorbit.scenario.programs import LogEvent
 from tests.realtime.emulations import in_orbit
 

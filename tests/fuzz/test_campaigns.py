@@ -26,8 +26,8 @@ from quorbit.fuzz.campaign import _initialise_worker, run_campaign
 from quorbit.fuzz.draw import committee_size, draw
 from quorbit.fuzz.shrink import shrink
 from quorbit.fuzz.trial import attempt
-from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
-from quorbit.node.trace import Observer
+from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
+from quorbit.node.trace_observers import Observer
 from quorbit.protocol import Block, Dag, Lottery, ReplicaId
 from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate

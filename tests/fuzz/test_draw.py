@@ -14,7 +14,7 @@ from quorbit.consensus.protocols.raft import Raft
 from quorbit.fuzz.draw import committee_size, draw, draw_for_campaign, faulty_replicas, is_within_fault_bound
 from quorbit.fuzz.trial import attempt
 from quorbit.fuzz.twins.enumeration import has_schedules
-from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
+from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.protocol import Lottery
 from quorbit.scenario import make_scenario
 from quorbit.scenario.fault_kinds import FAULTS

@@ -22,7 +22,7 @@ from quorbit.fuzz.trial import Trial, attempt
 from quorbit.network.delivery.delay_models import MODELS
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.node.host import Host
-from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
+from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.node.random_streams import python_random
 from quorbit.protocol import ProtocolFacts
 from quorbit.scenario import make_scenario

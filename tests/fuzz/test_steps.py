@@ -21,7 +21,7 @@ from quorbit.fuzz.steps.replay import describe, replay, shrink_script
 from quorbit.fuzz.steps.run import Run
 from quorbit.fuzz.steps.scheduler import Ambush, Scheduler, draw_script, play_steps
 from quorbit.fuzz.steps.script import Script, Step, format_script, read_script
-from quorbit.node.protocol_menu import PROTOCOLS
+from quorbit.node.protocol_registry import PROTOCOLS
 from quorbit.protocol import GENESIS, Block, Payload, Persist, QuorumCertificate, Vote
 
 MUTANTS = "tests.fuzz.mutants"

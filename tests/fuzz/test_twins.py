@@ -39,8 +39,8 @@ from quorbit.fuzz.twins.schedules import FANS, Round, Space, set_partitions
 from quorbit.fuzz.twins.targeted import Aim, search
 from quorbit.fuzz.twins.to_scenario import schedule_tables
 from quorbit.measure.dag_as_chain import as_child_of
-from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
-from quorbit.node.trace import Observer
+from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
+from quorbit.node.trace_observers import Observer
 from quorbit.protocol import GENESIS, Block, Committee, Dag, ReplicaId
 from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate

@@ -14,8 +14,8 @@ from hypothesis import strategies as st
 
 from quorbit.launch import collect
 from quorbit.launch.collect import ReportAssembler, Undelivered, ledger_so_far, replay, undelivered, with_stops
-from quorbit.measure.ledger import NOT_YET, Ledger
-from quorbit.node.process.framing import Piece
+from quorbit.measure.block_ledger import NOT_YET, Ledger
+from quorbit.node.process.frame_types import Piece
 from quorbit.node.process.lifecycle import NodeReport
 from quorbit.node.process.node_counters import NodeCounters, encode_counters
 from quorbit.node.process.trace_log import (
@@ -31,8 +31,8 @@ from quorbit.node.process.trace_log import (
     TraceRecord,
     record_decoder,
 )
-from quorbit.node.protocol_menu import load_protocol
-from quorbit.node.trace import Trace
+from quorbit.node.protocol_registry import load_protocol
+from quorbit.node.trace_observers import Trace
 from quorbit.protocol import (
     GENESIS,
     Block,

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from quorbit.measure.ledger import Ledger
+from quorbit.measure.block_ledger import Ledger
 from quorbit.measure.network_load import network_metrics
 from quorbit.network.delivery.in_flight import Delays
 from quorbit.network.spreading.gossip import GossipAccount

@@ -10,7 +10,7 @@ import pytest
 
 from quorbit.bounds.prediction import predicted_forks
 from quorbit.consensus.protocols.longest_chain import Mined
-from quorbit.measure.ledger import Ledger
+from quorbit.measure.block_ledger import Ledger
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.statistics import proportion
 from quorbit.node.mempool import Mempool

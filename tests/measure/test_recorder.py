@@ -58,7 +58,7 @@ def test_the_slowest_the_typical_and_the_first_block_are_kept_before_others(monk
     delay_ns = constant(4, 10)
     delay_ns[1] += 3 * MS  # blocks of replica 1 are the slowest
     whole = run_matrix("tendermint", delay_ns, 1.0)
-    monkeypatch.setattr("quorbit.measure.recorder.MAX_STORED", 150)
+    monkeypatch.setattr("quorbit.measure.message_recorder.MAX_STORED", 150)
     some = run_matrix("tendermint", delay_ns, 1.0)
     assert some.digest == whole.digest
     assert some.recorded.messages == len(some.messages) <= 150 < some.recorded.of
@@ -73,7 +73,7 @@ def test_the_slowest_the_typical_and_the_first_block_are_kept_before_others(monk
 
 def test_a_long_run_forgets_messages_while_it_lasts(monkeypatch: pytest.MonkeyPatch) -> None:
     whole = pbft()
-    monkeypatch.setattr("quorbit.measure.recorder.MAX_BUFFERED", 200)
+    monkeypatch.setattr("quorbit.measure.message_recorder.MAX_BUFFERED", 200)
     some = pbft()
     assert 0 < len(some.messages) < len(whole.messages)
     assert some.recorded.of == len(whole.messages)
@@ -82,7 +82,7 @@ def test_a_long_run_forgets_messages_while_it_lasts(monkeypatch: pytest.MonkeyPa
 
 
 def test_of_many_replicas_some_stand_for_all(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorbit.measure.recorder.MAX_RECORDED_REPLICAS", 5)
+    monkeypatch.setattr("quorbit.measure.message_recorder.MAX_RECORDED_REPLICAS", 5)
     result = pbft(10)
     lanes = {0, 2, 4, 6, 8}
     assert result.recorded.replicas == 5

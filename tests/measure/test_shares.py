@@ -9,7 +9,7 @@ import pytest
 
 from quorbit.measure.fairness import MAX_GROUPS, PlaneShare, chain_quality, fairness, plane_share
 from quorbit.result.schema import definitions
-from quorbit.scenario.places import group_of, place_of, plane_of
+from quorbit.scenario.name_lookup import group_of, place_of, plane_of
 
 
 def made_by(*proposers: int) -> Any:

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from quorbit.consensus.protocols.longest_chain import Mined
-from quorbit.measure.ledger import Ledger
+from quorbit.measure.block_ledger import Ledger
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.throughput import WorkloadMetrics, workload_metrics, workload_warnings
 from quorbit.node.mempool import Mempool

@@ -9,7 +9,7 @@ from skyfield.api import load_file
 from skyfield.framelib import itrs
 from skyfield.positionlib import Geocentric
 
-from quorbit.network.menu import keys_of
+from quorbit.network.key_declarations import keys_of
 from quorbit.network.space.conditions import CONDITIONS, Belt, Shadow, windows
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.frames import time_scale

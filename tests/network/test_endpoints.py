@@ -5,7 +5,7 @@ import random
 import numpy as np
 import pytest
 
-from quorbit.network.space.endpoints import Endpoints, WalkerNames
+from quorbit.network.space.endpoint_names import Endpoints, WalkerNames
 from quorbit.network.space.terminals import grant_terminals
 
 

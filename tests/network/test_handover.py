@@ -17,7 +17,7 @@ from quorbit.network.delay_map import Outage
 from quorbit.network.routes import isl_cache
 from quorbit.network.routes.handover import Handover, ReconfigurationSchedule
 from quorbit.network.routes.orbit_delays import OrbitDelays
-from quorbit.network.routes.timetable import Timetable
+from quorbit.network.routes.precomputed_delays import Timetable
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.ground import GroundStation

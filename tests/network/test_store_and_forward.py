@@ -15,7 +15,7 @@ from quorbit.network.delivery.faults import FaultSpec, Strike
 from quorbit.network.delivery.relay_buffers import RelayBuffer, Stay
 from quorbit.network.delivery.store_and_forward import StoreAndForwardRules
 from quorbit.network.routes.contacts import Contact
-from quorbit.network.routes.timetable import Timetable
+from quorbit.network.routes.precomputed_delays import Timetable
 from quorbit.node.random_streams import numpy_random
 from tests.network.test_contacts import SECOND_NS, both_ways, contact, plan_between
 

@@ -11,7 +11,7 @@ import pytest
 
 from quorbit.network.delay_map import DelayMap, MatrixDelays, Outage, boundaries_ns
 from quorbit.network.routes.orbit_delays import OrbitDelays
-from quorbit.network.routes.timetable import Timetable
+from quorbit.network.routes.precomputed_delays import Timetable
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.ground import GroundStation
 from quorbit.network.space.isl import IslPolicy

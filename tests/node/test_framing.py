@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorbit.node.process.framing import (
+from quorbit.node.process.frame_types import (
     ALL,
     LAUNCHER,
     MAX_FRAME_BYTES,

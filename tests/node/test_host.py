@@ -20,7 +20,7 @@ from quorbit.node.cpu import Cpu, Work
 from quorbit.node.host import Host
 from quorbit.node.keys import Modelled, Notary
 from quorbit.node.store import MemoryStore
-from quorbit.node.trace import Observer, Trace
+from quorbit.node.trace_observers import Observer, Trace
 from quorbit.node.wire import Envelope
 from quorbit.protocol import (
     GENESIS,

@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorbit.node.process import inbox
-from quorbit.node.process.framing import ALL, Body, Frame, Greeting, MessageFrame, Refusal, Refused, sign_frame
+from quorbit.node.process.frame_types import ALL, Body, Frame, Greeting, MessageFrame, Refusal, Refused, sign_frame
 from quorbit.node.process.inbox import MAX_WAIT_NS, VERIFY_AHEAD_NS, Inbox, ReceivedFrame
 from quorbit.node.signing import SigningKey
 

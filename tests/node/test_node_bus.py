@@ -9,7 +9,7 @@ import pytest
 
 from quorbit.network.arrays import IntArray
 from quorbit.network.delivery.channel import Drop
-from quorbit.node.process.framing import ALL
+from quorbit.node.process.frame_types import ALL
 from quorbit.node.process.replica_runner import NodeBus
 from quorbit.node.wire import Envelope, encode
 from quorbit.protocol import BlockId, Height, ReplicaId, View, Vote

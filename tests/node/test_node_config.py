@@ -13,7 +13,7 @@ from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.delivery.channel_stack import ChannelConfig
 from quorbit.network.delivery.delay_models import Draws
 from quorbit.network.delivery.faults import FaultSpec, Strike
-from quorbit.network.routes.timetable import Timetable
+from quorbit.network.routes.precomputed_delays import Timetable
 from quorbit.node.cpu import Cpu
 from quorbit.node.process.node_config import NodeConfig, node_config_for, pack, unpack
 from quorbit.node.run_config import RunConfig

@@ -13,7 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorbit.node.process import reliable_stream
-from quorbit.node.process.framing import (
+from quorbit.node.process.frame_types import (
     ALL,
     Body,
     Frame,

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from quorbit.node.process import topics
-from quorbit.node.process.framing import (
+from quorbit.node.process.frame_types import (
     ALL,
     LAUNCHER,
     Body,

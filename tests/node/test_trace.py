@@ -7,7 +7,7 @@ from typing import Any
 
 import numpy as np
 
-from quorbit.node.trace import Observer, Trace
+from quorbit.node.trace_observers import Observer, Trace
 from quorbit.node.wire import Envelope
 from quorbit.protocol import GENESIS, Block, BlockId, Height, ReplicaId, View, Vote
 from tests.logged import EVENTS

@@ -18,8 +18,8 @@ from quorbit.node.process.trace_log import (
     TraceRecord,
     record_decoder,
 )
-from quorbit.node.protocol_menu import load_protocol
-from quorbit.node.trace import Observer, Trace
+from quorbit.node.protocol_registry import load_protocol
+from quorbit.node.trace_observers import Observer, Trace
 from quorbit.node.wire import Envelope
 from quorbit.protocol import GENESIS, Block, BlockId, Height, Payload, Reason, ReplicaId, View, Vote
 from quorbit.result.model import Result

@@ -21,7 +21,7 @@ from quorbit.node.cpu import Cpu
 from quorbit.node.host import Host
 from quorbit.node.keys import Modelled, Notary
 from quorbit.node.store import MemoryStore
-from quorbit.node.trace import Trace
+from quorbit.node.trace_observers import Trace
 from quorbit.node.watchdog import HANDLER_TIMEOUT_S, TIMEOUT_VARIABLE, patience_s, watched
 from quorbit.protocol import Effect, ReplicaId, SetTimer
 

@@ -48,7 +48,7 @@ from quorbit.consensus.protocols.pbft import NewView, Prepared, PrePrepare, Stab
 from quorbit.consensus.protocols.raft import AppendEntries, Behind, Granted, LeaderHeartbeat, Outdated, RequestVote
 from quorbit.consensus.protocols.streamlet import Echo
 from quorbit.consensus.protocols.tendermint import NIL, RoundCertificate, Standing, TendermintProposal
-from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
+from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.node.wire import Envelope, decoder, encode, signed_bytes
 from quorbit.protocol import (
     GENESIS,

@@ -14,7 +14,7 @@ import msgspec
 
 from quorbit.node.keys import Ed25519, Notary
 from quorbit.node.process import topics
-from quorbit.node.process.framing import (
+from quorbit.node.process.frame_types import (
     ALL,
     LAUNCHER,
     MAX_FRAME_BYTES,

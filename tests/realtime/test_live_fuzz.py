@@ -25,13 +25,13 @@ from quorbit.launch.launcher_channel import LauncherChannel
 from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.network.mqtt.connection import MqttLink
 from quorbit.network.mqtt.realtime import RealTimeClock
-from quorbit.network.routes.timetable import Timetable
+from quorbit.network.routes.precomputed_delays import Timetable
 from quorbit.node.process import topics
-from quorbit.node.process.framing import LAUNCHER, Heartbeat, Refusal, ResendRequest, parse_frame
+from quorbit.node.process.frame_types import LAUNCHER, Heartbeat, Refusal, ResendRequest, parse_frame
 from quorbit.node.process.inbox import Inbox, ReceivedFrame
 from quorbit.node.process.node_config import NodeConfig, node_config_for
 from quorbit.node.process.trace_log import DeliveredRecord, record_decoder
-from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.protocol import ReplicaId
 from quorbit.scenario import make_scenario
 from quorbit.world.build import build_world

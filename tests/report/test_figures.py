@@ -19,11 +19,11 @@ import pytest
 
 from quorbit import Result, load_scenario, make_scenario, simulate
 from quorbit.report.figures.canvas import COLOURS, HELD, RULE, label_lines, new_figure
-from quorbit.report.figures.gallery import FIGURES, figure_svg, figures_of
 from quorbit.report.figures.laser_map import laser_map
 from quorbit.report.figures.latency_curves import finality_curves, propagation_curves, propagation_delay_curves
 from quorbit.report.figures.message_log import message_log
 from quorbit.report.figures.message_picker import message_picker
+from quorbit.report.figures.registry import FIGURES, figure_svg, figures_of
 from tests.shipped_runs import demo
 
 ROOT = Path(__file__).parents[2]
@@ -357,7 +357,7 @@ from hashlib import sha256
 from pathlib import Path
 from quorbit import Result
 from quorbit.report.figures.latency_curves import finality_curves, propagation_delay_curves, propagation_curves
-from quorbit.report.figures.gallery import figure_svg, figures_of
+from quorbit.report.figures.registry import figure_svg, figures_of
 from quorbit.report.figures.message_picker import message_picker
 result = Result.read(Path(sys.argv[1]))
 drawn = "".join(figure_svg(result, name) for name in figures_of(result)) + message_picker(result)

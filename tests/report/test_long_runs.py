@@ -13,7 +13,7 @@ from rich.console import Console
 
 from quorbit import Result, make_scenario, simulate
 from quorbit.report.figures.canvas import new_figure
-from quorbit.report.figures.gallery import FIGURES, figures_of
+from quorbit.report.figures.registry import FIGURES, figures_of
 from quorbit.report.figures.scales import set_time_range, with_unit
 from quorbit.report.notebook import notebook_html
 from quorbit.report.page.run_page import report_page

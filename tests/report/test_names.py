@@ -17,7 +17,7 @@ from quorbit import make_scenario, simulate
 from quorbit.analysis.link_graph import write_graph
 from quorbit.cli import main
 from quorbit.report.exports.perfetto import trace_of
-from quorbit.report.figures.gallery import figure_svg
+from quorbit.report.figures.registry import figure_svg
 from quorbit.report.page.run_page import report_page
 from quorbit.study.analysis import analyse
 from quorbit.study.row import Row

@@ -15,7 +15,7 @@ import pytest
 from quorbit import Result, ScenarioError, load_scenario, simulate
 from quorbit.cli import main
 from quorbit.node.protocol_source import KEPT
-from quorbit.report.protocol_notes import NOTES_FILE
+from quorbit.report.stored_report_parts import NOTES_FILE
 
 ROOT = Path(__file__).parents[2]
 MARK = "import os\nopen(os.path.join(os.environ['MARKS'], __name__), 'w').close()\n"
@@ -193,7 +193,7 @@ def test_a_process_that_has_loaded_the_same_protocol_repeats(run, tmp_path):
 
 
 def test_a_protocol_that_was_installed_repeats_by_its_name_where_it_is_not(run, monkeypatch):
-    monkeypatch.setattr("quorbit.node.protocol_menu._KEPT_PATHS", {})
+    monkeypatch.setattr("quorbit.node.protocol_registry._KEPT_PATHS", {})
     (run / "protocol" / KEPT / "entry_points.txt").write_text("[quorbit.protocols]\nkept_name = kept_mine:Mine\n")
     file = run / "scenario.toml"
     file.write_text(file.read_text().replace("kept_mine:Mine", "kept_name"))

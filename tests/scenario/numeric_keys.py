@@ -7,7 +7,7 @@ from functools import cache
 import msgspec
 
 from quorbit.consensus.byzantine import BEHAVIOURS
-from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
+from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.scenario import Scenario
 
 LABORATORY = """\

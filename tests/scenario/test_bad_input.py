@@ -3,7 +3,7 @@
 
 import pytest
 
-from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario import ScenarioError, load_scenario, make_scenario
 from tests.scenario.mistakes import BREAKABLE, ISS, ORBIT, problems
 

@@ -7,7 +7,7 @@ import pytest
 
 import quorbit
 from quorbit.cli import main
-from quorbit.node.protocol_menu import PROTOCOLS
+from quorbit.node.protocol_registry import PROTOCOLS
 from quorbit.scenario import ScenarioError, load_scenario, make_scenario
 from quorbit.scenario.constellations import CONSTELLATIONS
 

@@ -14,7 +14,7 @@ import pytest
 
 from quorbit import ScenarioError, load_scenario, make_scenario, simulate
 from quorbit.cli import main
-from quorbit.node.protocol_menu import PROTOCOLS, hidden_entries, load_protocol, protocol_names
+from quorbit.node.protocol_registry import PROTOCOLS, hidden_entries, load_protocol, protocol_names
 
 ROOT = Path(__file__).parents[2]
 SCENARIO = """

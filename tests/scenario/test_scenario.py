@@ -24,8 +24,8 @@ from quorbit.scenario import (
     make_scenario,
 )
 from quorbit.scenario.data_files import TableError, read_delays, read_rtts
+from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.overrides import FILE_KEYS
-from quorbit.scenario.places import Places
 from quorbit.scenario.reference import scenario_markdown, scenario_schema
 from quorbit.scenario.toml_line_numbers import index_lines, line_of
 from tests.scenario.mistakes import SCHEDULE

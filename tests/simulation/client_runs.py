@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 
 from quorbit.measure.dag_as_chain import as_child_of
-from quorbit.node.protocol_menu import load_protocol
-from quorbit.node.trace import Observer
+from quorbit.node.protocol_registry import load_protocol
+from quorbit.node.trace_observers import Observer
 from quorbit.protocol import GENESIS, Block, Dag
 from quorbit.result.model import Result
 from quorbit.scenario import make_scenario

@@ -8,7 +8,7 @@ import numpy as np
 from hypothesis import strategies as st
 
 from quorbit.network.arrays import IntArray
-from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.protocol import Committee
 from quorbit.result.model import Result
 from tests.laboratory import MS, constant

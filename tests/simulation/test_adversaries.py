@@ -13,7 +13,7 @@ from quorbit.checks.observers import setup_warnings
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.consensus.byzantine.mining import PrivateAttack
 from quorbit.consensus.protocols.pbft import Pbft, ViewChange
-from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
+from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.protocol import Effect, Lottery
 from quorbit.result.model import Result
 from quorbit.scenario import make_scenario

@@ -15,7 +15,7 @@ import pytest
 from quorbit.consensus.messages import LanePayload
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.consensus.replica import Payloads
-from quorbit.node.protocol_menu import protocol_names
+from quorbit.node.protocol_registry import protocol_names
 from quorbit.node.random_streams import numpy_random
 from quorbit.protocol import AnyPayload, Block, Seat
 from quorbit.report.run_tables import cells, times_table

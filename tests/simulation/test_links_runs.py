@@ -16,7 +16,7 @@ from quorbit.network.delivery.queued_links import Fabric
 from quorbit.network.spreading.dissemination import FloodedMessage
 from quorbit.network.spreading.gossip import Rumour
 from quorbit.network.spreading.shreds import Shredded
-from quorbit.node.trace import Observer
+from quorbit.node.trace_observers import Observer
 from quorbit.node.wire import Envelope
 from quorbit.protocol import ReplicaId
 from quorbit.result.model import Result

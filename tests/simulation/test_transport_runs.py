@@ -9,7 +9,7 @@ from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.channel_stack import ChannelConfig, channels
 from quorbit.network.delivery.faults import FaultSpec, Strike
-from quorbit.network.routes.timetable import Timetable
+from quorbit.network.routes.precomputed_delays import Timetable
 from quorbit.network.transport.connections import TransportConfig
 from quorbit.network.transport.rules import TransportRules
 from quorbit.report.finality_breakdown import split_finality

@@ -16,7 +16,7 @@ from quorbit.bounds.zero_load import FAR, Proposals, block_bounds, rank
 from quorbit.consensus.types import Committee
 from quorbit.network.arrays import IntArray
 from quorbit.network.routes.contacts import Contact, ContactFinder, ContactPlan
-from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
+from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.result.model import Result
 from quorbit.scenario import ScenarioError, load_scenario, make_scenario
 from quorbit.virtual.simulation import simulate

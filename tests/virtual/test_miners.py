@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from quorbit.node.trace import Observer
+from quorbit.node.trace_observers import Observer
 from quorbit.result.model import Result
 from quorbit.scenario import Scenario, make_scenario
 from quorbit.virtual import simulation

@@ -12,7 +12,7 @@ import pytest
 
 from quorbit.analysis.handover_counts import turns_until
 from quorbit.analysis.link_graph import link_graph
-from quorbit.analysis.survey import survey
+from quorbit.analysis.network_statistics import survey
 from quorbit.network.arrays import UNREACHABLE
 from quorbit.network.delay_map import MatrixDelays
 from quorbit.network.routes.handover import Handover
@@ -23,7 +23,7 @@ from quorbit.network.space.gsl import GslPolicy
 from quorbit.scenario import ScenarioError, load_scenario, make_scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import World, build_world, world_for
-from quorbit.world.targets import Target
+from quorbit.world.fault_targets import Target
 from tests.network.element_files import element_file, orbits
 from tests.shared import element_sets
 
@@ -157,7 +157,7 @@ def test_infinite_intervals_freeze_the_plan():
 
 def frozen_table(world, at_s, folder):
     """The delays of a plan as `quorbit sky --delays` writes them."""
-    from quorbit.commands.sky_files import delay_rows, write_delays
+    from quorbit.commands.sky_exports import delay_rows, write_delays
 
     write_delays(folder / "delays.csv", delay_rows(world.plan, [at_s]))
     return folder / "delays.csv"

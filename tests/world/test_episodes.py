@@ -10,7 +10,7 @@ import pytest
 
 from quorbit import ScenarioError, make_scenario, simulate
 from quorbit.network.space.conditions import Shadow
-from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.world.build import build_world
 from quorbit.world.run_settings import run_config_of
 

@@ -4,7 +4,7 @@ import pytest
 
 from quorbit.analysis.block_propagation import arrivals, plan_from, times_ms
 from quorbit.scenario import load_scenario
-from quorbit.scenario.places import Places
+from quorbit.scenario.name_lookup import Places
 from quorbit.world.build import build_world
 
 GROUPS = ["low30", "low_sso", "mid30", "mid_sso", "high30", "high_sso"]

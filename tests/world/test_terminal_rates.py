@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from quorbit.network.routes.mesh import LinkClass
-from quorbit.network.routes.timetable import EVERYBODY, Timetable
+from quorbit.network.routes.precomputed_delays import EVERYBODY, Timetable
 from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world

@@ -14,7 +14,6 @@ from typing import Any, Final, cast
 import msgspec
 import numpy as np
 
-from quorbit.checks.elections import Elections
 from quorbit.checks.invariants import (
     Agreement,
     CertificateSoundness,
@@ -24,6 +23,7 @@ from quorbit.checks.invariants import (
     NoDoubleVote,
     Validity,
 )
+from quorbit.checks.raft_guarantees import Elections
 from quorbit.consensus.byzantine import BEHAVIOURS, Adversary, byzantine_member_factory, wrap_in_adversaries
 from quorbit.consensus.effects import Broadcast, Committed, Effect, Fact, Persist, Send, Settled
 from quorbit.consensus.messages import GENESIS, Block, Message, Payload
@@ -38,9 +38,9 @@ from quorbit.node.cpu import Cpu
 from quorbit.node.host import Host, Timer
 from quorbit.node.keys import Modelled, Notary
 from quorbit.node.mempool import Pool
-from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.store import MemoryStore
-from quorbit.node.trace import Observer, Trace
+from quorbit.node.trace_observers import Observer, Trace
 from quorbit.node.wire import Envelope
 
 DELTA_NS: Final = 100_000_000

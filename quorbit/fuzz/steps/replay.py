@@ -14,7 +14,7 @@ from quorbit.fuzz.steps.run import RECOVERIES, STALLED, Run
 from quorbit.fuzz.steps.script import Script
 from quorbit.fuzz.trial import Trial
 from quorbit.network.arrays import IntArray
-from quorbit.node.trace import Observer
+from quorbit.node.trace_observers import Observer
 from quorbit.node.wire import Envelope
 from quorbit.report.trace.event_lines import Line
 from quorbit.report.trace.event_words import phrase

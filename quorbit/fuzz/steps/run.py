@@ -24,7 +24,7 @@ from quorbit.fuzz.steps.mutations import mutate
 from quorbit.fuzz.steps.script import Script, Step
 from quorbit.fuzz.trial import Trial
 from quorbit.node.contract import ProtocolError
-from quorbit.node.trace import Observer
+from quorbit.node.trace_observers import Observer
 from quorbit.node.watchdog import patience_s, watched
 from quorbit.node.wire import Envelope, decoder, encode
 from quorbit.report.number_format import counted

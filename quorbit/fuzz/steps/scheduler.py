@@ -25,7 +25,7 @@ from quorbit.fuzz.steps.run import Link, Run
 from quorbit.fuzz.steps.script import Script, Step
 from quorbit.fuzz.trial import Trial
 from quorbit.fuzz.twins.enumeration import has_schedules
-from quorbit.node.protocol_menu import load_protocol
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.random_streams import python_random
 from quorbit.node.wire import Envelope, encode
 from quorbit.virtual.simulation import gc_disabled

@@ -20,7 +20,7 @@ from quorbit.fuzz.twins.branching import play_all
 from quorbit.fuzz.twins.checks import Outcome
 from quorbit.fuzz.twins.schedules import FANS, Space
 from quorbit.fuzz.twins.targeted import search
-from quorbit.node.protocol_menu import PROTOCOLS, load_protocol
+from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.node.random_streams import python_random
 from quorbit.node.watchdog import give_up, interrupt, patience_s, wakeable
 from quorbit.virtual.simulation import gc_disabled

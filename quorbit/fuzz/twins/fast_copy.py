@@ -18,7 +18,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from quorbit.consensus.bounded import BoundedDict
+from quorbit.consensus.bounded_dict import BoundedDict
 
 Memo = dict[int, Any]
 """The copies made so far, by `id()` of the original. Containers are not memoised, because no two objects share one."""

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from xlsxwriter import Workbook
 
-from quorbit.measure.report_part import ReportPart
+from quorbit.measure.result_structs import ReportPart
 from quorbit.measure.statistics import Rate, Summary
 from quorbit.report.answer import answer
 from quorbit.result.model import TABLES, Result

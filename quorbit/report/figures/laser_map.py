@@ -25,7 +25,7 @@ from quorbit.report.figures.canvas import (
 from quorbit.report.figures.scales import format_axis_ticks
 from quorbit.report.number_format import format_percent, number
 from quorbit.scenario import WalkerDelta, WalkerStar
-from quorbit.scenario.places import ORBIT, place_of
+from quorbit.scenario.name_lookup import ORBIT, place_of
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure

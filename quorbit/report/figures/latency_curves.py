@@ -28,7 +28,7 @@ from quorbit.report.figures.canvas import (
 from quorbit.report.figures.scales import format_axis_ticks, set_time_range, with_unit
 from quorbit.report.number_format import time_text
 from quorbit.report.replay import can_recompute_routes
-from quorbit.scenario.places import place_of
+from quorbit.scenario.name_lookup import place_of
 from quorbit.time_units import unit_of
 
 if TYPE_CHECKING:

@@ -22,15 +22,15 @@ from typing import TYPE_CHECKING, Any, Final, Self
 import numpy as np
 import pyarrow as pa
 
-from quorbit.measure.ledger import NOT_YET, Ledger
-from quorbit.node.protocol_menu import load_protocol
+from quorbit.measure.block_ledger import NOT_YET, Ledger
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.report.globe.page import render_scene_page
 from quorbit.report.globe.scene import MOST_ARRIVALS, Scene, SceneBuilder, SceneRun, scene_of, shown_s, why_no_globe
 from quorbit.result.columns import events_table
 from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:
-    from quorbit.measure.recorder import Disturbance
+    from quorbit.measure.message_recorder import Disturbance
     from quorbit.result.model import Result
     from quorbit.world.build import World
 

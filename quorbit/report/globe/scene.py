@@ -25,11 +25,11 @@ from quorbit.network.space.terrestrial import MILLISECOND_NS
 from quorbit.report.globe.drawn_network import MOST_CHOICES, DrawnNetwork, LinkLifetimes
 from quorbit.report.globe.packed_columns import LARGEST_CODE, PackedColumns
 from quorbit.report.number_format import format_targets
-from quorbit.report.protocol_notes import ProtocolNotes, stored_notes, voting_of
+from quorbit.report.stored_report_parts import ProtocolNotes, stored_notes, voting_of
 from quorbit.result.columns import COLUMNS
 from quorbit.scenario.quantities import seconds
 from quorbit.world.build import World
-from quorbit.world.episodes import Episodes, active_intervals, outages_of
+from quorbit.world.fault_windows import Episodes, active_intervals, outages_of
 
 if TYPE_CHECKING:
     from pyarrow import ChunkedArray, Table

@@ -14,14 +14,14 @@ from markupsafe import Markup, escape
 from quorbit.escaping import command_line
 from quorbit.report.answer import answer, describe_propagation, has_stalled, other_violations
 from quorbit.report.figures.canvas import FULL_IN
-from quorbit.report.figures.gallery import FIGURES, figure_svg, figures_of
 from quorbit.report.figures.message_picker import message_picker
+from quorbit.report.figures.registry import FIGURES, figure_svg, figures_of
 from quorbit.report.globe.page import globe_page
 from quorbit.report.globe.scene import why_no_globe
 from quorbit.report.number_format import counted, number, time_text
 from quorbit.report.page.glossary import Glossary
-from quorbit.report.protocol_notes import failure_excerpt, finality_parts_ms
 from quorbit.report.run_tables import cells, facts_table, head, times_table
+from quorbit.report.stored_report_parts import failure_excerpt, finality_parts_ms
 from quorbit.report.summary import count_checks
 from quorbit.scenario import ScenarioError
 from quorbit.scenario.assumptions import list_assumptions

@@ -15,7 +15,7 @@ from quorbit.consensus.types import BlockId, ReplicaId, View
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import Directions
 from quorbit.network.delivery.forwarding import UNDER_WAY
-from quorbit.node.trace import Observer
+from quorbit.node.trace_observers import Observer
 from quorbit.node.wire import Envelope
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ blocks (`arrival_table.py`).
 - With gossip, or links with queues, many blocks are spread at once. Their parents are guessed, and then corrected until
   parents and arrival times are consistent (`fixed_point.py`).
 
-`replay.py` then derives the run's trace of events. The trace's hash and the result are identical to those of an
+`chain_adoption.py` then derives the run's trace of events. The trace's hash and the result are identical to those of an
 event-by-event simulation.
 """
 
@@ -21,17 +21,17 @@ import numpy as np
 
 from quorbit.consensus.messages import GENESIS
 from quorbit.consensus.protocols.longest_chain import LongestChain
-from quorbit.measure.recorder import MAX_BUFFERED, MAX_RECORDED_REPLICAS
+from quorbit.measure.message_recorder import MAX_BUFFERED, MAX_RECORDED_REPLICAS
 from quorbit.network.arrays import FAR_NS
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.virtual.assemble import Machine
 from quorbit.virtual.batched_mining.arrival_table import ArrivalTable, NeedsEventsError
+from quorbit.virtual.batched_mining.chain_adoption import Replay
 from quorbit.virtual.batched_mining.cpu_times import charge_cpus, free_ns
 from quorbit.virtual.batched_mining.fixed_point import FixedPoint, ReportProgress
 from quorbit.virtual.batched_mining.flood import BatchedFlood
 from quorbit.virtual.batched_mining.gossip import BatchedGossip
 from quorbit.virtual.batched_mining.mined_blocks import MinedBlock, Timers, make_block
-from quorbit.virtual.batched_mining.replay import Replay
 from quorbit.world.features import Feature
 from quorbit.world.run_settings import Setup, protocol_parameters
 

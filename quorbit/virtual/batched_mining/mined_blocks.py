@@ -15,7 +15,7 @@ from quorbit.consensus.protocols.longest_chain import LongestChain, mined
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.arrays import IntArray
 from quorbit.network.delivery.forwarding import UNDER_WAY
-from quorbit.node.trace import Observer
+from quorbit.node.trace_observers import Observer
 from quorbit.node.wire import Envelope
 from quorbit.virtual.assemble import Machine
 

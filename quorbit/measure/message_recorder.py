@@ -15,11 +15,11 @@ import numpy.typing as npt
 
 from quorbit.consensus.messages import GENESIS, Message
 from quorbit.consensus.types import ReplicaId, View
-from quorbit.measure.ledger import NOT_YET, Ledger
-from quorbit.measure.report_part import ReportPart
+from quorbit.measure.block_ledger import NOT_YET, Ledger
+from quorbit.measure.result_structs import ReportPart
 from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
 from quorbit.network.bus import Directions
-from quorbit.node.trace import Observer
+from quorbit.node.trace_observers import Observer
 from quorbit.node.wire import Envelope
 
 if TYPE_CHECKING:

@@ -20,7 +20,7 @@ from functools import partial
 from quorbit.consensus.messages import GENESIS, AnyPayload, Block, LanePayload, Span
 from quorbit.consensus.replica import Payloads
 from quorbit.consensus.types import ReplicaId
-from quorbit.node.trace import Observer
+from quorbit.node.trace_observers import Observer
 
 Ready = Mapping[int, tuple[int, int]]
 """For each lane, the range (first, end) of the transactions that may be proposed; `end` is excluded."""

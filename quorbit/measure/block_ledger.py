@@ -17,7 +17,7 @@ from quorbit.consensus.messages import GENESIS, AnyPayload, Block, Fetch, Messag
 from quorbit.consensus.types import BlockId, ReplicaId, View
 from quorbit.network.arrays import BoolArray, IntArray
 from quorbit.node.contract import BreachError
-from quorbit.node.trace import Observer
+from quorbit.node.trace_observers import Observer
 from quorbit.node.wire import Envelope
 
 NOT_YET: Final = -1

@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from quorbit.node.protocol_menu import ENTRY_POINT_GROUP, entry_point_of, is_kept_in, source_of
+from quorbit.node.protocol_registry import ENTRY_POINT_GROUP, entry_point_of, is_kept_in, source_of
 from quorbit.node.protocol_source import KEPT
 from quorbit.scenario.models import Scenario
 

@@ -18,7 +18,7 @@ from quorbit.network.arrays import NO_PLANE, NOWHERE, FloatArray, IntArray
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.world.build import World
-from quorbit.world.episodes import outages_of
+from quorbit.world.fault_windows import outages_of
 
 SAMPLES: Final = (8, 16, 30)
 """Numbers of columns that a client samples. PeerDAS uses 8 (EIP-7594)."""

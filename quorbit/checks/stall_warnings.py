@@ -12,14 +12,14 @@ from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
-from quorbit.checks.client_causes import backlog_cause, client_warnings
+from quorbit.checks.client_warnings import backlog_cause, client_warnings
 from quorbit.checks.transport_warnings import missing_transport, slow_transport
-from quorbit.measure.ledger import NOT_YET
+from quorbit.measure.block_ledger import NOT_YET
 from quorbit.measure.statistics import MS, reached_at
 from quorbit.measure.throughput import workload_warnings
 from quorbit.network.arrays import NEVER_NS, UNREACHABLE
 from quorbit.network.routes.contact_graph import ContactGraph
-from quorbit.node.lanes import Lanes
+from quorbit.node.client_mempools import Lanes
 from quorbit.scenario.quantities import seconds
 from quorbit.time_units import format_duration
 from quorbit.world.run_settings import epoch_length_ns, view_ns_of

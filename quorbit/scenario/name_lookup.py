@@ -120,7 +120,7 @@ class Places:
     def plane_sizes(self, shell: Elements) -> tuple[int, ...]:
         """Return the number of satellites in each orbital plane detected in a shell's element sets at the
         start time."""
-        from quorbit.network.space.element_fleet import fleet_at  # brings Skyfield, which takes long to load
+        from quorbit.network.space.usable_satellites import fleet_at  # brings Skyfield, which takes long to load
 
         files = [other.file for other in self.draft.shell if isinstance(other, Elements)]
         try:

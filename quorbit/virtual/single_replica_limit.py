@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from quorbit.bounds.contact_timeouts import INTERVALS
-from quorbit.measure.ledger import Ledger
+from quorbit.measure.block_ledger import Ledger
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.time_units import format_duration, three_digits

@@ -61,7 +61,7 @@ def write_links(file: Path, world: "World", at_s: float) -> None:
 
 def write_view(file: Path, scenario: "Scenario", at_s: Sequence[float], show: bool) -> None:
     """Write an HTML page that shows the constellation on a globe. With `show`, open it in the browser."""
-    from quorbit.analysis.survey import span_s
+    from quorbit.analysis.network_statistics import span_s
     from quorbit.report.globe.page import render_scene_page
     from quorbit.report.globe.sky_scene import sky_scene
     from quorbit.world.build import build_world

@@ -18,12 +18,12 @@ from quorbit.network.delivery.faults import Window
 from quorbit.network.space.conditions import LOOKED_BACK_S, SAMPLE_S, windows
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
-from quorbit.network.space.upsets import Hazard, constant_hazard, radiation_hazards
+from quorbit.network.space.random_crashes import Hazard, constant_hazard, radiation_hazards
 from quorbit.node.random_streams import python_random
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.quantities import seconds
+from quorbit.world.fault_targets import Directory, Target
 from quorbit.world.resource_estimate import crash_need, require_resources, sampling_need
-from quorbit.world.targets import Directory, Target
 
 if TYPE_CHECKING:
     from quorbit.scenario import Fault, Scenario
