@@ -58,9 +58,10 @@ class _Missing:
     """The id of the block's parent; None until the block itself has arrived."""
 
     def heights(self) -> list[Height]:
-        """Return the distinct heights that peers and already fetched child blocks claim for this missing block.
+        """Return the distinct heights that this missing block is claimed to have.
 
-        A child's claim counts separately, because the peer that delivered the child may have lied earlier.
+        Each peer that referred to the block claims a height. Each fetched child block implies one too, which may differ
+        from what the child's sender claimed earlier.
         """
         return list(dict.fromkeys((*self.named_by.values(), *(Height(child.height - 1) for child in self.children))))
 
@@ -92,13 +93,13 @@ class _FetchState:
 
 
 def _choose_evictions(table: Mapping[BlockId, _Missing]) -> list[BlockId]:
-    """Return the block ids to evict from a full `table` of missing or orphan blocks.
+    """Return the ids of the blocks to evict from `table`, a full table of blocks that cannot join the tree yet.
 
-    A peer's load is the number of entries that it has referred to. An entry's score is the lowest load among the peers
-    that referred to it. The highest scores are evicted, oldest first. Ids that attackers invent in bulk therefore go
-    before a block that an honest replica needs, even if the attackers collude.
+    Blocks are evicted first if every peer that referred to them has also referred to many others. Ids that attackers
+    invent in bulk therefore go before a block that an honest replica needs, even if the attackers collude.
     """
     load = Counter(replica for each in table.values() for replica in each.named_by)
+    # An entry's score is the lowest load among the peers that referred to it. High scores go first, then old entries.
     lightest = {name: min(load[replica] for replica in each.named_by) for name, each in table.items()}
     return sorted(lightest, key=lightest.__getitem__, reverse=True)[: len(table) // EVICTION_DIVISOR]
 
@@ -168,9 +169,9 @@ class ChainReplica(Replica):
     def hold(self, block: Block) -> None:
         """Insert `block` into the block tree, which must already contain its parent.
 
-        Messages that were waiting for the block are handled right after the current event. If fetched descendants join
-        the tree too, the highest block's messages come first. This keeps the replica from proposing and voting in every
-        view that it has missed.
+        Fetched descendants that were waiting for `block` are inserted too. Messages that were waiting for any of these
+        blocks are handled right after the current event, those for the highest block first. A replica that is catching
+        up thus jumps to the newest view, instead of voting in every view that it missed.
         """
         pending, fetching = [block], self._fetching
         released: list[_Missing] = []
@@ -228,8 +229,10 @@ class ChainReplica(Replica):
         return missing
 
     def _serve(self, peer: ReplicaId, block: Block, above: int, max_bytes: int) -> None:
-        """Send `peer` the stored `block` and its ancestors higher than `above`, within `max_bytes` and the peer's
-        quota."""
+        """Answer a fetch: send `peer` the stored `block` and its ancestors above the height `above`.
+
+        The answer is cut short once it reaches `max_bytes` or the limit on the bytes served to that peer.
+        """
         chain = islice(self.tree.ancestors(block, max(0, above)), BLOCKS_PER_ANSWER)
         if blocks := self._fetching.quota.take(peer, self.now_ns, chain, block_bytes, max_bytes):
             self.emit(Send(peer, Ancestors(blocks)))
@@ -335,10 +338,9 @@ class ChainReplica(Replica):
         self.want(block.parent, Height(block.height - 1), sender).children.append(block)
 
     def _fetch_rest(self, sender: ReplicaId, answer: Ancestors, highest: _Missing) -> None:
-        """Request the parent of the lowest block in `answer`, if that parent is still missing.
+        """Continue a fetch after a partial `answer`: request the parent of its lowest block, if that is still missing.
 
-        `highest` is the fetch record of the answer's highest new block. The new request reuses the answer size and
-        timeout that this fetch has adapted to the peer.
+        `highest` is the state of the fetch that was answered. The new request takes over its size limit and timeout.
         """
         last = answer.blocks[-1]
         lowest = self._missing.get(last.parent)

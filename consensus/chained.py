@@ -103,8 +103,10 @@ class ChainedReplica(ChainReplica):
         return 0
 
     def _collectors(self, view: View) -> tuple[ReplicaId, ...]:
-        """Return the recipients of votes in `view`: the next leader, or this replica itself if that leader is
-        unknown."""
+        """Return the replicas to which this replica sends its vote in `view`.
+
+        That is the next view's leader. If that leader is unknown, the replica sends the vote to itself.
+        """
         following = View(view + 1)
         return (self.leader(following) if self._seat.elect is None else self._elected.get(following, self.me),)
 
@@ -240,9 +242,9 @@ class ChainedReplica(ChainReplica):
             self._on_certified(newest)
 
     def _commit_chain(self, newest: Block, length: int) -> None:
-        """Apply the commit rule to the chain of `length` certified blocks that ends with `newest`.
+        """Commit the oldest of the last `length` blocks up to `newest`, if those blocks have consecutive views.
 
-        The oldest of these blocks is committed if all of them have consecutive views.
+        `newest` must be certified. With `length` 3, for example, its grandparent is committed.
         """
         first = newest
         for _ in range(min(length - 1, newest.height)):

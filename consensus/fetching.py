@@ -96,12 +96,13 @@ class Request:
         return peer
 
     def answered(self, peer: ReplicaId, now_ns: int, size_bytes: int, *, complete: bool = False) -> bool:
-        """Record an answer of `size_bytes` from `peer`, adapt the size limit and timeout, and make the next request
-        due.
+        """Record that `peer` has answered with `size_bytes` of data, and make the next request due at once.
 
-        `complete` means that the peer had nothing more to send. Returns False, and changes nothing, if the answer is
-        ignored. An answer is ignored if no request is outstanding, or if it is both short and from a peer that was not
-        asked.
+        `complete` means that the peer had nothing more to send. The next request's size and timeout adapt to the
+        answer. Returns True, except in two cases in which the answer is ignored:
+
+        - No request is outstanding.
+        - `peer` was not asked, and its answer is incomplete and smaller than the requested size.
         """
         full = complete or size_bytes >= self.max_bytes
         if peer in self._sent_ns:
@@ -163,10 +164,10 @@ class AnswerQuota:
     def take(
         self, peer: ReplicaId, now_ns: int, items: Iterable[Item], size: Callable[[Item], int], max_bytes: int
     ) -> tuple[Item, ...]:
-        """Return the leading `items` to send to `peer`, and charge them to its quota.
+        """Return as many of the first `items` as may be sent to `peer` now, and charge their bytes to the peer's quota.
 
-        The answer ends with the item that reaches `max_bytes` or the quota. It is empty if the quota is already used
-        up.
+        `size` gives an item's bytes. The last item returned may overshoot `max_bytes` or the quota. Nothing is returned
+        if the quota is already used up.
         """
         served, then_ns = self._served.get(peer, (0, now_ns))
         served = max(0, served - (now_ns - then_ns) * MIN_ANSWER_BYTES // (2 * self._delta_ns))

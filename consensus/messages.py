@@ -201,10 +201,10 @@ class Certificate(msgspec.Struct, frozen=True, array_like=True, dict=True):
             raise ValueError("a certificate needs one signature per signer")
 
     def proves(self, quorum: int, stakes: Sequence[int] | None = None) -> bool:
-        """Return True if the distinct signers have at least `quorum` votes. The host verifies the signatures
-        themselves.
+        """Return True if the distinct signers have a total voting weight of at least `quorum`.
 
-        `stakes` gives each replica's voting weight, as in `Committee`; if it is None, each replica has one vote.
+        `stakes` gives each replica's weight; if it is None, each replica counts as 1. The signatures are not checked
+        here, because the host verifies them.
         """
         if stakes is None:
             return self.distinct_signers >= quorum

@@ -85,10 +85,10 @@ class Chain(msgspec.Struct, frozen=True, array_like=True):
         yield from self.dummies
 
     def proves(self, quorum: int, stakes: Sequence[int] | None = None) -> bool:
-        """Return True if the chain's newest block and every skipped view after it have certificates with `quorum`
-        votes.
+        """Return True if this chain has valid certificates for its newest block and for every skipped view after it.
 
-        The signatures are not checked here; the host has verified them.
+        The signers of each certificate need a total voting weight of `quorum`, with weights given by `stakes`. The
+        signatures are not checked here; the host has verified them.
         """
         newest = self.notarization
         if newest.view == 0:

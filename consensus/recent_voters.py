@@ -60,7 +60,11 @@ def among_recent_voters(committee: Committee, first: int = 0) -> Elect:
 
 
 def _recent_proposers(committee: Committee, proposers: Iterable[ReplicaId]) -> set[ReplicaId]:
-    """Return the longest prefix of `proposers` whose distinct replicas have at most f votes together, as a set."""
+    """Return the most recent proposers, as many as have a total voting weight of at most f.
+
+    `proposers` lists the proposers of a chain's blocks, newest first. With equal weights, the result is the first f
+    distinct ones.
+    """
     found: set[ReplicaId] = set()
     votes = 0
     for proposer in proposers:

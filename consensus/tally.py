@@ -20,8 +20,8 @@ MAX_OPEN_SLOTS = 1024
 def may_open(places: Collection[Collection[ReplicaId]], sender: ReplicaId) -> bool:
     """Return True if a vote from `sender` may start a new vote count, for example for a new view.
 
-    `places` holds the voters of each existing count, in the order in which they voted. Each replica may start only a
-    limited number of counts, so that a Byzantine replica cannot exhaust memory.
+    Each replica may start only a limited number of counts, so that a Byzantine replica cannot exhaust memory. `places`
+    lists the voters of each existing count in order of arrival; the first voter started that count.
     """
     return len(places) < MAX_OPEN_SLOTS or sum(next(iter(voters), None) == sender for voters in places) < MAX_OPEN_SLOTS
 

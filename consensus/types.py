@@ -89,8 +89,9 @@ class Committee:
     def silenced(self, faulty: Collection[ReplicaId], most: Callable[[int], int]) -> Collection[ReplicaId]:
         """Return the replicas whose votes are lost if the replicas in `faulty` fail. Normally that is `faulty` itself.
 
-        In a committee grouped by orbital plane, only each plane's first replica votes. Its votes are lost if it fails,
-        or if more than `most(size)` replicas of its plane fail, where `size` is the plane's size.
+        In a committee grouped by orbital plane, each plane's first replica votes for the whole plane. That vote is lost
+        if the first replica fails, or if too many replicas of the plane do. `most(size)` gives the number of failures
+        that a plane of `size` replicas tolerates.
         """
         if not self.planes:
             return faulty
@@ -100,7 +101,10 @@ class Committee:
         ]
 
     def completes(self, sender: ReplicaId, votes: int) -> bool:
-        """Return True if the vote of `sender` has just completed a quorum. `votes` is the total including that vote."""
+        """Return True if the vote of `sender` has just completed a quorum.
+
+        `votes` is the voting weight counted so far, including that of `sender`.
+        """
         return votes - self.votes((sender,)) < self.quorum <= votes
 
 

@@ -152,9 +152,10 @@ def _wrap(
 def wrap_in_partitions(
     make: Callable[[Seat], StateMachine], rounds: Rounds, twin: ReplicaId
 ) -> Callable[[Seat], StateMachine]:
-    """Return a factory of honest replicas that obey the network partitions of the Twins schedule `rounds`.
+    """Return a replica factory that builds honest replicas with `make` and places them in a partitioned network.
 
-    Each replica is built with `make`, and drops messages from the other side of the partition. Messages from the
-    duplicated replica `twin` always pass, because its two copies filter what they send.
+    `rounds` gives the partition of each round of a Twins test, in which the replica `twin` runs as two copies. A
+    replica drops messages from the other side of the partition. Messages from `twin` always pass, because its two
+    copies filter what they send.
     """
     return lambda seat: PartitionedReplica(make(seat), RoundTracker(rounds, seat.me), twin)

@@ -127,8 +127,10 @@ class Fork(Byzantine):
         )
 
     def _proofs(self, message: Message, below: Block) -> dict[str, object]:
-        """Return new values for the certificate fields of the proposal `message`, to justify a fork from
-        block `below`."""
+        """Return replacement certificates that make the proposal `message` appear to extend the older block `below`.
+
+        The result maps field names of `message` to their new values.
+        """
         changes: dict[str, object] = {}
         if "justify" in message.__struct_fields__:
             changes["justify"] = self._proof(below, getattr(message, "justify", None))
@@ -148,9 +150,10 @@ class Fork(Byzantine):
         return self._certificates.get(below.id, newest)
 
     def _shortened(self, chain: Chain, below: Block) -> Chain:
-        """Forge a notarized chain that covers as many views as `chain`, but whose newest block is the older `below`.
+        """Forge a proof that `below` is the newest notarized block and that all later views in `chain` were skipped.
 
-        The views after `below` are filled with copies of one nullification, a certificate that a view was skipped.
+        One real skip certificate is repeated for all those views. If this adversary has none, `chain` is returned
+        unchanged.
         """
         proof = self._proof(below, chain.notarization)
         if proof is None or self._dummy is None:

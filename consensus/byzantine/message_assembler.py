@@ -137,9 +137,10 @@ class Assembler(Byzantine):
         return self._recipients_by_kind[kind]
 
     def _sign_too(self, message: Message) -> Iterator[Effect]:
-        """Obtain this replica's own signature on a peer's `message`, for use in later certificates.
+        """Add this replica's signature on a peer's `message` to the collected ones, if a forged message could use it.
 
-        The method yields a `Send` of a copy to this replica itself, because the host signs every outgoing message.
+        Only the host can sign, and it signs every outgoing message. So the method yields a `Send` of the same message
+        from this replica to itself.
         """
         if message.proposes() is None and self._heard.helps(message.statement()):
             own = rewritten(
@@ -240,10 +241,10 @@ class Assembler(Byzantine):
         return Block(parent.id, Height(parent.height + 1), view, self.me, payload)
 
     def _build_certificate(self, kind: type[Certificate], name: str, views: range) -> Certificate:
-        """Build a certificate of type `kind` for one of `views`, to fill the message field `name`.
+        """Build a certificate of type `kind` for one of `views`, to fill the field `name` of a forged message.
 
-        It is usually one of the two newest that can be built. Voting phases that peers have used in that field are
-        preferred.
+        The choice is random. It favours the two newest certificates, and the voting phases that peers have used in that
+        field.
         """
         known = sorted((each for each in self._heard.proofs(kind) if each[0] in views), key=lambda each: each[0])
         phases = self._heard.phases.get(name, ())
@@ -252,11 +253,13 @@ class Assembler(Byzantine):
         return make(self._choice_rng)
 
     def _build_tuple(self, item: Any, name: str, view: View, beside: dict[str, Any]) -> tuple[Any, ...]:
-        """Build a tuple with elements of type `item`, for the field `name` of a forged message about `view`.
+        """Build a tuple of `item` values for the field `name` of a forged message about `view`.
 
-        For a certificate type, it holds certificates of consecutive views before `view`. For a message type, it holds a
-        quorum's messages. For other types, it is the value last received in such a field. `beside` holds the fields
-        that are already built.
+        `beside` holds the message's fields that are already built. The content depends on the type `item`:
+
+        - Certificates: one for each of the views just before `view`.
+        - Messages: those that a quorum sent in `view`.
+        - Anything else: the tuple last received in a field called `name`.
         """
         if isinstance(item, type) and issubclass(item, Certificate):
             first = 1 + max(

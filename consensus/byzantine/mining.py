@@ -125,7 +125,10 @@ class SelfishMining(SecretMiner):
 
 
 class PrivateAttack(SecretMiner):
-    """The attack of Nakamoto 2008, section 11: a payment is confirmed, and a longer chain without it is published."""
+    """A double-spending miner: it lets a payment be confirmed, then publishes a longer secret chain without it.
+
+    This is the attack of Nakamoto 2008, section 11.
+    """
 
     name = "private_attack"
     does = "mines a secret branch until the public one is confirmed and shorter, then publishes it; gives up far behind"

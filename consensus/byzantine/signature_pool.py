@@ -111,14 +111,14 @@ class SignaturePool:
         return news
 
     def helps(self, message: Message) -> bool:
-        """Return True if a further signed copy of `message` would be useful to the adversary.
+        """Return True if one more replica's signature on `message` would help the adversary to forge messages.
 
-        It is useful if it counts towards a certificate, or if other messages can embed messages of this type.
+        A signature helps if it counts towards a certificate, or if other messages can embed messages of this type.
         """
         return type(message) in self._quoted or type(message) in self._gathered or bool(self._proves(message))
 
     def suffices(self, signers: Sequence[ReplicaId]) -> bool:
-        """Return True if `signers` have enough votes for a certificate."""
+        """Return True if `signers` together have enough voting weight for a certificate."""
         return self._committee.votes(signers) >= self._enough
 
     def pick_signers(self, rng: Random, signers: Sequence[ReplicaId]) -> list[ReplicaId]:
@@ -211,19 +211,19 @@ def _per_signer_fields(kind: type[Certificate]) -> tuple[str, ...]:
 
 
 def _certificate_template(kind: type[Certificate], statement: Message) -> tuple[Certificate, tuple[Any, ...]] | None:
-    """Find the certificate of type `kind` towards which a signature on the message `statement` counts.
+    """Return an empty certificate of type `kind` that signatures on the message `statement` can fill.
 
-    Returns that certificate with no signers yet, and the signer's entries for any extra per-signer fields, such as
-    `high_views`. Returns None if such certificates are not made of such statements.
-
-    An extra field takes its entry from the statement's field with the singular name (`high_view`). If there is no such
-    field, the entry is a flag that tells which of two possible statements was signed.
+    The result is a pair: the certificate without signers, and the extra values that it stores for a signer of
+    `statement`. A timeout certificate, for example, stores each signer's `high_view`. The result is None if `statement`
+    does not count towards such a certificate.
     """
     lists = _per_signer_fields(kind)
     said: dict[str, Any] = {name: getattr(statement, name, None) for name in fields(kind) if name not in lists}
     if any(value is None for value in said.values()):
         return None
     make: Callable[..., Certificate] = kind
+    # An extra field (`high_views`) takes its entry from the statement's field with the singular name (`high_view`).
+    # Without such a field, the entry is a flag that tells which of two possible statements was signed.
     for guess in (False, True):
         own = tuple(getattr(statement, name.removesuffix("s"), guess) for name in lists[2:])
         share = {name: (each,) for name, each in zip(lists, (ReplicaId(0), b"", *own), strict=True)}

@@ -67,8 +67,11 @@ class Twins(Byzantine):
         return (copy == SECOND) == (self.active and to in self.victims)
 
     def overhears(self, copy: int, message: Message) -> bool:
-        """Return True if `message`, which one `copy` of the replica sends to itself or to all, reaches the
-        other copy."""
+        """Return True if one of the replica's two copies receives a `message` from the other.
+
+        `copy` (`FIRST` or `SECOND`) is the sender. It has broadcast the message or addressed it to its own replica
+        number.
+        """
         return False
 
     def note(self, copy: int, effect: Effect) -> None:

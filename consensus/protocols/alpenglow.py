@@ -400,9 +400,9 @@ class Alpenglow(ChainReplica):
     # Definition 15: where a window may begin
 
     def _start_ready_windows(self, view: View) -> None:
-        """Start every leader window that has gained a valid parent block through a new certificate in slot `view`.
+        """Let later leaders begin their turns if a new certificate in slot `view` gives them a block to build on.
 
-        A leader window is one leader's four consecutive slots.
+        A leader's turn, or window, is four consecutive slots.
         """
         first = View(window_start(view) + WINDOW)
         while fresh := [each for each in self._valid_parents(first) if each not in self._parents.get(first, ())]:
@@ -446,9 +446,10 @@ class Alpenglow(ChainReplica):
     # Section 2.7: making blocks
 
     def _lead(self, first: View) -> None:
-        """Schedule the proposal for slot `first`, the first of a leader's four slots, if this replica is that leader.
+        """Schedule this replica's proposal for slot `first`, if it leads the four slots that begin there.
 
-        The proposal is due one slot duration after the previous slot's block arrived, or after now if none did.
+        The proposal is due one slot duration after the previous slot's block arrived. If that block has not arrived,
+        the duration counts from now.
         """
         if self.leader(first) == self.me and first > max(self._made, self._making or 0):
             before = self._slots[View(first - 1)]
@@ -498,8 +499,10 @@ class Alpenglow(ChainReplica):
                 self._try_to_notarize(block.view)
 
     def _try_to_notarize(self, view: View) -> None:
-        """Vote to notarize the block of slot `view` if its parent is valid, and repeat for the same leader's next
-        slots."""
+        """Vote to notarize the block of slot `view`, if its parent is valid and this replica has not voted there.
+
+        After a vote, try the same leader's next slot, whose block may have been waiting for that vote.
+        """
         slot = self._open(view)
         if slot is None or slot.proposed is None or slot.said.voted or not self._has_valid_parent(slot.proposed):
             return
@@ -742,8 +745,8 @@ class Alpenglow(ChainReplica):
     def _certify(self, sender: ReplicaId, slot: Slot, named: BlockRef, proof: FallbackCertificate | None) -> None:
         """Record that the block `named` in `slot` is certified, so that later leaders may build on it.
 
-        The block is fetched from `sender` if it is missing. Leader windows that were waiting for a certified parent
-        start.
+        The block is fetched from `sender` if it is missing. Leaders' turns and fallback votes that were waiting for
+        this certificate then go ahead.
         """
         known = named in slot.certified
         slot.certified[named] = proof
@@ -805,8 +808,11 @@ class Alpenglow(ChainReplica):
             self.emit(SetTimer(_STANDSTILL, self._standstill_ns))
 
     def _resend(self) -> None:
-        """Rebroadcast the proof of the newest final block, and all certificates and this replica's votes of later
-        slots."""
+        """Rebroadcast what peers may have missed, so that a stalled chain can continue.
+
+        That is the proof of the newest final block and, for each later slot, the known certificates and this replica's
+        votes.
+        """
         later = [slot for slot in self._slots.values() if slot.said.view > self.tree.final.view]
         known = Certificates(
             notarized=tuple(slot.notarized for slot in later if slot.notarized is not None),

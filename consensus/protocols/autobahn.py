@@ -93,9 +93,10 @@ _SLOT, _REPORT, _CONFIRM = "slot ", "report ", "confirm "
 
 
 def _stride(committee: Committee) -> int:
-    """Return the size of the range of view numbers that each consensus slot owns.
+    """Return how many view numbers are reserved for each consensus slot.
 
-    The size is 1 modulo the number of replicas, so that consecutive slots start with consecutive leaders.
+    The count is one more than a multiple of the number of replicas. With round-robin leaders, each slot therefore
+    starts one leader further on than the slot before.
     """
     return committee.n * (2**20 // committee.n) + 1
 
@@ -190,9 +191,10 @@ def surviving(reports: Collection[GiveUp], committee: Committee) -> LaneCut | No
 
 
 def _latest_view_with_votes(said: Iterable[tuple[View, ReplicaId]], committee: Committee, votes: int) -> View | None:
-    """Return the latest view that replicas with at least `votes` votes in total have reached, or None if there is none.
+    """Return the latest view that enough replicas have reached or passed, or None if there is no such view.
 
-    `said` lists (view, replica) pairs. A replica counts for its own view and for all earlier views.
+    `said` lists (view, replica) pairs. Enough means a total voting weight of `votes`. For example, if three replicas of
+    weight 1 are in views 2, 5 and 7, and `votes` is 2, the result is 5.
     """
     counted: list[ReplicaId] = []
     for view, replica in sorted(said, reverse=True):
@@ -270,8 +272,8 @@ class Autobahn(LaneReplica):
     def turn(cls, committee: Committee, view: int, height: int | None) -> int:
         """Return the position of `view` in the rotation of leaders.
 
-        `view` encodes a consensus slot and a view number within that slot, and the position is their sum. A transaction
-        batch uses its height as its view, which gives that height.
+        `view` encodes a consensus slot and a view within that slot. The position is their sum: slot 3, view 1 gives 4.
+        For a transaction batch, `view` is the batch's height and is returned unchanged.
         """
         slot, number = divmod(view, _stride(committee))
         return slot + number
@@ -363,9 +365,11 @@ class Autobahn(LaneReplica):
     def _begin(self) -> None:
         """Start each consensus slot that is ready to run.
 
-        Slots that are `parallel_slots` apart form a series. The next slot of a series is ready once a proposal is known
-        for the preceding slot number, or for a later one. The series may be far apart, because a Byzantine leader need
-        not wait for earlier slots.
+        Slot s is ready when both of these hold:
+
+        - Slot s - `parallel_slots` is decided, or does not exist.
+        - A proposal is known for slot s - 1 or a later slot. A later one counts because a Byzantine leader need not
+          wait for earlier slots.
         """
         firsts = range(1, min(self.parameters.parallel_slots, self._known.slot + 1) + 1)
         for slot in sorted(map(self._next_in_chain, firsts)):
@@ -391,7 +395,10 @@ class Autobahn(LaneReplica):
         return promise
 
     def _learn(self, cut: LaneCut) -> None:
-        """Record the proposal `cut` unless one of a later slot is known, and start any slot that was waiting for it."""
+        """Remember `cut` as the latest known proposal, and start any slot that was waiting for it.
+
+        Nothing happens if a proposal for a later slot is already known.
+        """
         if cut.slot >= self._known.slot:
             self._known = cut
             self._begin()
@@ -415,10 +422,10 @@ class Autobahn(LaneReplica):
         return max(promise.given_up, promise.proposed_in) < promise.view == self._first_view(slot)
 
     def _propose(self) -> None:
-        """Propose each replica's latest batch in the slots that this replica leads.
+        """Propose every replica's latest batch, in each slot in which this replica owes a proposal as leader.
 
-        The newest slot waits until a quorum of replicas has sent new batches. A slot that a later proposal has
-        overtaken does not wait.
+        The slot after the latest known proposal waits until a quorum of replicas has sent new batches. Earlier slots do
+        not wait.
         """
         tips = self._tips()
         moved = [lane for lane, tip in enumerate(tips) if tip.height > self._known.tips[lane].height]
@@ -549,8 +556,10 @@ class Autobahn(LaneReplica):
             self.emit(Send(sender, Vote(CONFIRM, certificate.view, cut.slot, cut.name)))
 
     def _is_proof(self, cut: LaneCut, certificate: QuorumCertificate, phase: str, votes: int) -> bool:
-        """Return True if `certificate` is for the proposal `cut` in `phase`, and its signers have at least `votes`
-        votes."""
+        """Return True if `certificate` certifies the proposal `cut` in `phase`.
+
+        Its signers must have a total voting weight of at least `votes`.
+        """
         about = (certificate.phase, certificate.height, certificate.view // self._stride, certificate.block)
         return about == (phase, cut.slot, cut.slot, cut.name) and certificate.proves(votes, self.committee.stakes)
 
@@ -676,10 +685,10 @@ class Autobahn(LaneReplica):
         self._order()
 
     def _follow_chain(self, source: ReplicaId, proven: Proven) -> None:
-        """Advance past the slot decided in `proven`, to the slot `parallel_slots` later.
+        """Update the slots to decide next after the decision `proven`, and fetch the decision that it builds on.
 
-        Each decision refers to the one `parallel_slots` slots earlier. If that one is missing, it is requested from
-        `source`.
+        If `proven` decides slot s, then slot s + `parallel_slots` may run next. The decision of slot s -
+        `parallel_slots` is requested from the peer `source` if it is missing.
         """
         cut, apart = proven.cut, self.parameters.parallel_slots
         self._quota.held_bytes += _decision_bytes(proven)

@@ -140,9 +140,9 @@ class HeldLanes:
         return taken and self.get(block.id) is None and _claim_of(block) not in self.missing
 
     def note(self, car: Car) -> None:
-        """Store `car`, a message with a new batch and the proof that the previous batch is available.
+        """Store `car`, a message with a replica's new batch and the proof that its previous batch is available.
 
-        This updates the sender's newest batch and its newest batch with such a proof.
+        Two records about that replica are updated: its newest batch, and its newest batch that is proven available.
         """
         block = car.block
         self.cars[block.id] = car
@@ -172,11 +172,10 @@ class HeldLanes:
         return joined
 
     def lacking(self, tips: Sequence[Tip]) -> list[tuple[ReplicaId, Tip]]:
-        """Return the (replica, batch reference) pairs in a proposal that cannot be committed yet because data is
-        missing.
+        """Return the entries of a proposal that cannot be committed yet, as (replica, batch reference) pairs.
 
-        `tips` names one batch per replica. A pair is returned if that batch or an earlier one of its replica has not
-        arrived.
+        `tips` is the proposal: one batch reference per replica. An entry cannot be committed while its batch, or an
+        earlier batch of the same replica, has not arrived.
         """
         return [
             (ReplicaId(lane), tip)
@@ -335,10 +334,10 @@ class LaneReplica(Replica):
                 self._on_lane_growth()
 
     def _is_last_available(self) -> bool:
-        """Return True if replicas with f+1 votes have acknowledged this replica's last batch.
+        """Return True if this replica's last batch has f+1 acknowledgements, counted by voting weight.
 
-        This replica's own acknowledgement never suffices, whatever its stake. Otherwise it could make batches endlessly
-        in zero time.
+        At least one must come from another replica, unless there is no other. Otherwise a replica with a large stake
+        could make batches endlessly in zero time.
         """
         others = len(self._acknowledged) > 1 or self.committee.n == 1
         return others and self.committee.votes(self._acknowledged) > self.committee.f
@@ -354,8 +353,8 @@ class LaneReplica(Replica):
     def _add_car(self, sender: ReplicaId, car: Car, ask_ns: int) -> None:
         """Validate the message `car`, which carries a replica's next batch, and store that batch.
 
-        If the previous batch is missing, it is requested at the time `ask_ns`. It is requested at once if the gap is
-        too large for the missing batches to be still in transit.
+        A missing previous batch may still be in transit, so it is not requested until the time `ask_ns`. If several
+        batches are missing, the request goes out at once.
         """
         block = car.block
         if fault := self._fault_in(car):
@@ -483,9 +482,10 @@ class LaneReplica(Replica):
             self._on_lane_growth()
 
     def _fetch_rest(self, sender: ReplicaId, answer: Batches, claim: Claim, answered: _Missing) -> None:
-        """After `answer` has delivered the batch `claim`, request the next lower missing batch of the same replica.
+        """Continue fetching one replica's batches: after `answer`, request the highest gap below the delivered batch.
 
-        `answered` is the state of the finished request. Its adapted answer size and timeout are reused.
+        `claim` identifies the delivered batch. `answered` is the state of the finished request, whose size limit and
+        timeout the new request takes over.
         """
         (lane, tip), missing = claim, self.lanes.missing
         gaps = [each for each in missing if each[0] == lane and each[1].height < tip.height and missing[each].available]

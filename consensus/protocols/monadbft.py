@@ -306,7 +306,8 @@ class MonadBft(ChainedReplica):
     def _consider(self, sender: ReplicaId, tip: FreshProposal, view: View, message: FreshProposal | Reproposal) -> None:
         """Store the block of the well-formed proposal `tip`, and vote for it in `view` if that is safe.
 
-        `message` carried the proposal, either new or proposed again. It is deferred if the block's parent is missing.
+        `message` is the message in which the proposal arrived. If the block's parent is missing, `message` is handled
+        again once the parent has been fetched.
         """
         block, justify = tip.block, tip.justify
         if not self.holds_or_waits(justify.block, justify.height, sender, message):
@@ -374,10 +375,10 @@ class MonadBft(ChainedReplica):
         return refusal.view == tip.block.view and refusal.block == tip.justify.block
 
     def _without_tip(self, tip: FreshProposal) -> bool:
-        """Return True if a timeout of the previous view justifies the new block in the proposal `tip`.
+        """Return True if the proposal `tip` may introduce a new block because a timeout left no block to propose again.
 
-        The timeout certificate must report no uncertified block, and the new block must build on its highest
-        certificate.
+        The proposal must carry the previous view's timeout certificate, which must report no uncertified block. The new
+        block must build on the highest certificate reported there.
         """
         gave_up = tip.timeout_certificate
         if gave_up is None or gave_up.view != tip.block.view - 1 or gave_up.tip is not None:
@@ -441,8 +442,11 @@ class MonadBft(ChainedReplica):
     # Propose
 
     def _ground(self) -> QuorumCertificate:
-        """Return the certificate to build on: after a timeout, the one in the timeout certificate; otherwise the
-        highest."""
+        """Return the certificate of the block that the leader's next proposal extends.
+
+        Normally that is the highest known certificate. After a timeout, it is the one that the timeout certificate
+        reports.
+        """
         return self.entered_by.high if self.entered_by is not None and self._timed_out() else self.high
 
     def _propose(self) -> None:

@@ -268,7 +268,7 @@ class Committer:
         return self._rounds.get(number, {})
 
     def size(self, number: int) -> int:
-        """Return the total votes of the authors that have a vertex in round `number`."""
+        """Return the total voting weight of the replicas that have a vertex in round `number`."""
         return self.committee.votes(self.at(number))
 
     def leaders(self, number: int) -> list[ReplicaId]:
@@ -306,9 +306,10 @@ class Committer:
                 yield status
 
     def supported(self, vertex: Vertex, number: int, author: ReplicaId) -> VertexId | None:
-        """Return the id of the vertex of `author` in round `number` that `vertex` votes for, or None if there is none.
+        """Return the id of the vertex that `vertex` votes for, among those that `author` made in round `number`.
 
-        A vertex votes for the first such vertex that is found by following its references.
+        A Byzantine author may have made several. The vote goes to the first one found by following the references of
+        `vertex`. Returns None if the references lead to none of them.
         """
         known, key = self._support.setdefault(number, {}), (vertex.name.vertex, author)
         if key not in known:
@@ -324,10 +325,10 @@ class Committer:
         return None
 
     def votes(self, number: int, leader: ReplicaId) -> tuple[int, int]:
-        """Return the total votes for and against committing the vertex of `leader` in round `number`.
+        """Return the voting weight for and against committing the vertex that `leader` made in round `number`.
 
-        A replica votes for it if the replica's own vertex in the later voting round reaches it through references. The
-        replica votes against if its vertex does not.
+        Each replica votes with its own vertex in a later round, the voting round. The vote is in favour if that
+        vertex's references lead to the leader's vertex, and against otherwise.
         """
         supported = {
             author: {self.supported(vertex, number, leader) is not None for vertex in vertices}
@@ -354,10 +355,11 @@ class Committer:
         return None
 
     def _decide_indirectly(self, later: Iterable[tuple[int, int, Status]], number: int, leader: ReplicaId) -> Status:
-        """Decide from a later leader whether to commit or skip the vertex of `leader` in round `number`.
+        """Decide whether to commit or skip the vertex of `leader` in round `number`, when its own votes left that open.
 
-        `later` lists the status of later leaders. The first of them that is not skipped and is at least `family.wave`
-        rounds later decides. Returns None if there is no such leader, or if it is undecided itself.
+        A later leader's vertex, the anchor, settles the question. `later` lists the later leaders and their status. The
+        anchor is the first that is not skipped and is at least `family.wave` rounds later. Returns the vertex to commit
+        or `SKIPPED`, or None if there is no anchor or the anchor is undecided.
         """
         for anchor_round, _, anchor in later:
             if anchor_round < number + self.family.wave or anchor == SKIPPED:
@@ -569,7 +571,7 @@ class Mysticeti(Replica):
         return None
 
     def _names_true_places(self, vertex: Vertex) -> bool:
-        """Return True if each reference in `vertex` gives the true round and author of the stored vertex with its hash.
+        """Return True if each reference in `vertex` states the true round and author of the referenced vertex.
 
         Quorums and votes are counted from the references, so false ones could fake a round or a certificate.
         """
@@ -597,7 +599,7 @@ class Mysticeti(Replica):
     # Proposing vertices
 
     def _advance(self) -> None:
-        """Advance to the round after the latest one with a quorum, and try to propose its vertex."""
+        """Enter the round after the latest one that has vertices from a quorum, and propose any due vertices."""
         newest = self.graph.top
         while newest > 0 and self.graph.size(newest) < self.graph.family.advance:
             newest -= 1
@@ -782,9 +784,10 @@ class Mysticeti(Replica):
             self._ask_at(min(times_ns))
 
     def _want_other_references(self, wanted: _Wanted) -> None:
-        """Schedule fetches for all missing references of the buffered vertices that wait for the fetch `wanted`.
+        """Schedule fetches for everything else that the vertices waiting for one missing vertex still lack.
 
-        These references are then fetched in parallel instead of one after another.
+        `wanted` is the state of that missing vertex's fetch. The missing vertices are then fetched in parallel instead
+        of one after another.
         """
         for vertex in wanted.waiting:
             for each in vertex.references:
@@ -792,11 +795,13 @@ class Mysticeti(Replica):
                     self._want(each.vertex, vertex, self.now_ns)
 
     def _ask_for_rounds(self) -> Request | None:
-        """Fetch whole rounds of vertices if this replica is far behind, and return the state of that fetch.
+        """Catch up by fetching whole rounds of vertices, if this replica is far behind.
 
-        The replica is behind if f+1 authors have sent vertices of much later rounds; otherwise None is returned. A
-        request is sent only when it is due. For each author, it covers the gap between the last stored and the first
-        buffered vertex.
+        The replica is far behind if f+1 authors, counted by voting weight, have sent vertices of much later rounds. A
+        request is sent only when it is due. It asks for each author's vertices between the last one in the graph and
+        the first buffered one.
+
+        Returns the state of the fetch, or None if the replica is not far behind.
         """
         first: dict[ReplicaId, View] = {}
         for vertex in self._waiting.values():

@@ -232,8 +232,8 @@ class OrbitBft(Pbft):
     def _is_for_plane(self, plane: OwnPlane, sender: ReplicaId, proposal: PrePrepare) -> bool:
         """Return True if this replica must get its orbital plane to agree on `proposal` before voting for it.
 
-        That applies only to the plane's first replica, and only while the plane has not agreed yet. The proposal must
-        come from its view's leader, and must not be of a future view.
+        Only the plane's first replica does this, and only until the plane has agreed. The proposal must come from the
+        leader of its view, and that view must not be later than this replica's.
         """
         block, agreement = proposal.block, plane.agreements.get(proposal.block.id)
         return (

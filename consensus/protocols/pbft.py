@@ -390,10 +390,10 @@ class Pbft(ChainReplica):
     # Section 4.4: view changes
 
     def _no_progress(self) -> None:
-        """Handle the timeout that fires when no block was committed in time: ask for the next view.
+        """Ask for the next view, because no block was committed in time.
 
-        If a view change is already pending and no quorum has joined it, the request is repeated instead. Replicas that
-        ask for a later view count towards that quorum; otherwise two groups could stay in different views for ever.
+        During a view change, the replica moves on only if a quorum has asked for the pending view or a later one. Until
+        then it repeats its request. Later views must count, or two groups could stay in different views for ever.
         """
         given_up = [asker for asker, change in self._changes.items() if change.view >= self.view]
         if not self.changing or self.committee.votes(given_up) >= self.committee.quorum:
@@ -455,9 +455,9 @@ class Pbft(ChainReplica):
     def _on_new_view(self, sender: ReplicaId, message: NewView) -> None:
         """Validate the `NewView` message and enter its view.
 
-        The message must contain a quorum's view change requests, and be signed by the view's leader. The leader's
-        signature matters because different quorums may carry over different blocks. Without it, an attacker could keep
-        the view from committing.
+        The message must contain a quorum's view change requests, and be signed by the view's leader. Different quorums
+        may carry over different blocks, so only the leader may pick the quorum. Otherwise an attacker could show
+        replicas different quorums and keep the view from committing.
         """
         stale = message.view < self.view or (message.view == self.view and not self.changing)
         if stale:
@@ -525,7 +525,7 @@ class Pbft(ChainReplica):
     def _resend(self) -> None:
         """Resend this replica's messages of the current view, in case they were lost.
 
-        This happens only while repeated views without a commit have doubled the view change timeout.
+        Nothing is resent until several views in a row have passed without a commit.
         """
         if not self._doublings:
             return
@@ -550,8 +550,8 @@ class Pbft(ChainReplica):
     def _on_commit_certificate(self, sender: ReplicaId, proof: QuorumCertificate) -> None:
         """Commit the block for which `proof` holds a quorum's commit votes.
 
-        If this replica accepted that block in the same view, it waits until it has prepared the block too. Otherwise
-        the proof alone suffices.
+        Normally the proof suffices. But if this replica is itself voting on that block in the proof's view, it finishes
+        the prepare phase first. A proof from a later view also moves this replica to that view.
         """
         self._proofs[proof.height] = proof
         if proof.view == self.view and not self.changing and self._accepted_id(proof.height) == proof.block:

@@ -307,8 +307,10 @@ class Raft(ChainReplica):
                 self.emit(Send(sender, Granted(request.view, early=False)))
 
     def _in_lease(self) -> bool:
-        """Return True if `prevote` is on and this replica leads or heard its leader within a timeout (etcd's
-        `inLease`)."""
+        """Return True if this replica should ignore candidates because it knows of a working leader (etcd's `inLease`).
+
+        A leader is working if it is this replica, or was heard within the timeout. Always False if `prevote` is off.
+        """
         heard = self._heard_ns is not None and self.now_ns - self._heard_ns < self._timeout_ns
         return self.parameters.prevote and (self.leads or heard)
 
@@ -400,9 +402,9 @@ class Raft(ChainReplica):
                 self.emit(Send(leader, Behind(self.view)))
 
     def _follows(self, leader: ReplicaId, view: View) -> bool:
-        """Return True and follow `leader` if its term `view` is current or new; a new term is entered first.
+        """Accept `leader` as the leader of the term `view`, and return True, unless that term is over.
 
-        If the term is old, reply with `Outdated` and return False.
+        A newer term is entered first. For an older term, reply with `Outdated` and return False.
         """
         if view < self.view:
             self.emit(Send(leader, Outdated(self.view)))

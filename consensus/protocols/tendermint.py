@@ -354,7 +354,11 @@ class Tendermint(ChainReplica):
             self._start_step_timer(PRECOMMIT)  # line 47
 
     def _prevote_on(self, proposal: TendermintProposal) -> None:
-        """Prevote for the proposal, or nil if locked on another block (lines 22 and 28)."""
+        """Prevote for the proposed block, or for nil (no block) if it is invalid or this replica's lock forbids it.
+
+        A block that is proposed again gets no prevote until the earlier quorum of prevotes for it is known. These are
+        lines 22 and 28 of the paper's algorithm.
+        """
         block, locked, valid_view = proposal.block, self.locked, proposal.valid_view
         free = locked is None or locked.block == block.id
         if valid_view is not None:
