@@ -125,10 +125,10 @@ class VirtualClock:
     def at_place(
         self, due_ns: int, place: int, action: Action[Cargo], parcel: Cargo, *, delivers: bool = False
     ) -> None:
-        """Schedule the call `action(parcel, due_ns)` for the time `due_ns`, with a sequence number from `reserve`.
+        """Schedule the call `action(parcel, due_ns)` at a chosen position among the events due at `due_ns`.
 
-        That number, `place`, orders the event among those at the same instant. With `delivers`, the event counts as a
-        message delivery.
+        Events at the same instant run in order of their sequence numbers. `place` is this event's number, obtained
+        earlier from `reserve`. Set `delivers` to count the event as a message delivery.
         """
         if (due_ns, place) < (self.now_ns, self.turn):
             raise ValueError(f"scheduled at {due_ns} ns, but it is already {self.now_ns} ns")

@@ -163,9 +163,10 @@ class DelayMap(ABC):
         return self.changes_ns(until_ns)
 
     def choices_ns(self, until_ns: int) -> Collection[int]:
-        """Return the times in (0, `until_ns`] at which the set of links is chosen anew.
+        """Return the times in (0, `until_ns`] at which the network decides anew which nodes to link.
 
-        Links may also appear or vanish at other times; `link_changes_ns` includes those, but takes longer to compute.
+        A link can also appear or vanish between these decisions. `link_changes_ns` includes those times too, but is
+        slower.
         """
         return self.changes_ns(until_ns)
 
@@ -175,9 +176,10 @@ class DelayMap(ABC):
         return self.at(now_ns)
 
     def struck(self, begin_ns: int) -> IntArray | None:
-        """For each receiver, count the senders that the outage starting at `begin_ns` cuts off or reroutes.
+        """For each receiver, count the senders whose route to it is broken or changed by an outage.
 
-        Returns None if this delay map cannot tell. The caller must then compare it with a map that lacks the outage.
+        `begin_ns` is the time at which the outage starts. Returns None if this delay map cannot compute the counts. The
+        caller must then find them by comparing the delays with and without the outage.
         """
         return None
 
@@ -186,9 +188,9 @@ class DelayMap(ABC):
         return None
 
     def reuse_links(self, other: DelayMap, until_ns: int | None = None) -> None:
-        """Reuse the links that `other`, a delay map of the same scenario, has computed.
+        """Save work by reusing the links already computed by `other`, a delay map of the same scenario.
 
-        Pass `until_ns` if the outages of the two maps differ after that time.
+        If the two maps have the same outages only up to some time, pass that time as `until_ns`.
         """
         return
 

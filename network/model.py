@@ -110,8 +110,9 @@ class NetworkModel(ABC):
 
     @abstractmethod
     def channel_config(self, common: ChannelConfig, down: Iterable[Windows]) -> ChannelConfig:
-        """Return `common`, the settings for message loss and faults, extended with this model's delay settings.
+        """Return the settings from which a run computes the delays and losses of its messages.
 
+        They are a copy of `common`, which covers message loss and faults, with this model's delay settings added.
         `down` lists each replica's periods of downtime.
         """
 
@@ -342,9 +343,10 @@ class WaitForContacts(NetworkModel):
         return self.source
 
     def connectivity(self, at_ns: int) -> IntArray:
-        """Return the links that exist at some time during the day after `at_ns`.
+        """Return the links that exist at any time in the 24 hours after `at_ns`.
 
-        The order in which they appear is ignored: links are assumed to recur, so a message can wait for any of them.
+        All of them count as usable by a message sent at `at_ns`, in any order. The reason is that links are assumed to
+        recur, and a stored message can wait for the next occurrence.
         """
         return links_in_contact(self.source(at_ns + DAY_NS), self.outages, at_ns)
 

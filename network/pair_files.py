@@ -66,6 +66,9 @@ def _integer(table: TableFile, cell: str) -> str:
 
 
 def _is_title(names: list[str]) -> bool:
-    """Tell whether a row above the first pair is a title or a header, and not a pair with a mistake."""
+    """Return True if `names`, the cells of a row at the top of a table of name pairs, look like a title or header.
+
+    Returns False if they look like a pair of names, even a mistyped one.
+    """
     valid = [bool(_NAME.fullmatch(name)) or is_error(name) for name in names]
     return not (all(valid) or all(valid[:2]) or (len(names) == 2 and any(valid)))

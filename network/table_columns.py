@@ -104,7 +104,10 @@ class Column:
 
     @cached_property
     def _whole_names(self) -> dict[str, tuple[int, str]]:
-        """A lookup table from each normalised header name that matches this column exactly to (priority, unit)."""
+        """The header names that match this column exactly, in lower case and without punctuation.
+
+        Each name maps to (priority, unit stated in the name). A lower priority number is a better match.
+        """
         bare = {name_key(name) for name in (*self.also, *self.fallbacks) if name not in self.perhaps}
         with_unit = {key + self.unit: (rank, self.unit) for key, rank in self._ranks.items()}
         return {name_key(self.name): (0, self.unit)} | with_unit | {key: (self._ranks[key], "") for key in bare}
@@ -179,10 +182,10 @@ class Header:
         return [name for name, column in self.columns.items() if column.needed and name not in self.matches]
 
     def with_units(self, cells: Sequence[str]) -> Header:
-        """Return a header whose names include the units from `cells`, the next row, such as `-,deg,deg,km`.
+        """Merge a row of units, such as `-,deg,deg,km`, into this header's column names, and return the new header.
 
-        Returns this header unchanged if the row holds anything but units, or if a required column would no longer
-        match.
+        `cells` is the row directly below the header. This header is returned unchanged if that row holds anything but
+        units, or if a required column would no longer be recognised.
         """
         keys = [name_key(cell) for cell in cells[: len(self.names)]]
         is_unit = (key in _ALL_UNITS or not cell.strip("-[]() ") for key, cell in zip(keys, cells, strict=False))
@@ -224,8 +227,8 @@ class Header:
 
 
 def _hint(column: Column, unit: str) -> str:
-    """Return the header name to suggest to the user for `column`, such as "altitude_km, in km,".
+    """Return the words that tell a user what to name a column, such as "altitude_km, in km,".
 
-    The unit is repeated because renaming a column does not convert its values.
+    The words "in km" remind the user that the column's values must be in that unit too.
     """
     return column.name if column.stem == column.name else f"{column.stem}_{unit}, in {unit},"

@@ -186,11 +186,12 @@ class TableFile:
         raise TableError(self.file, best.line, f"needs {needs}; {there}")
 
     def below(self, header: Header) -> Iterator[Row]:
-        """Yield (line number, cells) for each data row under `header`, and record the ignored columns in `unread`.
+        """Yield (line number, cells) for each data row below `header`.
 
-        If a header name states a non-default unit, that unit is appended to the column's numbers, so that `quantity`
-        converts them. Raises TableError if a row has more cells than the header, or two different values for one
-        column.
+        A number in a column with a non-default unit gets that unit appended. For example, if the default is metres,
+        "12" under `altitude_km` becomes "12 km". Ignored columns are recorded in `self.unread`.
+
+        Raises TableError if a row has more cells than the header, or if two columns with the same meaning disagree.
         """
         self.unread |= header.unread()
         width = len(header.names)
@@ -213,7 +214,10 @@ class TableFile:
             yield line, cells
 
     def _one_cell(self, header: Header, column: Column, matches: Sequence[Match], row: Row) -> str:
-        """Return a row's value for `column`, with its unit. Raises TableError if duplicates of the column disagree."""
+        """Return the text of `row` for `column`, with the header's unit appended if that is not the default unit.
+
+        Several of the table's columns (`matches`) may stand for `column`. Raises TableError if their values disagree.
+        """
         line, cells = row
         filled = [
             (header.names[place], f"{cell} {unit}" if column.units.get(unit, 1) != 1 and self.is_number(cell) else cell)

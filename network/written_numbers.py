@@ -78,8 +78,11 @@ def _is_decimal(mark: str, text: str, separator: str) -> bool:
 
 
 def _numbers(text: str, separator: str, mark: str) -> Iterator[str]:
-    """Yield the numbers in the table whose last separator is `mark`. A unit or hemisphere may follow, as in
-    59,91° N."""
+    """Yield the numbers in the table `text` that might use `mark` (a comma or a point) as their decimal mark.
+
+    These are the numbers in which `mark` precedes the last group of digits. For example, a comma yields "59,91" from
+    the cell "59,91° N". `separator` divides the cells.
+    """
 
     def written(signs: str) -> str:
         return rf" *([-+\u2212]?(?:\d[\d{signs}]*)?[{mark}]\d+(?:[eE][-+]?\d+)?) *(?:° *)?[NSEWO]?{_UNIT} *"

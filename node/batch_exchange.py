@@ -47,8 +47,10 @@ _DEALT_AT_ONCE: Final = 4096
 
 @dataclass(frozen=True)
 class BatchRules:
-    """Batch settings: the size and delay at which a batch is closed, and whether its creator waits for a quorum of
-    acknowledgements before storing it."""
+    """The settings for grouping transactions into batches.
+
+    A replica closes and broadcasts a batch when the batch reaches `max_bytes`, or after at most `max_delay_ns`.
+    """
 
     max_bytes: int
     max_delay_ns: int
@@ -71,14 +73,17 @@ class FetchedBatch(SealedBatch):
 
 
 class Acknowledgement(NamedTuple):
-    """A message that confirms to a replica that `sender` has stored the first `batches` batches which it created."""
+    """A message to the creator of transaction batches: `sender` has stored the creator's first `batches` batches."""
 
     sender: int
     batches: int
 
 
 class Reminder(NamedTuple):
-    """A message by which replica `lane` asks a peer for the overdue acknowledgement of its first `batches` batches."""
+    """A message that asks a peer for an overdue acknowledgement of transaction batches.
+
+    `lane` is the replica that created the batches, and `batches` is how many the peer should have acknowledged.
+    """
 
     lane: int
     batches: int
@@ -307,9 +312,9 @@ class BatchExchange(Intake):
                 host.deliver(message.envelope, self._clock.now_ns)
 
     def _block(self, me: int, envelope: Envelope, now_ns: int) -> bool:
-        """Hold back a message if replica `me` lacks batches that the message's blocks refer to, and request them.
+        """Hold back a consensus message if its receiver `me` lacks transaction batches that its blocks refer to.
 
-        Returns True if the message is held back.
+        The missing batches are requested from peers. Returns True if the message is held back.
         """
         host, stored = self._hosts[me], self._batches.stored[me]
         missing = [(lane, first, end) for lane, first, end in self._needs_of(envelope) if stored[lane] < end]
@@ -337,9 +342,11 @@ class BatchExchange(Intake):
     # Fetching
 
     def _want(self, me: int, lane: int, batches: int, holder: int, now_ns: int, *, author_first: bool = False) -> None:
-        """Make replica `me` request what it lacks of the first `batches` batches created by replica `lane`.
+        """Make replica `me` fetch the transaction batches that it is missing from one creator, the replica `lane`.
 
-        `holder` is a peer that has them. With `author_first`, a new fetch asks their creator before `holder`.
+        `me` needs that creator's batches numbered 0 to `batches - 1`. The peer `holder` is known to have them, and is
+        normally asked first. Set `author_first` to ask the creator first; this has no effect on a fetch that is already
+        under way.
         """
         stored = self._batches.stored[me][lane]
         if batches <= stored:
@@ -355,9 +362,10 @@ class BatchExchange(Intake):
         self._request(me, lane, fetch, now_ns)
 
     def _request(self, me: int, lane: int, fetch: _Fetch, now_ns: int) -> None:
-        """Send a request for the batches that `fetch` still needs and has not yet requested.
+        """Make replica `me` send a peer the next request for missing transaction batches created by replica `lane`.
 
-        The request reaches at most `FETCH_WINDOW` batches beyond those already stored.
+        `fetch` records which batches are needed and which were already requested. Only the `FETCH_WINDOW` batches after
+        the last stored one may be requested.
         """
         stored = self._batches.stored[me][lane]
         first, end = max(stored, fetch.requested), min(fetch.wanted, stored + FETCH_WINDOW)
@@ -416,8 +424,8 @@ class Dealer:
     def deal(self, dealt: int, now_ns: int) -> None:
         """Distribute the next few thousand transactions among the running replicas, and schedule the next call.
 
-        One call covers no time beyond the next crash or restart. `dealt` is the number of transactions distributed so
-        far.
+        `dealt` is the number of transactions distributed so far. Transactions that arrive after the next crash or
+        restart are left for a later call, because the set of running replicas changes then.
         """
         until_ns = now_ns + 1 + int(min(_DEALT_AT_ONCE * 1e9 / self.rate_per_s, self.end_ns - now_ns))
         up = []

@@ -94,9 +94,10 @@ class BatchedLanes(Lanes):
         return LanePayload(parent.payload.end, count, self._size(spans), spans)
 
     def _stored_from(self, me: int, lane: int, first: int) -> Iterator[tuple[int, int, int]]:
-        """Yield the batches created by replica `lane` that replica `me` has stored, from transaction number `first` on.
+        """Yield the transaction batches that replica `me` has stored from one creator, the replica `lane`.
 
-        Each item is (creation time, lane, number of the first transaction after the batch).
+        Batches that begin before the creator's transaction number `first` are skipped. Each item is (creation time,
+        `lane`, number of the first transaction after the batch).
         """
         for number in range(self.batches_before(lane, first), self.stored[me][lane]):
             yield self.sealed_ns[lane][number], lane, self.bounds[lane][number + 1]

@@ -136,9 +136,10 @@ class Intake:
             self._lanes.clients[parcel.client].lost[reason] += 1
 
     def _deliver(self, replica: int, parcel: Envelope | Parcel, due_ns: int) -> int | None:
-        """Handle a message, transaction, batch or request that arrives at `replica`.
+        """Handle `parcel` on its arrival at `replica`: a consensus message, a transaction, a batch or a batch request.
 
-        Returns the earliest time at which it may be relayed, or None if it is lost, as `Host.deliver` does.
+        Returns the time at which the replica's CPU has finished checking it, which is the earliest time to relay it.
+        Returns None if it is lost.
         """
         if isinstance(parcel, Envelope):
             return self._hosts[replica].deliver(parcel, due_ns)

@@ -63,7 +63,8 @@ class Lane:
     def entered_by(self, now_ns: int) -> int:
         """Return the number of transactions that entered the mempool by `now_ns`.
 
-        Some may be recorded with later times, because a busy host's clock runs ahead of the network's.
+        This can be fewer than all recorded transactions. A replica with a busy CPU records each one in advance, with
+        the future time at which the CPU will have hashed it.
         """
         return bisect_right(self.entered_ns, now_ns)
 
@@ -101,7 +102,10 @@ class KnownRanges:
         return max((end for start, end in self._ranges if start <= first <= end), default=first)
 
     def gap(self) -> tuple[int, int] | None:
-        """Return the first missing range (first, end) below a known transaction; None if there is no gap."""
+        """Return the first gap between received transactions as (first, end): indices `first` to `end - 1` are missing.
+
+        Returns None if there is no gap.
+        """
         return (self._ranges[0][1], self._ranges[1][0]) if len(self._ranges) > 1 else None
 
 
@@ -198,9 +202,10 @@ class Lanes(Observer):
             self._final[replica] = block.payload
 
     def known(self, replica: int, lane: int) -> KnownRanges:
-        """Return the index ranges of the transactions that `replica` has from `lane`, a peer's transaction queue.
+        """Return the index ranges of the transactions that `replica` has received from a peer's transaction queue.
 
-        They include transactions from shared batches and from blocks that `replica` has committed.
+        `lane` is the number of that queue. A transaction counts as received if it came in a batch from a peer, or in a
+        block that `replica` has committed.
         """
         known = self._known[replica].get(lane)
         if known is None:
@@ -330,7 +335,10 @@ class Lanes(Observer):
 
 
 def end_of(payload: AnyPayload, lane: int) -> int:
-    """Count the transactions from the queue `lane` that a chain contains, given the `payload` of its last block."""
+    """Return how many transactions a chain has included so far from one replica's transaction queue, `lane`.
+
+    `payload` is the payload of the chain's last block.
+    """
     place = bisect_left(payload.lanes, (lane,))
     if place == len(payload.lanes) or payload.lanes[place][0] != lane:
         return 0

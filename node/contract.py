@@ -105,11 +105,11 @@ class Contract:
         return ProtocolError(f"protocol {self._name}, replica {me}, {handler} at {time} s: {fault}")
 
     def place(self, called: Sequence[FrameSummary], verb: str) -> str:
-        """Format the place in the protocol's source file where a failure occurred, as " (file:line, in function)".
+        """Format the location of a failure in the protocol's source file, as " (file:line, in function)".
 
-        `called` is the call stack; its innermost frame in the protocol's file is used. If the stack goes on into
-        another file, `verb` (such as "raised at") and the stack's last location are appended. Returns "" if no frame is
-        in the protocol's file.
+        `called` is the call stack, innermost frame last. Returns "" if no frame is in the protocol's file. If the
+        innermost frame is in another file, its location is added after the words `verb`, as in " (mine.py:12, in
+        on_timer; raised at helper.py:3)".
         """
         own = next((frame for frame in reversed(called) if frame.filename == self._file), None)
         if own is None:

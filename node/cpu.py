@@ -82,7 +82,11 @@ class Cpu(msgspec.Struct, frozen=True, kw_only=True):
         return self.verify_ns * len(unseen)
 
     def _aggregates_ns(self, envelope: Envelope, unseen: Set[bytes]) -> int:
-        """Return the cost of verifying each certificate as one aggregate, and every other `unseen` signature singly."""
+        """Return the CPU time to verify the signatures in `envelope` when each certificate is one aggregate signature.
+
+        `unseen` holds the signatures that are not in the cache. A certificate is charged in full if it contains any of
+        them. Those outside certificates are charged one by one.
+        """
         cost_ns, alone = 0, set(unseen)
         for signatures in {signatures for _, signatures in envelope.aggregates}:
             if not unseen.isdisjoint(signatures):
@@ -188,10 +192,10 @@ class Processor:
     def check_many(self, due_ns: IntArray, verify_ns: IntArray, hash_ns: IntArray) -> IntArray:
         """Charge the CPU for verifying and hashing many messages, and return the time at which each is finished.
 
-        Each argument has one entry per message, in order of arrival. A message starts when it has arrived and the
-        previous one is done. That recurrence is solved with a running maximum of (arrival time - cost of all earlier
-        messages).
+        Each argument has one entry per message, in order of arrival. Work on a message starts when it has arrived and
+        the previous message is done.
         """
+        # A running maximum of (arrival time - cost of all earlier messages) gives the start times without a loop.
         cost_ns = verify_ns + hash_ns
         done_ns = cost_ns.cumsum()
         before_ns = done_ns - cost_ns

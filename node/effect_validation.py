@@ -144,8 +144,10 @@ def _fault_in_block(block: object) -> str | None:
 
 
 def _fault_in_copy(value: msgspec.Struct) -> str | None:
-    """Return a clause for an error message if `value` does not survive encoding and decoding unchanged;
-    otherwise None."""
+    """Check that `value` is unchanged after being encoded and decoded again.
+
+    Returns None if it is. Otherwise returns a phrase for an error message, such as "which is read back as …".
+    """
     try:
         copy = msgspec.msgpack.decode(msgspec.msgpack.encode(value), type=type(value))
     except Exception as error:  # msgspec's, or whatever a __post_init__ raises

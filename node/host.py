@@ -160,7 +160,8 @@ class Host:
     def power_on(self, at_ns: int = 0) -> None:
         """Schedule the replica's first start at `at_ns`.
 
-        If `at_ns` is 0 and the replica is down then, it starts when that downtime ends, which counts as a restart.
+        Nothing is scheduled if `at_ns` is 0 and the replica begins the run crashed. Its scheduled restart starts it
+        instead.
         """
         if at_ns or not any(begin_ns == 0 for begin_ns, _ in self._windows_down):
             self._clock.at(at_ns, self._boot)
@@ -171,10 +172,11 @@ class Host:
         return self._replica is not None
 
     def blame(self, event: Event, fault: str, frames: Sequence[FrameSummary] = (), verb: str = "") -> ProtocolError:
-        """Build the `ProtocolError` that reports the replica's `fault` in handling `event`, with the source line.
+        """Build the `ProtocolError` for a failure of the replica while it handled `event`.
 
-        `frames` is a traceback, innermost last; the host's frames and their callers are omitted. If the traceback ends
-        outside the protocol's file, `verb` (such as "raised at") introduces that last location.
+        `fault` says what went wrong. The error also names the failing line of the protocol, found in the traceback
+        `frames`. If the traceback ends in another file, that location is added after the words `verb`, such as "raised
+        at".
         """
         ours = max((number for number, frame in enumerate(frames, 1) if frame.filename == __file__), default=0)
         where = self.contract.place(frames[ours:], verb)
@@ -300,7 +302,10 @@ class Host:
         return self.blame(event, f"raised {error_text(error)}", extract_tb(error.__traceback__), "raised at")
 
     def _resume_self_messages(self, _: object, due_ns: int) -> None:
-        """Resume delivering the replica's messages to itself, after a pause that let the network's clock advance."""
+        """Continue delivering the messages that the replica has sent to itself.
+
+        This is a clock callback. It runs after their delivery was paused to let simulated time advance.
+        """
         if self._replica is not None and self._self_messages:
             self._deliver_self_messages()
 
@@ -322,8 +327,7 @@ class Host:
         self._trace.stopped(due_ns, self.me)
 
     def _crashes_first(self) -> bool:
-        """Return True if the replica's next crash comes no later than `_now_ns`, the time up to which its CPU
-        is busy."""
+        """Return True if the replica is scheduled to crash before, or just as, its CPU finishes the current work."""
         windows = self._windows_down
         upcoming = bisect_right(windows, self._clock.now_ns, key=itemgetter(0))
         return upcoming < len(windows) and windows[upcoming][0] <= self._now_ns
@@ -379,11 +383,11 @@ class Host:
                 self._trace.sent(self._now_ns, copy, due_ns, taken_ns)
 
     def _validate_new_type(self, kind: type, effect: Persist | Send | Broadcast) -> None:
-        """Validate `effect`, the first to carry a value of type `kind`. Validating every value would be too slow.
+        """Validate `effect`, an action that sends or persists a value of type `kind` for the first time.
 
-        Validation calls protocol code, which may hang. The host is therefore marked as busy meanwhile, so that the
-        watchdog can interrupt it.
+        The type is then marked as checked. Later values of that type are not validated, because that would be too slow.
         """
+        # Validation calls protocol code, which may hang. Setting `handling` lets the watchdog interrupt it.
         self.handling = self._event
         self.contract.check(effect)
         self.handling = None

@@ -167,7 +167,10 @@ def files_of(name: str) -> list[Path]:
 
 
 def source_of(name: str, folder: Path | None) -> Source | None:
-    """Return the source files of an already loaded third-party protocol, or None for any other. Nothing is imported."""
+    """Return the recorded source files of the third-party protocol `name`, without importing anything.
+
+    Returns None if the protocol is built in or has not been loaded.
+    """
     if needs_import(name, folder):
         return None
     try:

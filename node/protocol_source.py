@@ -126,10 +126,10 @@ def loaded_source(module: str) -> Source | None:
 
 
 def find_other_version(module: str, folder: Path) -> tuple[Path, Path] | None:
-    """Check whether this process has already loaded a different version of the `module` that is in `folder`.
+    """Detect whether this process has already loaded `module` from different code than the code in `folder`.
 
-    Returns (file in `folder`, loaded file) on a conflict, otherwise None. Normally the paths are compared. If either
-    version is a copy saved with a run, the contents are compared instead.
+    Returns (file in `folder`, loaded file) if so, and otherwise None. Files normally count as different if their paths
+    differ. If either version was saved with a run's results, their contents are compared instead.
     """
     wanted, loaded = module_file(folder, module), _SOURCES.get(module)
     if wanted is None or loaded is None or module not in loaded.files:
@@ -173,7 +173,10 @@ def _searching(folder: Path | None) -> Iterator[None]:
 
 
 def _note_source(module: str, imported: Iterable[str]) -> None:
-    """Record the source files of the loaded `module`. `imported` are the modules that its import loaded."""
+    """Save a copy of the source files of the protocol in `module`, which has just been imported.
+
+    `imported` names the other modules that were loaded during that import.
+    """
     _SOURCES.pop(module, None)
     file = getattr(sys.modules[module], "__file__", None)
     if file is None or module in ("__main__", "__mp_main__"):
@@ -187,7 +190,11 @@ def _note_source(module: str, imported: Iterable[str]) -> None:
 
 
 def _belonging(module: str, root: Path) -> Callable[[str], bool]:
-    """Return a predicate that says whether a top-level package in `root` is part of the protocol in `module`."""
+    """Return a function that tells a protocol's own packages from the libraries that it imports.
+
+    The function takes the name of a top-level package, and returns True if the package is part of the protocol.
+    `module` is the protocol's module, and `root` is the folder from which it was imported.
+    """
     own, owners_of = module.partition(".")[0], cache(packages_distributions)
 
     def belongs(package: str) -> bool:

@@ -137,10 +137,11 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         tally: MakeTally = Tally,
         ballots: MakeBallots = brought_one_by_one,
     ) -> Callable[[], StateMachine]:
-        """Return a factory that creates replica `me`, with any Byzantine behaviours, each time its node starts.
+        """Return a function that creates replica `me`. The replica's host calls it at every start and restart.
 
-        The behaviours count their deviations from the protocol in `misbehaviours`, keyed by the fault's number. `tally`
-        and `ballots` are the factories with which the replica creates its objects for collecting votes.
+        The replica gets any Byzantine behaviours that the scenario assigns to it. `misbehaviours` counts, for each
+        fault of the scenario, how often they deviate from the protocol. `tally` and `ballots` create the replica's vote
+        collectors.
         """
         parameters = msgspec.convert(self.parameters, protocol.Parameters)
         mine = [each for each in self.adversaries if me in each.replicas]

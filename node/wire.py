@@ -53,7 +53,11 @@ def aggregates_in(value: object) -> Iterator[Aggregate]:
 
 
 def parts_of(value: object) -> list[object]:
-    """List the fields of a struct or dataclass, or the items of a collection, without integers, bytes and text."""
+    """List the nested values to visit when searching `value`, a part of a message, recursively.
+
+    These are the fields of a struct or dataclass, or the items of a collection. Integers, bytes and strings are left
+    out.
+    """
     parts: Iterable[object] = ()
     if isinstance(value, msgspec.Struct):
         parts = msgspec.structs.astuple(value)
@@ -87,7 +91,8 @@ class Envelope:
     - `signatures` holds the sender's signature and all signatures inside the message.
     - `valid` is the result of verifying those signatures, or None until then.
     - `second_copy` is True if the second instance of a Byzantine replica that runs twice (a twin) sent the message.
-    - `aggregated` is 0, or the committee's size to count each certificate as one aggregate signature and a bitmap.
+    - `aggregated` is the number of replicas if signatures are aggregated, and otherwise 0. With aggregation,
+      `size_bytes` counts each certificate as one signature plus one bit per replica.
     """
 
     __slots__ = ("_aggregates", "message", "second_copy", "sender", "signatures", "size_bytes", "to", "valid")

@@ -82,9 +82,10 @@ class MqttLink:
         self._incoming: asyncio.Queue[aiomqtt.Message] = asyncio.Queue()
 
     async def subscribe(self, *topics: str) -> None:
-        """Subscribe now, or at the first connection, and again at each later one.
+        """Subscribe to `topics`. The subscriptions are renewed after every reconnection.
 
-        Subscribing again makes the broker resend retained messages.
+        If the client is not connected, they take effect when it connects. Subscribing to a topic again makes the broker
+        resend its retained messages.
         """
         self._topics += (topic for topic in topics if topic not in self._topics)
         client = self._client

@@ -129,9 +129,10 @@ class Compact(Forwarding):
     # Vectorised versions for batched mining
 
     def lack(self, source: IntArray, target: IntArray, left_out_bytes: IntArray, now_ns: IntArray) -> BoolArray:
-        """For many deliveries of compact blocks at once, return whether each receiver lacks some of the transactions.
+        """Decide at random, for many compact blocks at once, whether the receiver lacks some of the transactions.
 
-        The random outcomes equal those of delivering the blocks one by one.
+        Each argument, and the boolean result, has one entry per delivered block. The outcomes are the same as when the
+        blocks are delivered one by one.
         """
         lacking: BoolArray = self._message_rng.draw_many(source, target, left_out_bytes, now_ns) < self._misses[target]
         return lacking
@@ -154,16 +155,18 @@ class Compact(Forwarding):
 
     @cached_property
     def _shares(self) -> FloatArray:
-        """The possible fractions of a block's omitted bytes that a receiver may lack, for all replicas in one array.
+        """The replicas' distinct `CompactRules.missing` lists, concatenated into one array for fast sampling.
 
-        It concatenates the distinct `CompactRules.missing` lists.
+        Each value is a fraction of a block's transaction bytes that a receiver of the compact block may lack.
         """
         return np.concatenate([np.asarray(missing, np.float64) for missing in self._kinds])
 
     @cached_property
     def _shares_of(self) -> IntArray:
-        """One row (offset, length) per replica, which locates its `CompactRules.missing` list in the array
-        `_shares`."""
+        """An index into the array `_shares`: row i is the (offset, length) of the values that apply to replica i.
+
+        Those values are the fractions of a block's transaction bytes that the replica may lack.
+        """
         counts = [len(missing) for missing in self._kinds]
         begins = np.cumsum([0, *counts]).tolist()
         place = {id(missing): (begins[kind], counts[kind]) for kind, missing in enumerate(self._kinds)}

@@ -174,10 +174,10 @@ class Multicast(Dissemination):
 
 
 class FloodedMessage:
-    """The state of one message during flooding.
+    """The state of one message while it is flooded through the network.
 
-    `seen` marks the nodes that have it. `enters_ns` gives, for each target, the sending time plus any injected delay,
-    or a negative code if that target's copy is dropped.
+    `seen` marks the network nodes that the message has reached. `enters_ns` maps each target replica to the sending
+    time plus any delay that a fault adds. A negative value there means that the message is dropped for that replica.
     """
 
     __slots__ = ("enters_ns", "now_ns", "parcel", "seen", "size_bytes", "source")

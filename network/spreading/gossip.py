@@ -71,10 +71,10 @@ class GossipRules:
 
 @lru_cache(maxsize=1)  # the graph is built for validation, and again for the run
 def regular_peers(count: int, degree: int, seed: int) -> Peers:
-    """Return the peer lists of a random regular graph of the given degree, or of a complete graph if `count` is too
-    small.
+    """Return each replica's list of peers in a random graph where all `count` replicas have `degree` peers.
 
-    If `count` and `degree` are both odd, no such graph exists, and each replica gets one more peer.
+    If `count` and `degree` are both odd, no such graph exists, so `degree` is raised by one. If `degree` is `count - 1`
+    or more, all replicas are peers of each other.
     """
     degree += degree * count % 2
     if degree >= count - 1:
@@ -209,8 +209,10 @@ class Gossip(Dissemination):
         return pushed * size_bytes + told * self._rules.announcement_bytes
 
     def _pass_on(self, me: int, copy: tuple[Rumour, int], now_ns: int) -> None:
-        """Push a message to some peers of replica `me`, and announce it to others. `copy` is (message, peer that sent
-        it)."""
+        """Relay a gossiped message from replica `me`: send it in full to some peers, and announce it to others.
+
+        `copy` is the pair (message, peer from which `me` received it).
+        """
         rumour, sender = copy
         rules, peers = self._rules, self.peers[me]
         if rules.push:
@@ -290,9 +292,10 @@ class Gossip(Dissemination):
             self._clock.at(waiting[-1][0], self._on_wait_over, (send, me, rumour, waiting))
 
     def _on_wait_over(self, pending: tuple[SendTo, int, Rumour, list[tuple[int, int]]], now_ns: int) -> None:
-        """Make the delayed gossip send that is now due, and schedule the next one in `pending`.
+        """Gossip a message to the next peer, now that the random delay for that peer is over.
 
-        If the sender is down, all the remaining sends are dropped.
+        `pending` is (send function, sender, message, waiting peers). The send to the following peer is then scheduled.
+        If the sender is down, none of the waiting peers gets the message.
         """
         send, me, rumour, waiting = pending
         if not self._up(me):

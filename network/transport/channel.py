@@ -131,8 +131,11 @@ class TransportChannel(Channel):
         return now_ns + round(delay_ns)
 
     def _is_reset(self, source: int, target: int, now_ns: int, arrival_ns: float, path: Path) -> bool:
-        """Return True if a crash loses a message: the sender crashes before it has left, or the receiver restarts
-        before it arrives."""
+        """Return True if a message sent at `now_ns`, and due at `arrival_ns`, is lost because of a crash.
+
+        This happens if the sender crashes before the message has left, or if the receiver restarts before the message
+        arrives.
+        """
         connections, left_ns = self._connections, arrival_ns - path.delay_ns
         crash_ns = connections.next_crash_ns(source, now_ns)
         return crash_ns < min(left_ns, path.end_ns) or connections.restarts_between(target, now_ns, arrival_ns)

@@ -77,9 +77,10 @@ class Reno:
 
     @property
     def sparse_window(self) -> float:
-        """The congestion window, including any growth that occasional one-packet messages would have caused.
+        """The congestion window to assume for a connection that has carried occasional one-packet messages.
 
-        The model sends such messages without updating the window. Only BBR corrects for that.
+        The model does not update `window` for such messages. This class returns `window` unchanged; `Bbr` adds the
+        growth that they would have caused.
         """
         return self.window
 
@@ -118,9 +119,10 @@ class Reno:
             self._avoid_congestion(flight, round_trip_ns)
 
     def on_loss(self, sent_ns: float, now_ns: float) -> None:
-        """Shrink the congestion window because a segment sent at `sent_ns` was lost, unless it has shrunk since then.
+        """Shrink the congestion window because a segment sent at `sent_ns` was lost.
 
-        This is for losses that `on_ack` does not see, such as a drop at a full queue.
+        Does nothing if the window has already shrunk since `sent_ns`. Call this for losses that no acknowledgement
+        reports to `on_ack`, such as a drop at a full queue.
         """
         if sent_ns >= self._reduced_ns:
             self._reduce(now_ns)
@@ -221,9 +223,10 @@ class Bbr(Reno):
 
     @property
     def sparse_window(self) -> float:
-        """The congestion window, but at least twice the initial window during BBR's STARTUP state.
+        """The congestion window to assume for a connection that has carried occasional one-packet messages.
 
-        This corrects for occasional one-packet messages, which the model sends without updating the window.
+        The model does not update `window` for such messages, although real BBR grows it during its STARTUP state. In
+        that state, the result is therefore at least twice the initial window.
         """
         return max(self.window, 2 * self.rules.initial_window) if self._phase is None else self.window
 
@@ -270,8 +273,10 @@ class Bbr(Reno):
         super().on_timeout(now_ns)
 
     def _probed(self, flight: Flight, round_trip_ns: float) -> bool:
-        """Return True if the segments in `flight` completed a bandwidth probe: they filled a whole round trip with
-        data."""
+        """Return True if sending the segments in `flight` kept the connection busy for at least a round trip.
+
+        BBR then counts them as a completed bandwidth probe.
+        """
         return not flight.app_limited and flight.end_ns - flight.start_ns >= round_trip_ns
 
     def _measure(self, rate: float, sent_ns: float, acked_ns: float, app_limited: bool) -> None:

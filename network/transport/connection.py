@@ -128,9 +128,10 @@ class Connection:
         """Idle time that has yet to shrink the congestion window, as a number of retransmission timeouts."""
 
     def send(self, now_ns: float, size_bytes: int, path: Path, *, lost: bool = False) -> float:
-        """Send a message and return when its last byte is delivered; infinity if the connection gives up first.
+        """Send a message, and return the time at which its last byte is delivered.
 
-        `lost` says that the caller has already drawn the loss of the first segment.
+        Returns infinity if the connection gives up first. Set `lost` to force the loss of the message's first segment
+        (packet).
         """
         left_ns = None
         if size_bytes <= self.rules.segment_bytes and now_ns >= self.sparse_from_ns and not lost:
@@ -153,14 +154,15 @@ class Connection:
         return self.delivered_ns
 
     def send_sparse(self, now_ns: float, path: Path) -> float | None:
-        """Send a one-segment message by a shortcut that bypasses the congestion window, and return when it leaves.
+        """Send an occasional one-packet message, such as a vote, and return the time at which it leaves.
 
-        Returns None if the path is down, or changes before the message leaves. The caller must ensure that the segment
-        is not lost and that `now_ns` is at least `sparse_from_ns`, which limits the rate of such messages.
+        This is a shortcut that skips congestion control: a few packets per round trip never fill the congestion window.
+        Returns None, without sending, if the path is down or changes before the message would leave.
 
-        A few such messages per round trip, like votes, never fill a window; they only keep the connection from being
-        idle. `SparseRow.send` does the same for many connections at once.
+        The caller must have ruled out random loss of the packet. `now_ns` must be at least `self.sparse_from_ns`, the
+        earliest time at which the shortcut may be used again.
         """
+        # `SparseRow.send` is the array form of this method.
         rules, round_trip_ns, sent_ns = self.rules, path.round_trip_ns, self.sent_ns
         if sent_ns == LONG_AGO_NS:
             left_ns = now_ns + rules.handshake_trips * round_trip_ns
@@ -219,8 +221,10 @@ class Connection:
 
     @property
     def awaited(self) -> Flight | None:
-        """The oldest unacknowledged group of segments, if a full window makes the sender wait for it;
-        otherwise None."""
+        """The group of sent segments whose acknowledgement must arrive before more data can be sent.
+
+        None if the congestion window and the send buffer both have room.
+        """
         full = min(self.control.window, self.rules.buffer_segments) - self._in_flight < 1
         return self._flights[0] if full else None
 
@@ -284,11 +288,11 @@ class Connection:
             self._acknowledge()
 
     def _delivery_rate(self, sent_ns: float) -> float:
-        """Return the delivery rate, in segments per ns, that the ACK of a segment sent at `sent_ns` will measure.
+        """Return the throughput, in segments per ns, that the sender will measure for a segment sent at `sent_ns`.
 
-        The rate is the number of segments in flight, divided by an interval. That interval is one round trip plus the
-        time from the previous ACK to `sent_ns` (Linux, tcp_rate.c).
+        The sender takes this measurement when the segment is acknowledged (Linux, tcp_rate.c).
         """
+        # Rate = segments in flight / (one round trip + the time from the previous ACK to `sent_ns`).
         segments, acked_ns = float(self._in_flight), self._acked_ns if self._acked_ns <= sent_ns else self._busy_from_ns
         if self._acked is not None:
             segments += self._acked.segments
@@ -312,11 +316,12 @@ class Connection:
                 self.clock_ns = sent_ns + self.rules.handshake_trips * self.path.round_trip_ns
 
     def _hold_last_segment(self, end_ns: float) -> float:
-        """Return the time at which Nagle's algorithm releases a message's partly filled last segment.
+        """Return the time at which a message's partly filled last segment may leave under Nagle's algorithm.
 
-        The segment waits until the previous small segment is acknowledged or the next message fills it, and at least
-        until `end_ns`. This is Minshall's variant, as in Linux's tcp_nagle_check.
+        The segment is held until the previous partly filled segment is acknowledged, or until the next message fills it
+        up. The result is never earlier than `end_ns`.
         """
+        # This is Minshall's variant, as in Linux's tcp_nagle_check.
         filled_ns = math.inf if self._small_message else self._handed_ns + self._gap_ns
         left_ns = max(end_ns, min(self._small_acked_ns, filled_ns))
         if left_ns < filled_ns:
@@ -324,10 +329,11 @@ class Connection:
         return left_ns
 
     def _lose(self, flight: Flight) -> None:
-        """Apply random packet loss to the group of segments `flight`, and set the time of its last retransmission.
+        """Decide at random whether `flight`, a group of segments sent together, loses any of them.
 
-        Only the first and the last lost segment are drawn. Loss detection follows RFC 8985 and RFC 9002, 6.
+        If it does, set `flight.repaired_ns` to the time at which the last lost segment is successfully resent.
         """
+        # Only the first and the last lost segment are drawn. Loss detection follows RFC 8985 and RFC 9002, 6.
         rules, loss, round_trip_ns = self.rules, self.path.loss, self.path.round_trip_ns
         position = 0.0 if self._known_lost else math.log(1 - self._random()) / math.log1p(-loss)
         self._known_lost = False
@@ -360,12 +366,13 @@ class Connection:
         flight.repaired_ns = max(flight.end_ns, again_ns)
 
     def _time_out(self, size_bytes: int) -> None:
-        """Handle the loss of `size_bytes` sent while the path is down: advance `clock_ns` to a successful
-        retransmission.
+        """Simulate the recovery of `size_bytes` of data that were lost because the path is down.
 
-        Later messages are assumed to keep leaving until the window is full or the timeout shrinks it. The first of them
-        to arrive reveals the loss, and the retransmission follows a round trip later.
+        Advances `clock_ns` to the time of the first retransmission that gets through. If none does in time, the
+        connection is closed.
         """
+        # Later messages are assumed to keep leaving until the window is full or the timeout shrinks it. The first
+        # of them to arrive reveals the loss, and the retransmission follows a round trip later.
         rules, lost_ns, gap_ns = self.rules, self.clock_ns, self._gap_ns
         self.retransmitted_bytes += size_bytes
         room = self.control.sparse_window - self._in_flight
@@ -392,12 +399,16 @@ class Connection:
             self.control.on_timeout(at_ns)
 
     def _timers_ns(self, size_bytes: int, last_ns: float) -> tuple[float, float, float]:
-        """Return three durations for recovery after `size_bytes` were lost on a path that is down.
+        """Return the sender's three retransmission timers after an outage has lost `size_bytes` of data.
 
-        They are the time until the loss probe, the time until the first retransmission timeout, and the pause after
-        that timeout. Further messages are assumed to leave at regular intervals for `last_ns`. Each restarts the probe
-        timer (RFC 9002, 6.2.1; Linux, tcp_schedule_loss_probe and tcp_send_loss_probe).
+        - The time from the loss until the loss probe, a packet sent to provoke an acknowledgement.
+        - The time from the loss until the first retransmission timeout.
+        - The time from that timeout until the next attempt.
+
+        `last_ns` is how long after the loss the sender keeps sending new messages, which can postpone the timeout.
         """
+        # New messages are assumed to leave at regular intervals. Each restarts the probe timer (RFC 9002, 6.2.1;
+        # Linux, tcp_schedule_loss_probe and tcp_send_loss_probe).
         gap_ns, timeout_ns, silence_ns = self._gap_ns, self._timeout_ns, 2 * self.path.round_trip_ns
         if self.rules.quic:
             return timeout_ns, last_ns + 3 * timeout_ns, 4 * timeout_ns

@@ -184,8 +184,8 @@ class LinkTransport(Forwarding):
     def _begin(self, stream: _Stream, message: _Message) -> None:
         """Start sending `message` on the connection `stream`.
 
-        A small message may bypass the congestion window, or fit into a segment that has not left yet. It is then
-        scheduled at once, to leave with the connection's latest segment.
+        A small message that need not wait for the congestion window is scheduled for sending right here. The caller
+        must send any other message with `Connection.step`.
         """
         connection, path, lost = stream.connection, message.path, False
         sparse = message.size_bytes <= connection.rules.segment_bytes and message.handed_ns >= connection.sparse_from_ns
@@ -198,10 +198,11 @@ class LinkTransport(Forwarding):
             self._plan(_Burst(stream, message, message.size_bytes, planned_ns), connection.sent_ns)
 
     def _enter_flight(self, stream: _Stream, message: _Message, flight: Flight) -> None:
-        """Split the group of segments `flight` into bursts, and schedule the entry of each into the links.
+        """Schedule the transmission of `flight`, a group of segments of `message`, over the queued links.
 
-        Bursts are kept short enough for the first to arrive before the group's first acknowledgement is due.
+        The group is split into smaller pieces (bursts), which enter the first link one after another.
         """
+        # Bursts are kept short enough for the first to arrive before the flight's first acknowledgement is due.
         path, size_bytes = stream.connection.path, flight.size_bytes
         most_bytes = min(self._most_bytes, path.round_trip_ns / 4 / path.ns_per_byte if path.ns_per_byte else math.inf)
         burst_bytes = max(stream.connection.rules.segment_bytes, int(most_bytes))

@@ -27,8 +27,10 @@ without delay."""
 
 
 class Phase(NamedTuple):
-    """A period in which no fault begins or ends and no link appears or vanishes, with the effects of its
-    active faults."""
+    """A period during which the set of links and the set of active faults stay the same.
+
+    `impairments` holds the effects of those faults on messages.
+    """
 
     begin_ns: float
     until_ns: float
@@ -112,7 +114,10 @@ class Paths:
         return added_ns, np.maximum(round_trip_ns, LEAST_ROUND_TRIP_NS), loss
 
     def count_affected(self, source: int, targets: IntArray | int, now_ns: int) -> None:
-        """Add to each active fault's `affected` counter the number of `targets` whose path from `source` it impairs."""
+        """Update the fault statistics for a message that `source` sends to `targets` at `now_ns`.
+
+        Each active fault's `affected` counter grows by the number of targets for which that fault impairs the path.
+        """
         for each in self.phase(now_ns).impairments:
             hit = each.touched[source][targets]
             if each.loss >= 1:

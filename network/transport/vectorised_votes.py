@@ -48,10 +48,11 @@ class SparseRow:
         round_trip_ns: FloatArray,
         until_ns: float,
     ) -> FloatArray:
-        """Send a one-packet message to the `targets` that the mask `chosen` selects, and return the arrival times.
+        """Send a one-packet message to several targets, and return an array of arrival times.
 
-        A target is skipped, and cleared in `chosen`, if its copy would leave at `until_ns` or later. Arrival times are
-        meaningless for targets that are not chosen.
+        The boolean mask `chosen` selects which of the `targets` to send to; only their arrival times are meaningful. No
+        message may leave at `until_ns` or later. If one would, it is not sent, and its entry in `chosen` is set to
+        False.
         """
         rules, fields = self._rules, self._fields.take(targets, axis=0)
         sent_ns, delivered_ns, sparse_from_ns, idle_timeouts = fields.T

@@ -63,9 +63,10 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
         )
 
     def boot_ns(self, passed_ns: int) -> int | None:
-        """Return the time at which to start the replica, given that its process is ready `passed_ns` into the run.
+        """Return the time at which this node should start its replica. `passed_ns` is the current time of the run.
 
-        If the scenario has the node down at that time, return the end of the downtime, or None if it never ends.
+        Normally that is now, or 0 if the run has not begun. During a scheduled downtime it is the end of the downtime,
+        or None if the downtime never ends.
         """
         begin_ns = max(0, passed_ns)
         for down_ns, up_ns in self.windows_down:

@@ -44,9 +44,10 @@ class _Sent(NamedTuple):
 
 @dataclass(slots=True)
 class _Peer:
-    """The receiving state for one peer: the next sequence numbers expected in its broadcast and unicast messages.
+    """What a node remembers about one peer's messages: the sequence numbers that it expects next.
 
-    `incarnation` identifies the start of the peer's process to which these numbers belong.
+    Broadcasts and unicasts are numbered separately. Both numberings begin anew when the peer's process restarts;
+    `incarnation` says which start of that process they belong to.
     """
 
     incarnation: int = 0
@@ -205,10 +206,10 @@ class ReliableStream:
             self._publish(sender, self._sign(sender, request))
 
     def _resend(self, to: int, to_all: bool, sequence: int, boot_ns: int) -> None:
-        """Resend buffered messages to the node `to`, starting at the number `sequence`.
+        """Resend to the node `to` the messages that it missed, from the number `sequence` on.
 
-        `to_all` selects this node's broadcasts instead of its unicasts. `boot_ns` is the start time of the receiver's
-        replica; leading messages that were due before it are skipped.
+        Broadcasts are resent if `to_all` is True, and otherwise unicasts. The receiver's replica started at `boot_ns`
+        and needs no earlier messages, so resending begins with the first message that is due at or after that time.
         """
         stream = ALL if to_all else to
         sent_count = self._sent_count[stream]
