@@ -525,7 +525,7 @@ class Pbft(ChainReplica):
     def _resend(self) -> None:
         """Resend this replica's messages of the current view, in case they were lost.
 
-        Nothing is resent until several views in a row have passed without a commit.
+        This happens only between a view change and the next commit.
         """
         if not self._doublings:
             return
