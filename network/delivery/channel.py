@@ -87,8 +87,8 @@ class Propagation(Channel):
 class RandomDelay(Channel):
     """A channel that draws each message's delay independently, so messages can be reordered.
 
-    `draw(count)` returns `count` delays in ms; negative values count as zero. The delay map `plan` only decides whether
-    a target is reachable, so that outages still apply.
+    `draw(count)` returns `count` delays in ms; negative values count as zero. `plan` holds the network's routes over
+    time. The channel uses it only to drop messages that have no route, for example during an outage.
     """
 
     def __init__(self, plan: DelayMap, draw: Callable[[int], FloatArray]) -> None:
@@ -125,7 +125,7 @@ class RouteJitter(Channel):
 
 
 class Transmission(Channel):
-    """Adds the time to put the message on the slowest link of its route."""
+    """A channel that adds transmission time: the time to send a message's bytes over the slowest link of its route."""
 
     def __init__(self, inner: Channel, plan: DelayMap) -> None:
         self._inner = inner
@@ -147,7 +147,7 @@ class Transmission(Channel):
 
 
 class Loss(Channel):
-    """Loses each message with the same probability, independently."""
+    """A channel that drops each message independently, with a fixed probability."""
 
     def __init__(self, inner: Channel, probability: float, rng: np.random.Generator) -> None:
         self._inner = inner

@@ -65,8 +65,10 @@ class ChannelStack(NamedTuple):
 
 
 def channels(conditions: ChannelConfig, plan: DelayMap, make_rng: RngFactory) -> ChannelStack:
-    """Build the nested channels that delay and drop messages as `conditions` describes, between the endpoints of the
-    delay map `plan`."""
+    """Build the stack of channels that decides when each message arrives, or whether it is dropped.
+
+    `conditions` has the settings for delay, loss and faults. `plan` has the routes and delays between the endpoints.
+    """
     faults = {spec.number: spec.fault(len(plan.endpoints), make_rng) for spec in conditions.faults}
     if conditions.storage is not None:
         struck = [(spec, faults[spec.number]) for spec in conditions.faults]
@@ -103,7 +105,8 @@ def _with_transport(
 ) -> ChannelStack:
     """Build the channels for a run that models transport connections, such as TCP.
 
-    The connections then apply link rates, losses and faults, in place of the separate channels for those effects.
+    In such a run, the connections themselves apply link rates, losses and faults. No separate channels are added for
+    those effects.
     """
     rng, internet = make_rng("transport"), conditions.internet
     paths = Paths(plan, tuple(faults.values()), conditions.loss, config.end_ns)

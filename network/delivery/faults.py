@@ -88,10 +88,10 @@ class FaultKind:
 
 
 class AffectedPairs:
-    """The (source, target) pairs of endpoints whose messages a fault affects, stored as a compact boolean matrix.
+    """A compact boolean matrix [source, target] that is true where a fault affects messages from source to target.
 
-    `named` is a mask of the endpoints that the fault names. The sources in that mask share the row `from_named`, and
-    all other sources share the row `from_others`.
+    Each row is a mask over the targets. To save memory, sources share rows. The sources in the mask `named`, which the
+    fault is aimed at, use the row `from_named`. All other sources use the row `from_others`.
     """
 
     def __init__(self, named: BoolArray, from_named: BoolArray, from_others: BoolArray) -> None:
@@ -160,10 +160,9 @@ class Phases:
         self.edges_ns = np.unique([self._begins_ns, self._ends_ns])
 
     def at(self, now_ns: int) -> tuple[Window, AffectedPairs | None]:
-        """Return the time window around `now_ns` in which the fault does not change, and the endpoint pairs affected
-        then.
+        """Return the phase that contains `now_ns`, as its time window and the endpoint pairs that the fault affects.
 
-        The pairs are None if the fault is inactive.
+        A phase is a period in which the fault does not change. The pairs are None if the fault is inactive.
         """
         after = int(self.edges_ns.searchsorted(now_ns, side="right"))
         begin_ns = int(self.edges_ns[after - 1]) if after else 0
@@ -226,9 +225,10 @@ class NetworkFault(FaultKind, ABC):
 
     @classmethod
     def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> AffectedPairs:
-        """Return the (source, target) pairs whose messages the fault affects.
+        """Return the (source, target) pairs of endpoints whose messages the fault affects.
 
-        These are all pairs that include an endpoint in the mask `named`, and both directions of each of `pairs`.
+        A message is affected if its source or its target is in the mask `named`. Messages between the two endpoints of
+        each entry of `pairs` are affected too, in both directions.
         """
         touched = AffectedPairs(named, np.ones_like(named), named)
         for one, other in pairs:
@@ -280,18 +280,19 @@ class NetworkFault(FaultKind, ABC):
         return Impairment(self, self._touched, *self.on_packets)
 
     def strike(self, source: int, targets: IntArray, due_ns: IntArray, now_ns: int) -> None:
-        """Apply the fault to a message that `source` sends at `now_ns`, changing its arrival times `due_ns`
-        in place."""
+        """Apply the fault to a message that `source` sends to `targets` at `now_ns`.
+
+        `due_ns` has the arrival time at each target, and is changed in place.
+        """
         if self.on(now_ns) and self._touched is not None:
             hit = self._touched[source].take(targets) & (due_ns >= 0)
             self.affected += self._change(due_ns, hit)
 
     @abstractmethod
     def _change(self, due_ns: IntArray, hit: BoolArray) -> int:
-        """Apply the fault to the message copies selected by the mask `hit`, changing their arrival times `due_ns` in
-        place.
+        """Apply the fault to some copies of a message, and return the number of copies changed.
 
-        Returns the number of copies changed.
+        `due_ns` has each copy's arrival time, and is changed in place. The mask `hit` selects the copies.
         """
 
 
@@ -365,7 +366,7 @@ class RandomFault(NetworkFault):
 
 
 class Losing(RandomFault):
-    """Drops each message to or from the target with a given probability."""
+    """A fault that randomly drops messages sent to or from the targeted endpoints."""
 
     name = "loss"
     does = "messages are lost"
@@ -430,7 +431,7 @@ class LosingReceived(Losing):
 
 
 class Slow(NetworkFault):
-    """Adds a fixed delay to each message to or from the target."""
+    """A fault that adds a fixed delay to messages sent to or from the targeted endpoints."""
 
     name = "slow"
     does = "messages are late"
@@ -449,8 +450,11 @@ class Slow(NetworkFault):
 
     @classmethod
     def draw(cls, rng: random.Random, delta_ms: float, in_time: bool) -> dict[str, float]:
-        """Draw a random added delay `delay_ms` for `quorbit fuzz`: up to `delta_ms` if `in_time`, otherwise up to four
-        times that."""
+        """Draw a random value of the setting `delay_ms`, for `quorbit fuzz`.
+
+        The value is at most `delta_ms`, the protocol's assumed delay bound, if `in_time` is true. Otherwise it is at
+        most four times that bound.
+        """
         return {"delay_ms": round(delta_ms * rng.uniform(0.2, 1.0 if in_time else 4.0), 1)}
 
     @property
@@ -464,10 +468,10 @@ class Slow(NetworkFault):
 
 
 class Duplicate(RandomFault):
-    """Sends each message to or from the target twice, with a given probability.
+    """A fault that randomly duplicates messages sent to or from the targeted endpoints.
 
-    The second copy leaves at the same time and travels independently: it uses links, and can be delayed or lost. A
-    channel returns only one arrival time per target, so `DuplicatingForwarding` sends the extra copies.
+    The second copy leaves at the same time and travels independently: it uses links, and can be delayed or lost. This
+    class only chooses the messages; `DuplicatingForwarding` sends the extra copies.
     """
 
     name = "duplicate"

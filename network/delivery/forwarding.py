@@ -71,12 +71,16 @@ class Forwarding(ABC):
         deaf: Sequence[bool],
         first_ns: list[int] | None,
     ) -> None:
-        """Send a gossip announcement, of which each target needs only the first copy, to a few targets.
+        """Send a gossip announcement to a few targets. Each target may hear it from several senders, but needs it only
+        once.
 
-        An implementation may skip delivering redundant copies, but must count them as traffic. A copy is redundant if
-        `deaf[target]` is true, which means that the target will ignore it. A copy is also redundant if it does not
-        arrive before `first_ns[target]`, the target's earliest arrival so far. `first_ns` may be None, and is otherwise
-        updated in place.
+        An implementation may skip a redundant delivery, but must still count it as traffic. A delivery is redundant in
+        two cases:
+
+        - `deaf[target]` is true: the target will ignore the announcement.
+        - The announcement would arrive no earlier than `first_ns[target]`, its earliest arrival at that target so far.
+
+        `first_ns` is updated in place, and may be None.
         """
         self.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
 
@@ -94,11 +98,14 @@ class Direct(Forwarding):
         *,
         idle_below_bytes: float = 0,
     ) -> None:
-        """Set up delivery at the arrival times that `channel` computes.
+        """Set up message delivery at the arrival times that `channel` computes. `count` and `meter` record the traffic.
 
-        As a shortcut, redundant gossip announcements smaller than `idle_below_bytes` are counted but not delivered. The
-        default of 0 turns the shortcut off. A larger value requires that no replica is ever down, no message is lost,
-        `count` is None, and such small messages delay no others.
+        `idle_below_bytes` turns on a shortcut: redundant gossip announcements below that size are counted but not
+        delivered. The default of 0 turns it off. The shortcut is valid only if all of these hold:
+
+        - No replica is ever down, and no message is lost.
+        - Messages below that size delay no others.
+        - `count` is None.
         """
         assert not (idle_below_bytes and count), "whoever counts passages wants to see them all"
         self.copies = 0
@@ -191,10 +198,11 @@ class Direct(Forwarding):
         deaf: Sequence[bool],
         first_ns: list[int] | None,
     ) -> None:
-        """Send a gossip announcement, skipping the delivery of redundant copies. All copies still count as traffic.
+        """Send a gossip announcement to a few targets, skipping deliveries that would have no effect.
 
-        A copy is redundant if its target will ignore it (`deaf`) or gets another copy no later (`first_ns`). Copies are
-        skipped only if the announcement is smaller than `idle_below_bytes`.
+        A delivery is skipped if `deaf[target]` says that the target will ignore it. It is also skipped if the target
+        already gets the announcement at least as early, at `first_ns[target]`. Skipped deliveries still count as
+        traffic. Announcements of `idle_below_bytes` or more are never skipped.
         """
         if size_bytes >= self._idle_below_bytes:
             self.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
@@ -250,8 +258,9 @@ class HopByHop(Forwarding):
 
 
 def entered(enters_ns: IntArray) -> IntArray:
-    """Replace each time at which a message copy enters the links with `UNDER_WAY`, and keep the negative `Drop` codes.
+    """Convert the times at which a message's copies enter their first link into the result of `Forwarding.carry`.
 
-    The result has the form that `Forwarding.carry` returns.
+    Each time becomes `UNDER_WAY`, because the arrival time is not yet known. Negative entries are `Drop` codes, and are
+    kept.
     """
     return np.where(enters_ns >= 0, UNDER_WAY, enters_ns)

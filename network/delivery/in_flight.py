@@ -145,11 +145,11 @@ class MessageInFlight:
         member: int = NOWHERE,
         branches: MulticastTree | None = None,
     ) -> None:
-        """Create a copy of a message with the payload `parcel` and `size` bytes. `actions` has each receiver's
+        """Create an in-flight message with the payload `parcel` and `size` bytes. `actions` has each receiver's
         callback.
 
-        For one receiver, pass the receiver's index as `member` and its graph node as `target`. For a multicast, pass
-        the tree as `branches`.
+        To send to one receiver, pass the receiver's index as `member` and the receiver's graph node as `target`. To
+        multicast, pass the multicast tree as `branches`.
         """
         self.parcel = parcel
         self.size = size
@@ -194,20 +194,28 @@ class MessageInFlight:
         return twin
 
     def still_coming(self, now_ns: int, complete_ns: int) -> Trail:
-        """Return the links that the message's later packets are still crossing, each with the time at which they
-        finish.
+        """Return the links that this message still occupies, as pairs (link, time at which its last packet leaves the
+        link).
 
-        The first packet has reached the current node at `now_ns`, and the last packet will reach it at `complete_ns`.
+        A long message can span several links at once. Its first packet reached the current node at `now_ns`, and its
+        last packet will get there at `complete_ns`.
         """
         still = tuple(part for part in self.trail if part[1] > now_ns)
         return still if self.link is None or complete_ns <= now_ns else (*still, (self.link, complete_ns))
 
     def broken_by(self, vanished: set[Link], now_ns: int) -> Link | None:
-        """Return the first `vanished` link that later packets of the message still need, or None."""
+        """Return the first link in `vanished` that this message's last packet has yet to cross, or None.
+
+        `vanished` has the links that disappeared at `now_ns`. Only links that the first packet has already crossed are
+        checked.
+        """
         return next((link for link, until_ns in self.trail if link in vanished and until_ns > now_ns), None)
 
     def bound_for(self) -> Sequence[int]:
-        """Return the receivers that wait for this copy."""
+        """Return the indices of the receivers that this in-flight message is heading for.
+
+        For a multicast, these are the receivers in the part of the tree behind the message's current link.
+        """
         if self.branches is None:
             return (self.member,)
         assert self.link is not None, "on a tree it is on a link"

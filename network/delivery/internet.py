@@ -71,7 +71,8 @@ class Internet(Channel):
     def __init__(self, plan: DelayMap, rules: InternetRules, rng: np.random.Generator) -> None:
         """Precompute the latency distributions and rates between regions.
 
-        The delay map `plan` only decides whether a target is reachable, so that outages still apply.
+        `plan` holds the network's routes over time. It is used only to drop messages that have no route, for example
+        during an outage.
         """
         self._plan = plan
         self._outages = not plan.constant
@@ -185,8 +186,8 @@ class Internet(Channel):
     ) -> IntArray:
         """Return the arrival time of each message in a batch. The messages must be given in sending order.
 
-        `uplink` has the index of the uplink that each message uses; only large messages queue there. `free_ns` has the
-        time at which each uplink becomes free, and is updated in place.
+        Large messages queue at their sender's uplink; small ones do not. `uplink` has the uplink index of each message.
+        `free_ns` has the time at which each uplink becomes free, and is updated in place.
         """
         latency_ns = self.latencies_ns(source, target, size_bytes, now_ns)
         due_ns = now_ns + self._small_ns + latency_ns

@@ -52,9 +52,9 @@ class LinkTable:
         return self._present
 
     def within_ns(self, member: int) -> int:
-        """Return the delay from the replica or client `member` to others at the same location.
+        """Return the delay of a local message, from the replica or client `member` to another one at the same location.
 
-        Returns `UNREACHABLE` while that location is down.
+        Returns `UNREACHABLE` while that satellite or ground site is down.
         """
         return int(self._mesh.within_ns[member])
 

@@ -49,7 +49,7 @@ class Meter:
     def send_many(self, members: IntArray, size_bytes: IntArray, now_ns: IntArray) -> None:
         """Count a batch of sent messages. The arguments have one entry per message: the sender, the size and the time.
 
-        The peak bytes per second are correct only if no other call counts a message in any of the same seconds.
+        Pass all messages of any one second in a single call. Otherwise the peak bytes per second come out too low.
         """
         second = now_ns // SECOND_NS
         used = np.bincount(second, minlength=1) > 0

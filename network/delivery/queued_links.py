@@ -65,11 +65,12 @@ class Fabric:
         meter: Meter | None = None,
         lost: Callable[[object, str, int], None] = ignore_drop,
     ) -> None:
-        """Set up the links that `plan` provides over time. Links stop changing after `until_ns`.
+        """Set up the simulated links. `plan` says which links exist at each time; they stop changing after `until_ns`.
 
-        `vanished` says whether messages on a link that disappears are lost or rerouted. `processing_ns_per_hop` is the
-        part of each link's delay that is reported as processing. `rng` draws the random waits for access to ground
-        links. `lost` is called with the payload, the reason and the time for every copy that is dropped in flight.
+        - `vanished`: whether messages on a link that disappears are lost or rerouted
+        - `processing_ns_per_hop`: the part of each link's delay that is reported as processing
+        - `rng`: draws the random waits for access to ground links
+        - `lost`: called with the payload, the reason and the time whenever a message is dropped in flight
         """
         self._lost = lost
         self.account = FabricAccount()
@@ -87,7 +88,7 @@ class Fabric:
         """Number of in-flight copies that a batched engine handles and counts outside the fabric."""
 
     def under_way(self) -> int:
-        """Return the number of copies that are in flight: neither delivered nor dropped."""
+        """Return the number of message copies that are in flight: neither delivered nor dropped."""
         # A message that is split into packets still counts as one copy per receiver.
         parts: set[tuple[int, int]] = set()
         count = 0
@@ -123,10 +124,10 @@ class Fabric:
         return [(enter_ns, targets[enters_ns == enter_ns]) for enter_ns in times_ns if enter_ns >= 0]
 
     def when(self, at_ns: int, action: Action[Cargo], parcel: Cargo) -> None:
-        """Call `action` with the payload `parcel` at `at_ns`: at once if the clock has reached that time, otherwise as
-        an event.
+        """Call `action` with the payload `parcel` at the simulated time `at_ns`.
 
-        `at_ns` can be in the future because a busy replica's local time runs ahead of the simulation clock.
+        If the clock has already reached `at_ns`, the call happens at once. Otherwise it is scheduled. A future time
+        occurs when a busy replica sends, because that replica's local time runs ahead of the clock.
         """
         if at_ns <= self._clock.now_ns:
             action(parcel, at_ns)
@@ -182,7 +183,8 @@ class Fabric:
         self._clock.at(now_ns + within_ns, self._complete, flight)
 
     def _route(self, flight: MessageInFlight, node: int, now_ns: int) -> None:
-        """Send a copy over the next link of its current route, or drop it if there is no route."""
+        """Send the message `flight` from `node` over the next link of its route. Drop the message if there is
+        no route."""
         link = self.wiring.towards(flight.target)[node]
         if link is None:
             self._drop(flight, Drop.NO_ROUTE, flight.bound_for())
@@ -190,14 +192,17 @@ class Fabric:
             self._cross(flight, link, now_ns)
 
     def _branch(self, flight: MessageInFlight, node: int, now_ns: int) -> None:
-        """Send a copy over each link of its multicast tree that leaves `node`."""
+        """Forward the multicast message `flight` over each link of its tree that leaves `node`."""
         assert flight.branches is not None, "it goes along a tree"
         for link in flight.branches.links.get(node, ()):
             self._cross(flight.copy(), link, now_ns)
 
     def _cross(self, flight: MessageInFlight, link: Link, now_ns: int) -> None:
-        """Queue a message copy on `link` and schedule its arrival at the far end. A relay waits only for the message's
-        first packet, and the destination for the last."""
+        """Queue the message `flight` on `link`, and schedule its arrival at the far end.
+
+        At an intermediate node, the message arrives with its first packet. At the destination, it arrives with its
+        last.
+        """
         # This is one function with plain numbers, because every copy comes through here at every hop.
         if not link.present:
             # The link has disappeared since the multicast tree was built, or since this packet began to wait.
@@ -261,8 +266,10 @@ class Fabric:
         self._clock.at(due_ns + delay_ns, self._arrive, flight)
 
     def _split_into_packets(self, flight: MessageInFlight, link: Link, now_ns: int) -> None:
-        """Split a message into packets that queue on `link` separately, each at the time when it reaches the link's
-        start node."""
+        """Split the message `flight` into packets that cross `link` separately.
+
+        Each packet joins the link's queue when that packet reaches the node where the link starts.
+        """
         size, mtu = flight.size, self._mtu
         count = -(-size // mtu)
         message = Packets(count)
@@ -320,7 +327,7 @@ class Fabric:
         flight.actions[flight.member](flight.parcel, now_ns)
 
     def _drop(self, flight: MessageInFlight, reason: Drop, members: Sequence[int]) -> None:
-        """Count a copy as dropped, once for each of the receivers in `members`."""
+        """Count the message `flight` as dropped for `reason`, once for each receiver in `members`."""
         message = flight.message
         if message is not None:
             # A member that lacks several packets has lost one message.
@@ -367,8 +374,10 @@ class Fabric:
         flight.gone = True
 
     def _reroute_or_drop(self, flight: MessageInFlight, node: int, now_ns: int) -> None:
-        """Reroute a message copy from `node`, where its next link has disappeared. If rerouting is off, drop
-        the copy."""
+        """Send the message `flight` on a new route from `node`, because its next link has disappeared.
+
+        If rerouting is turned off, drop the message instead.
+        """
         members = flight.bound_for()
         # A copy without a receiver crosses one link only, as in a flood, so it has no other route.
         if not self._reroutes or members == (NOWHERE,):

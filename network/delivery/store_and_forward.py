@@ -64,8 +64,10 @@ class _Outages:
         return bisect_right(self.edges_ns, now_ns)
 
     def end_ns(self, phase: int) -> int:
-        """Return the time at which the numbered `phase` ends because an outage or fault begins or ends; `FAR_NS` if it
-        never ends."""
+        """Return the end time of the numbered `phase`, or `FAR_NS` if it never ends.
+
+        A phase is a period in which no outage or fault begins or ends.
+        """
         return self.edges_ns[phase] if phase < len(self.edges_ns) else FAR_NS
 
     def out(self, phase: int) -> frozenset[Edge]:
@@ -136,8 +138,10 @@ class StoreAndForward(Channel):
         return due_ns
 
     def cross(self, leg: Leg, size_bytes: int) -> None:
-        """Reserve the link of the hop `leg` until a message has been transmitted, and count the message as traffic on
-        that link."""
+        """Book the transmission of a message of `size_bytes` on one hop of its route, `leg`.
+
+        The hop's link is busy until the transmission ends, and the message counts as traffic on that link.
+        """
         assert leg.contact is not None, "only the start of a search has none"
         leg.contact.free_ns = leg.sent_ns
         amounts = self._crossed.setdefault((leg.leaves_ns // self.rules.window_ns, leg.before, leg.node), [0, 0])
@@ -175,7 +179,10 @@ class _Journey:
         """Indices of the faults that have already been applied to this copy."""
 
     def due_ns(self) -> int:
-        """Return the copy's arrival time, its `Drop` code, or `FAR_NS` if it is still in flight when the run ends."""
+        """Simulate the journey, and return the message's arrival time.
+
+        Returns a `Drop` code if the message is lost, and `FAR_NS` if it is still in flight when the run ends.
+        """
         outages = self._channel.outages
         while self._now_ns < self._end_ns:
             phase = outages.phase(self._now_ns)

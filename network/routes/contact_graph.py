@@ -94,11 +94,13 @@ class ContactGraph:
         *,
         booked: bool = True,
     ) -> dict[int, Leg]:
-        """Find the earliest arrival at each node of a message that leaves node `start` at `now_ns`.
+        """Find the earliest-arrival routes from node `start` for a message that is sent at `now_ns`.
 
-        Returns the last hop of the route to each node reached. The search stops at the node `goal`, if given, and
-        avoids the failed links in `out`. With `booked=False`, queues and transmission times are ignored, so the arrival
-        times are lower bounds.
+        The result maps each node reached to the last hop of the route to that node.
+
+        - `goal`: if given, the search stops once it reaches this node
+        - `out`: failed links, which the routes avoid
+        - `booked`: if false, queues and transmission times are ignored, which gives lower bounds on the arrival times
         """
         found: dict[int, Leg] = {}
         least_ns = self._least_ns(goal)

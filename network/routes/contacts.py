@@ -95,10 +95,11 @@ class ContactFinder:
 def _find_links_vectorised(
     topology: Topology, standing: IntArray, acquisition_ns: int, times_ns: IntArray
 ) -> tuple[_LinkSteps, _LinkSteps]:
-    """Find the inter-satellite and ground links of every interval between `times_ns`, in one vectorised pass.
+    """Find which links exist in each interval between consecutive `times_ns`, for all intervals at once.
 
-    `standing` lists the satellite pairs that are linked whenever the geometry allows. Precondition: links depend only
-    on geometric limits, not on a selection among candidates.
+    Returns two tables: the inter-satellite links and the ground links. `standing` lists the satellite pairs that are
+    linked whenever range and line of sight allow. Precondition: geometry alone decides the links; no satellite or
+    station chooses among candidates.
     """
     track_km = topology.constellation.tracks_itrs_km(times_ns / SECOND_NS)
     lasers, ground = [_no_steps()], [_no_steps()]
@@ -123,11 +124,13 @@ def _find_links_vectorised(
 def _linked_steps(
     pairs: IntArray, linked: BoolArray, length_km: FloatArray, times_ns: IntArray, wait_ns: IntArray
 ) -> _LinkSteps:
-    """Build a table with a row for each pair of nodes and each time step at whose start the pair is linked.
+    """Build the table of existing links from samples taken at `times_ns`.
 
-    The time steps are the intervals between consecutive `times_ns`. `linked` and `length_km` are flat arrays with one
-    entry per pair and time, ordered by pair. `wait_ns` has, for each pair, the time until a new link becomes usable.
-    Links that exist at time 0 are usable at once.
+    A time step runs from one sample to the next. The table gets a row for each of the node `pairs` in each step that
+    the pair begins linked.
+
+    - `linked`, `length_km`: flat arrays with all samples of the first pair, then all of the second, and so on
+    - `wait_ns`: each pair's set-up time before a new link is usable; links that exist at time 0 need none
     """
     pair, step = np.nonzero(linked.reshape(len(pairs), -1)[:, :-1])
     place = pair * len(times_ns) + step
@@ -218,14 +221,13 @@ class ContactPlan(NamedTuple):
 
 
 def longest_wait_ns(plan: ContactPlan, members: int, until_ns: int) -> int | None:
-    """Return the longest time that a message sent before `until_ns` needs in a store-and-forward network.
+    """Return the worst-case delivery time in a store-and-forward network, over all messages sent before `until_ns`.
 
-    Only messages among the first `members` replicas or clients of the link schedule `plan` count. Returns None if some
+    `plan` is the schedule of when each link is up. Only messages among its first `members` replicas or clients count.
+    Only the time spent waiting for links counts; propagation takes under a second and is ignored. Returns None if some
     message cannot be delivered within the schedule.
-
-    Propagation delays are under a second and are ignored, so a message reaches all connected nodes at once. Arrival
-    times are computed backwards from the last link change.
     """
+    # Work backwards from the last link change. A message reaches all currently connected nodes at once.
     there = np.unique(plan.members[:members])
     begins, ends = (sorted(plan.contacts, key=itemgetter(place)) for place in (BEGIN, END))
     changes_ns = sorted({0, *(contact.begin_ns for contact in begins), *(contact.end_ns for contact in ends)})

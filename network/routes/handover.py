@@ -84,13 +84,13 @@ class ReconfigurationCounts(NamedTuple):
 class Handover:
     """Chooses a satellite network's links at each reconfiguration, and tracks when new links become usable.
 
-    A new inter-satellite link needs an acquisition time before it carries messages. Links chosen at time 0 need none. A
-    permanent link within an orbital plane needs none after an interruption by geometric limits. It does need one after
-    an outage of the link or of either end.
+    A new inter-satellite link carries no messages until its set-up (acquisition) time has passed. Links chosen at time
+    0 are usable at once. So is a permanent link within an orbital plane that comes back into range or sight. After an
+    outage, however, even a permanent link must be set up again.
 
-    Normally the choice depends only on the geometry and the outages. If terminals are limited or the link policy keeps
-    links, existing links take priority. A query then replays the reconfigurations since the start, or since the last
-    cached one.
+    Normally the choice of links depends only on the geometry and the outages. If terminals are limited or the link
+    policy keeps links, it also depends on the previous choice. A query then first computes the earlier choices that are
+    not cached.
     """
 
     def __init__(
@@ -136,9 +136,9 @@ class Handover:
         return max([chosen_ns, *ready_ns[:passed]]), min([next_ns, *ready_ns[passed:]])
 
     def changes_anyway(self, now_ns: int) -> bool:
-        """Return whether links would change at `now_ns` even without an outage.
+        """Return True if the links change at `now_ns` for a reason other than an outage.
 
-        That is so at a regular reconfiguration, and when a new inter-satellite link becomes usable.
+        The two such reasons are a regular reconfiguration, and a new inter-satellite link becoming usable.
         """
         if grid_ns(now_ns, self.choices.interval_ns, self.choices.offset_ns) == now_ns:
             return True
@@ -187,9 +187,10 @@ class Handover:
         return other
 
     def share(self, other: Handover) -> None:
-        """Use the cache of inter-satellite links of `other`, if both objects have the same schedule and outages.
+        """Share the cache of chosen inter-satellite links with `other`, to avoid computing the links twice.
 
-        Precondition: both objects have the same satellites.
+        Does nothing if the two objects differ in their reconfiguration times or outages. Precondition: both have the
+        same satellites.
         """
         if (self.choices, self._outages) == (other.choices, other._outages):
             self._lasers = other._lasers
@@ -204,8 +205,7 @@ class Handover:
     def _compute_ready_ns(self, chosen_ns: int) -> IntArray:
         """Compute the time at which each inter-satellite link chosen at `chosen_ns` becomes usable; 0 means at once.
 
-        A link is usable `acquisition_ns` after it was first chosen, so only the reconfigurations within that span are
-        examined.
+        A link becomes usable `acquisition_ns` after the reconfiguration that first chose it.
         """
         if not self.acquisition_ns or not chosen_ns:
             return np.zeros(len(self.lasers(chosen_ns).pairs), dtype=np.int64)
@@ -227,10 +227,10 @@ class Handover:
         return carries_ns
 
     def _ready_ns_from_previous(self, before_ns: int, chosen_ns: int) -> IntArray | None:
-        """Compute when each inter-satellite link chosen at `chosen_ns` becomes usable, by updating earlier results.
+        """Return the time at which each inter-satellite link chosen at `chosen_ns` becomes usable, or None.
 
-        The earlier results are those of the previous reconfiguration, at `before_ns`. Returns None if they are not
-        cached. Also returns None if a permanent link is chosen now but was not chosen at `before_ns`.
+        This is a shortcut that updates the cached times of the previous reconfiguration, at `before_ns`. None means
+        that the shortcut does not apply: those times are not cached, or an interrupted permanent link has come back.
         """
         if self._followed is not None and before_ns < self._followed[1]:
             known_ns: IntArray | None = self._followed[0].carries_ns(before_ns)
@@ -263,9 +263,10 @@ class Handover:
         return known
 
     def _known(self, at_ns: int) -> Lasers | None:
-        """Return the inter-satellite links chosen at `at_ns` if they need not be computed here; otherwise None.
+        """Look up the inter-satellite links chosen at `at_ns`, and return None if this object must still compute them.
 
-        They come from the cache, or from the other `Handover` that was passed to `follow`.
+        The links come from this object's cache, or from another `Handover` whose choices this object reuses (see
+        `follow`).
         """
         if self._followed is not None and at_ns < self._followed[1]:
             return self._followed[0].lasers(at_ns)

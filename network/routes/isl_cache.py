@@ -46,9 +46,11 @@ class Lasers:
 class IslCache:
     """A cache of the inter-satellite links chosen at each reconfiguration, keyed by time.
 
-    Consecutive equal choices share one object, so a whole day usually fits. Once memory is full, only the latest few of
-    the further choices are kept. Set `chain` if each choice depends on the previous one; one choice per `CHECKPOINT_NS`
-    is then always kept, as a starting point for recomputing.
+    Entries are kept for good until a memory limit is reached. After that, new entries are kept only while they are
+    among the most recent few. Consecutive equal entries share one object, so a whole day usually fits.
+
+    Set `chain` if each choice of links depends on the previous one. The cache then keeps one entry per `CHECKPOINT_NS`
+    even beyond the limit, so that recomputing need not start from time 0.
     """
 
     def __init__(self, *, chain: bool) -> None:
@@ -64,11 +66,10 @@ class IslCache:
         return self._latest.get(at_ns) or self._retained.get(at_ns)
 
     def keep(self, at_ns: int, lasers: Lasers, latest: int) -> Lasers:
-        """Cache the inter-satellite links `lasers`, chosen at `at_ns`, and return the object that the caller should
-        use.
+        """Cache the inter-satellite links `lasers`, chosen at `at_ns`, and return the cached object.
 
-        The result is an earlier, equal object if one can be shared. Even when memory is full, the `latest` most recent
-        entries stay cached.
+        To save memory, the result may be an earlier object that equals `lasers`; use it in place of `lasers`. `latest`
+        is the number of recent entries that stay cached even when memory is full.
         """
         if self._last is not None and lasers.same_as(self._last):
             lasers = self._last

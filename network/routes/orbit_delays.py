@@ -123,10 +123,9 @@ class OrbitDelays(DelayMap):
         return snapshot
 
     def measured(self, now_ns: int) -> Snapshot:
-        """Return the delays between all endpoints, computed for exactly `now_ns` instead of for the latest periodic
-        update.
+        """Return the exact delays between all endpoints at `now_ns`, along the routes in use at that time.
 
-        The routes are those in use at `now_ns`.
+        In contrast, `at` returns the delays as of their latest periodic update.
         """
         return self._snapshot(self._step(now_ns)[0], now_ns)
 
@@ -242,8 +241,10 @@ class OrbitDelays(DelayMap):
         return interval
 
     def _delays_ns(self, interval: OrbitInterval, begin_ns: int, instant_ns: int) -> IntArray:
-        """Return the delay at `instant_ns` of each usable link in `interval`, a period without link changes that starts
-        at `begin_ns`."""
+        """Return the delay of each usable link at the time `instant_ns`.
+
+        `interval` holds the links of the surrounding period without link changes. That period starts at `begin_ns`.
+        """
         if instant_ns == begin_ns:
             return interval.delay_ns
         links = self.topology.measured_at(instant_ns / SECOND_NS, interval.links)

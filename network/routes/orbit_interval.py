@@ -22,8 +22,8 @@ from quorbit.network.space.links import Links
 class OrbitRoutes:
     """The routes between a satellite network's endpoints during one period in which the links do not change.
 
-    `find` is a function that returns the period's `OrbitInterval`. A direct reference would keep the interval's large
-    link arrays in memory for as long as these routes are cached.
+    The period's links and routes are fetched when needed, by calling `find`. They are not stored here, so that a cached
+    `OrbitRoutes` does not keep large arrays in memory.
     """
 
     endpoints: tuple[str, ...]
@@ -111,9 +111,9 @@ class OrbitInterval:
 
     @cached_property
     def jitter(self) -> Jitter | None:
-        """The random extra delay (jitter) of each route, or None if no link has jitter.
+        """The parameters of each route's random extra delay (jitter), or None if no link has jitter.
 
-        If the jittery links of a route differ, each is treated as having their average jitter.
+        A route is described by its number of links with jitter, and the average of those links' mean jitter.
         """
         if self.jitter_ns is None:
             return None
@@ -136,8 +136,10 @@ class OrbitInterval:
 
 
 class LazyMesh(Mesh):
-    """A graph of links whose delays are computed on first use, because thousands of delay updates can pass between two
-    messages."""
+    """A graph of links whose delays are computed only when first read.
+
+    This saves work when messages are rare: delays may be updated thousands of times between two messages.
+    """
 
     def __init__(self, interval: OrbitInterval, measure: Callable[[], IntArray]) -> None:
         names = ("ways", "ns_per_byte", "link_class", "within_ns", "jitter_ns", "waits_ns")

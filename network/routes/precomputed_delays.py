@@ -18,11 +18,12 @@ EVERYBODY: Final = slice(None)
 
 @dataclass(frozen=True, eq=False)
 class Timetable(DelayMap):
-    """The precomputed delays of a whole run, from one sender or from all senders to every replica and client.
+    """The precomputed message delays of a whole run, from one sender or from all senders.
 
-    `times_ns` lists the times at which delays change, ascending from 0. Row i of `delay_ns`, `hops`, `ns_per_byte` and
-    the `jitter` arrays applies from `times_ns[i]`. For one sender, these arrays are indexed by [time, receiver], and
-    `at` repeats the row for every sender. For all senders, they are indexed by [time, sender, receiver].
+    `times_ns` lists the times at which delays change, ascending from 0. The arrays `delay_ns`, `hops`, `ns_per_byte`
+    and `jitter` have an entry for each of those times. For all senders, they are indexed by [time, sender, receiver].
+    For one sender, they are indexed by [time, receiver], and the method `at` reports that sender's delays for every
+    sender.
     """
 
     endpoints: tuple[str, ...]
@@ -58,9 +59,11 @@ class Timetable(DelayMap):
         )
 
     def with_returns(self, plan: DelayMap, source: int) -> Timetable:
-        """Return a copy that also has the mean delays from every replica and client back to `source`, read from `plan`.
+        """Return a copy of this timetable that also has the mean delays in the return direction, from everyone to
+        `source`.
 
-        Precondition: this timetable was computed for the sender `source`.
+        Those delays are read from the delay map `plan`. Precondition: this timetable holds the delays of messages that
+        `source` sends.
         """
         back_ns = [plan.at(time_ns).mean_delay_ns[:, source] for time_ns in self._times_ns]
         return replace(self, returns=(source, np.rint(back_ns).astype(np.int64)))
@@ -106,10 +109,10 @@ class Timetable(DelayMap):
 
 
 def _stacked(jitters: Sequence[Jitter | None], source: int | slice) -> Jitter | None:
-    """Combine the random delays (jitter) of several instants into arrays indexed by time, keeping the sender `source`
-    only.
+    """Stack the parameters of the random extra delay (jitter) at several instants into arrays indexed by time.
 
-    `source` may be a slice of senders. Returns None if no instant has jitter.
+    Only the rows of `source` are kept, which is one sender's index or a slice of senders. Returns None if no instant
+    has jitter.
     """
     known = [jitter for jitter in jitters if jitter is not None]
     if not known:

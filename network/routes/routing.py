@@ -38,9 +38,9 @@ _looked_at = 0
 
 
 def _compiled_search_pays(pairs: int) -> bool:
-    """Return whether this process has searched enough routes for scipy's faster search to be worth its import time.
+    """Return True once this process has done enough route searches to justify importing scipy's faster search.
 
-    Each call first adds `pairs`, the number of (target, edge) pairs about to be searched, to the running total.
+    `pairs` is the size of the next search, as targets times edges. Each call adds it to a running total.
     """
     global _looked_at
     _looked_at += pairs
@@ -64,10 +64,15 @@ class Graph:
 
     @cached_property
     def _back(self) -> tuple[IntArray, IntArray, IntArray]:
-        """The reversed graph in compressed sparse row form, as three arrays.
+        """The graph with its edges reversed, in compressed sparse row form, for searching backwards from a target.
 
-        They hold the edge indices sorted by end node, the start nodes of those edges, and the offset of each end node's
-        first edge. Edges from nodes that have no incoming edge are left out.
+        The three arrays are:
+
+        - the edge indices, sorted by end node
+        - the start node of each of those edges
+        - for each end node, the position of its first edge in those two arrays
+
+        An edge is left out if no edge leads to its start node.
         """
         inner = np.flatnonzero(self._entered[self.tail])
         edge = inner[np.argsort(self.head[inner], kind="stable")]
@@ -155,13 +160,15 @@ def _csr_offsets(ascending: IntArray, nodes: int) -> IntArray:
 class RouteTrees:
     """The routes between all replicas and clients, stored as one shortest-path tree per target.
 
-    The trees contain only nodes that lie on such routes. A *state* is a pair (current node, target). States are sorted
-    by the number of hops left, so that delays and loads can be summed one hop count at a time.
+    The trees are stored as a numbered list of *states*. A state means "at this node, heading for that target", and
+    exists only if some route passes through it. To follow a route, start at `state[source, target]` and step through
+    `following`.
 
+    - `state`: the first state of each route; `NOWHERE` if there is no route
     - `edge`: for each state, the edge to take next; `NOWHERE` at the target itself
     - `following`: for each state, the state that this edge leads to
-    - `level`: the index of the first state with 0, 1, 2, … hops left, followed by the number of states
-    - `state`: the first state of each route, indexed by [source, target]; `NOWHERE` if there is no route
+    - `level`: states are sorted by the number of hops left; those with h hops left run from `level[h]` up to `level[h +
+      1]`
     """
 
     graph: Graph
@@ -216,8 +223,10 @@ class RouteTrees:
         return loads.astype(np.float64)
 
     def _levels(self) -> list[tuple[int, int]]:
-        """Return the (begin, end) index ranges in `edge` and `following` of the entries that are 1, 2, … hops from
-        their target."""
+        """Return a (begin, end) index range for each distance to the target: 1 hop, 2 hops, and so on.
+
+        Each range selects the entries of the arrays `edge` and `following` for the nodes at that distance.
+        """
         bounds: list[int] = self.level.tolist()
         return list(pairwise(bounds))[1:]
 
@@ -352,7 +361,10 @@ class _Block:
 
 
 def _trace_paths(graph: Graph, cost: FloatArray, ends: IntArray, sources: IntArray) -> _Block:
-    """Trace the shortest paths from all `sources` to the targets `ends`, visiting shared segments once."""
+    """Return the shortest-path trees that lead from the nodes `sources` to each of the target nodes `ends`.
+
+    `cost` has the cost of each edge. Where paths to one target merge, the shared part is stored only once.
+    """
     # A code identifies a (node, target) pair by its index in the flattened `best`.
     costs = np.ascontiguousarray(graph.costs_to(ends, cost).T)
     best, next_edge = costs.ravel(), _next_edges(graph, cost, costs).ravel()
@@ -382,10 +394,10 @@ def _trace_paths(graph: Graph, cost: FloatArray, ends: IntArray, sources: IntArr
 
 
 def _number_new_states(codes: IntArray, state: IntArray, count: int) -> IntArray:
-    """Give consecutive numbers, starting at `count`, to the (node, target) pairs in `codes` that have no number yet.
+    """Give each entry of `codes` that has no number yet the next free number, starting at `count`.
 
-    Each code is an index into the array `state`, which stores the numbers and is updated in place. Returns the newly
-    numbered codes, without duplicates.
+    A code stands for a (node, target) pair. Its number is stored in `state[code]`, which is `NOWHERE` until then.
+    Returns the newly numbered codes, without duplicates.
     """
     new: IntArray = codes[state[codes] == NOWHERE]
     number = np.arange(count, count + len(new))

@@ -100,12 +100,13 @@ def windows(
     end_ns: int,
     looked_back_s: float = LOOKED_BACK_S,
 ) -> list[list[tuple[int, int]]]:
-    """Return, for each satellite, the time windows [begin, end) in ns in which `condition` holds.
+    """Return, for each satellite, the time windows [begin, end) in ns in which `condition`, such as eclipse, holds.
 
-    Only windows that overlap [`begin_ns`, `end_ns`) are returned. A window that is open at `begin_ns` keeps its true
-    start, up to `looked_back_s` earlier. A window that is open at `end_ns` is cut there. Times are rounded to
-    milliseconds, so that floating-point differences do not move them. They are accurate to 5 ms for eclipses, and to 1
-    s for radiation.
+    Only windows that overlap [`begin_ns`, `end_ns`) are returned. A window's end is clipped to `end_ns`. Its start is
+    not clipped, but is searched for only up to `looked_back_s` before `begin_ns`.
+
+    Times are rounded to milliseconds, so that floating-point differences do not move them. They are accurate to 5 ms
+    for eclipses, and to 1 s for radiation.
     """
     flying, indices = constellation.subset(satellites), np.arange(len(satellites))
     first, last = begin_ns // (SAMPLE_S * SECOND_NS) - 1, -(-end_ns // (SAMPLE_S * SECOND_NS)) + 1

@@ -238,10 +238,10 @@ def _batch_models(models: Iterable[Satrec]) -> Iterator[SatrecArray]:
 
 
 def _at_epoch(shell: WalkerShell, start: Epoch) -> WalkerShell:
-    """Return a copy of `shell` with its epoch, and its age at the run's `start`, filled in.
+    """Return a copy of the Walker `shell` with its time-dependent fields filled in for a run that begins at `start`.
 
-    If the shell gives its first plane's ascending node as a mean local time, that time is converted to a right
-    ascension.
+    These are `epoch`, the time at which the shell's angles apply, and `age_s`, the time from that epoch to `start`. An
+    ascending node that is given as a mean local time is converted to a right ascension.
     """
     epoch = start if shell.epoch is None else Epoch(shell.epoch)
     shell = replace(shell, epoch=epoch.start, age_s=(start.start - epoch.start).total_seconds())

@@ -48,13 +48,14 @@ def satellite_names(models: Sequence[Satrec]) -> tuple[str, ...]:
 
 
 def _assign_to_satellites(models: Sequence[Satrec]) -> IntArray:
-    """Work out which satellite each element set describes, for sets that all have the same catalogue number.
+    """Tell apart the satellites behind element sets that share one catalogue number, and return each set's satellite
+    index.
 
-    Returns a satellite index for each set; satellites are numbered in order of first appearance. Sets are processed in
-    epoch order. A set joins the satellite with the same international designator. Without a designator, it joins the
-    satellite whose previous set predicts its orbit best. Sets with the same epoch and different orbits belong to
-    different satellites.
+    Sets with the same international designator (launch ID) belong to one satellite. A set without a designator goes to
+    the satellite whose previous set best predicts its orbit. Sets with the same epoch and different orbits belong to
+    different satellites. Satellites are numbered in order of first appearance.
     """
+    # Sets are processed in epoch order.
     orbits = _orbits(models)
     _, designators = np.unique(["", *(model.intldesg.strip() for model in models)], return_inverse=True)
     designators = designators[1:]  # 0 for those without one

@@ -146,10 +146,10 @@ class GroundSegment:
         return found
 
     def least_height_km(self, station: int, radius_km: FloatArray) -> FloatArray:
-        """Return, for each satellite, a lower bound on its height above the horizontal plane of `station` while it is
-        visible.
+        """Return the height above the horizon plane of `station` that each satellite must at least reach to be visible.
 
-        `radius_km` is each satellite's distance from the Earth's centre.
+        The heights are lower bounds: a satellite that is high enough may still be out of view. `radius_km` is each
+        satellite's distance from the Earth's centre.
         """
         if self._policy.max_range_km is not None:
             return np.zeros(len(radius_km))

@@ -92,10 +92,10 @@ class IslLimits:
     grazing_altitude_km: float = 80.0
 
     def allow(self, one_km: FloatArray, other_km: FloatArray) -> BoolArray:
-        """Return a mask of the satellite pairs that can be linked, given the positions of the first and second
-        satellite of each.
+        """Return a mask of the satellite pairs that are within range and in sight of each other.
 
-        Both arrays have (x, y, z) rows in the same frame. A pair with a NaN position gives False.
+        Pair i has its satellites at `one_km[i]` and `other_km[i]`, which are (x, y, z) positions in the same frame. A
+        pair with a NaN position gives False.
         """
         lengths = lengths_km(one_km, other_km)
         lowest_km = EARTH_EQUATORIAL_RADIUS_KM + self.grazing_altitude_km
@@ -129,10 +129,11 @@ def closest_approach_km(one_km: FloatArray, other_km: FloatArray) -> FloatArray:
 
 
 def permanent_pairs(constellation: Constellation, shell: int, policy: IslPolicy) -> IntArray:
-    """Return the pairs of satellite indices that the link `policy` of the numbered `shell` fixes for the whole run.
+    """Return the satellite pairs whose partners never change under the link `policy`, as rows of two indices.
 
-    The policy `nearest` fixes no pairs. The policy `planes` fixes only pairs within an orbital plane. Raises ValueError
-    if the policy does not apply to the shell, or if its file of pairs has errors.
+    `shell` is the shell's index in `constellation`. The policy `nearest` has no such pairs, and the policy `planes` has
+    them only within an orbital plane. Raises ValueError if the policy does not apply to the shell, or if the policy's
+    file of pairs has errors.
     """
     definition = constellation.shells[shell]
     if policy.kind == "pairs" and policy.pairs_file is not None:
@@ -172,8 +173,10 @@ def _strided_pairs(shell: WalkerShell, policy: IslPolicy) -> IntArray:
 
 
 def strides_of(shell: WalkerShell, policy: IslPolicy) -> Strides:
-    """Build the link pattern in which each satellite's partners are at the fixed offsets (strides) that
-    `policy` gives."""
+    """Build the `Strides` link pattern of a Walker `shell` from the settings in `policy`.
+
+    In that pattern, each satellite's partners are a fixed number of positions, planes or altitudes away.
+    """
     return Strides(shell, policy.in_plane_stride, policy.cross_plane_strides, policy.altitude_strides, policy.links_to)
 
 
@@ -291,14 +294,14 @@ def nearest_pairs(position_km: FloatArray, here: IntArray, there: IntArray, coun
 def _candidates(
     tree: cKDTree, position_km: FloatArray, here: IntArray, there: IntArray, asked: int, limits: IslLimits
 ) -> tuple[IntArray, IntArray, BoolArray]:
-    """Look up the `asked` nearest neighbours of each satellite in `here`, and keep those that `limits` allow to be
-    linked.
+    """Find possible link partners for each satellite in `here`, among its nearest neighbours in `there`.
 
-    `tree` is a k-d tree of the satellites in `there`. Returns three arrays:
+    `tree` is a k-d tree of the satellites in `there`, and `asked` is the number of neighbours to look up. Pairs that
+    violate the range or line-of-sight `limits` are left out. Returns three arrays:
 
     - for each pair found, the position in `here` of its first satellite
     - the pairs of satellite indices, with each satellite's nearest neighbour first
-    - a mask of the satellites in `here` for which a larger query would find nothing more
+    - a mask of the satellites in `here` for which a larger `asked` would find nothing more
     """
     reach_km = limits.max_range_km * (1 + 1e-9)  # the tree's bound is exclusive
     answer = tree.query(position_km[here], k=np.arange(1, asked + 1), distance_upper_bound=reach_km)

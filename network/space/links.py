@@ -120,7 +120,8 @@ class Topology:
     def links_at(self, at_s: float, without: BoolArray | None = None, isl: IntArray | None = None) -> Links:
         """Return all links `at_s` seconds after the start. Satellites in the mask `without` get no links.
 
-        To avoid choosing the inter-satellite links again, pass the result of `isl_at` for the same arguments as `isl`.
+        If the inter-satellite links are already known, pass them as `isl` to save work. They must be the result of
+        `isl_at(at_s, without)`.
         """
         position_km = self._positions_km(at_s, without)
         isl = self._isl(at_s, position_km, NO_PAIRS) if isl is None else isl
@@ -219,9 +220,9 @@ class Topology:
         return permanent_pairs(self.constellation, shell, policy)
 
     def _add_strides(self, own: IntArray, name: str, policy: IslPolicy) -> None:
-        """Set up the changing links of the shell `name`, which uses the link policy `strides`.
+        """Set up the links from the shell `name` to other altitudes and other shells, under the link policy `strides`.
 
-        These are the links to other altitudes and to other shells. `own` has the indices of the shell's satellites.
+        The partners of these links change over time. `own` has the indices of the shell's satellites.
         """
         shell = self.constellation.shells[self.constellation.number_of(name)]
         if not isinstance(shell, WalkerShell):
@@ -278,9 +279,10 @@ class Topology:
         return pairs[np.sort(order[grant_terminals(pairs[order], room)])]
 
     def _beyond_polar_cutoff(self, position_km: FloatArray, pairs: IntArray) -> BoolArray:
-        """Return a mask of the `pairs` whose link is off because it joins two planes and an end is too close to a pole.
+        """Return a mask of the satellite `pairs` whose link is switched off near the poles.
 
-        The latitude limit is the `polar_cutoff_deg` of the pair's shell.
+        A link between two orbital planes is off while either satellite is beyond its shell's latitude limit,
+        `polar_cutoff_deg`.
         """
         cut = np.zeros(len(pairs), dtype=np.bool_)
         for name, policy in self.rules.isl.items():

@@ -1,10 +1,12 @@
-"""The ISL policy `planes`: permanent links within a plane, and long-lived links between satellites on similar orbits.
+"""The inter-satellite link policy `planes`, which links satellites that stay close to each other for a long time.
 
-For two satellites on circular orbits of equal period, the cosine of the angle between them is A + B cos 2x, where x
-advances by one turn per revolution. A and B follow from their positions and headings at any one time, so their minimum
-and maximum separation are known without propagation. The larger A, the closer they are in the six-dimensional space of
-position and heading. A k-d tree in that space finds such *companions*, and excludes satellites that fly in the opposite
-direction.
+Neighbours within an orbital plane are linked permanently. Other links join *companions*: satellites that are close in
+both position and heading. A k-d tree over those six coordinates finds companions, and excludes satellites that fly in
+the opposite direction.
+
+No orbit propagation is needed to predict how far apart two satellites will get. On circular orbits of equal period, the
+cosine of the angle between them is A + B cos 2x, where x advances by one turn per revolution. A and B follow from the
+positions and headings at any one time. The closer two satellites are in the six coordinates, the larger A is.
 """
 
 from __future__ import annotations
@@ -140,9 +142,10 @@ class PlaneLinks:
         return unique_pairs(pairs[grant_terminals(pairs, np.full(len(self._plane), self._lasers))])
 
     def _link_to_shells(self, selection: _Selection) -> IntArray:
-        """Return new links to other shells for the orbital planes that have fewer than `LASERS_TO_SHELLS` such links.
+        """Return new links for the orbital planes that have too few links to other shells.
 
-        Links that will last only a short time are accepted too.
+        Each plane should have `LASERS_TO_SHELLS` such links. To reach that number, even short-lived links are accepted.
+        `selection` has the links chosen so far.
         """
         lasting = selection.lasting
         ends = lasting[(self._shell[lasting[:, 0]] != self._shell[lasting[:, 1]]) & self._flying[lasting].all(axis=1)]
@@ -267,7 +270,7 @@ class _Selection:
 
     @cached_property
     def lasting(self) -> IntArray:
-        """The chosen links that will still be possible `SOON_S` later."""
+        """The chosen links whose satellites will still be within range and in sight `SOON_S` seconds later."""
         return self.lasers[self.sight.keeps(self.lasers)]
 
     @cached_property
@@ -288,7 +291,10 @@ class _Selection:
 
 def _first_of(group: IntArray, wanted: IntArray) -> BoolArray:
     """Return a mask that selects the first `wanted[g]` elements of each group g. `group` has each element's group
-    number."""
+    number.
+
+    For example, `group` = [0, 1, 0, 1] and `wanted` = [1, 2] give [True, True, False, True].
+    """
     order = np.argsort(group, kind="stable")
     ordered = group[order]
     first = np.empty(len(group), dtype=np.bool_)
@@ -306,11 +312,10 @@ def _connected_components(pairs: IntArray, count: int) -> IntArray:
 
 
 def _nearest(asked: FloatArray, here: IntArray, points: FloatArray, there: IntArray, reach: float = inf) -> IntArray:
-    """Pair each satellite in `here` with up to `CANDIDATES` nearest satellites in `there`, no farther away than
-    `reach`.
+    """Pair each satellite in `here` with its nearest satellites in `there`, and return rows of two satellite indices.
 
-    `here` has row indices into the coordinates `asked`, and `there` has row indices into the coordinates `points`. The
-    result has a row of two indices per pair.
+    Satellite i of `here` has the coordinates `asked[i]`, and satellite j of `there` has `points[j]`, where i and j are
+    satellite indices. Each satellite gets at most `CANDIDATES` partners, all within the distance `reach`.
     """
     # Skip unavailable satellites, whose rows are NaN. Usually there are none.
     here, there = (

@@ -133,10 +133,10 @@ def _cyclic_order(group: IntArray, angle_rad: FloatArray) -> tuple[IntArray, Int
 
 
 def _cluster_by_gaps(*columns: FloatArray) -> IntArray:
-    """Cluster items by their values in `columns`, and return each item's cluster number, counted from 0.
+    """Group items that have similar values, and return each item's cluster number, counted from 0.
 
-    Each column has one value per item. A cluster is split wherever its sorted values in any column have a gap greater
-    than 1.
+    Each of `columns` has one value per item. A cluster is split wherever its sorted values in any column jump by more
+    than 1. For example, the single column [0, 0.5, 3] gives [0, 0, 1].
     """
     group, count = np.zeros(len(columns[0]), dtype=np.int64), 0
     while (found := 1 + int(group.max(initial=-1))) > count:

@@ -35,14 +35,14 @@ GATEWAY_RANGE_KM: Final = 3_000.0
 class Strides:
     """The link pattern of one Walker shell in which partners are at fixed offsets (strides).
 
-    Each satellite links to the satellites `in_plane_stride` positions ahead and behind in its plane. Its other two
-    terminals have a role, and consecutive satellites of a plane take the roles in turn:
+    Each satellite has four link terminals. Two link to the satellites `in_plane_stride` positions ahead and behind in
+    the same plane. The other two have one of these jobs, called the satellite's role:
 
-    - one role for each plane offset in `cross_plane_strides`
-    - one role for each altitude offset in `altitude_strides`
-    - gateway roles, which link to the shells in `links_to`
+    - linking to the planes at one of the offsets in `cross_plane_strides`
+    - linking to the altitudes at one of the offsets in `altitude_strides`
+    - linking to other shells named in `links_to`; such a satellite is called a gateway
 
-    Satellite indices count only the satellites of this shell.
+    Consecutive satellites of a plane take the roles in turn. Satellite indices count only the satellites of this shell.
     """
 
     shell: WalkerShell
@@ -53,10 +53,10 @@ class Strides:
 
     @cached_property
     def role_count(self) -> int:
-        """The number of different uses (roles) of a satellite's two out-of-plane terminals.
+        """The number of kinds of out-of-plane link that the satellites of a plane share out among themselves.
 
-        A role is linking to a given plane offset, to a given altitude offset, or to other shells. Consecutive
-        satellites take the roles in turn.
+        Each satellite serves one kind, called its role: one plane offset, one altitude offset, or links to other
+        shells. Consecutive satellites take the roles in turn.
         """
         return len(self.cross_plane_strides) + len(self.altitude_strides) + (len(self.links_to) + 1) // 2
 
@@ -119,11 +119,11 @@ class Strides:
             yield self._link_planes(role, low * shell.planes + plane, (low + stride) * shell.planes + above, lag)
 
     def _link_planes(self, role: int, one: IntArray, other: IntArray, lag: FloatArray) -> IntArray:
-        """Return the satellite pairs that link each plane in `one` to the corresponding plane in `other`.
+        """Link the orbital plane `one[i]` to the plane `other[i]` for every i, and return the linked satellite pairs.
 
-        Only every `role_count`-th satellite of a plane takes part, starting at position `role`. Each gets the
-        participating satellite of the other plane that is most nearly abreast of it. `lag` is the number of positions
-        by which the other plane trails.
+        Only the satellites at positions `role`, `role + role_count`, and so on in each plane take part. Each is paired
+        with the one in the other plane that flies most nearly alongside. `lag[i]` is the number of positions by which
+        `other[i]` trails `one[i]`.
         """
         places = self.shell.satellites_per_plane
         index = np.arange(role, self.slots_with_role, self.role_count)
@@ -132,11 +132,12 @@ class Strides:
         return np.column_stack(((one[:, None] * places + index).ravel(), (other[:, None] * places + there).ravel()))
 
     def gateways(self, shell: str, half: int) -> IntArray:
-        """Return the indices of half of the gateways, the satellites set aside for links to the shell named `shell`.
+        """Return the indices of satellites that are set aside for links to the shell named `shell` (gateways).
 
-        `half` is 0 or 1; the two halves change partners at different times. A gateway's two out-of-plane terminals
-        serve two consecutive shells of `links_to`.
+        The gateways are split into two halves that change partners at different times. `half`, 0 or 1, selects the half
+        to return.
         """
+        # A gateway's two out-of-plane terminals serve two consecutive shells of `links_to`.
         before = len(self.cross_plane_strides) + len(self.altitude_strides)
         role = before + self.links_to.index(shell) // 2
         index = np.arange(role + half * self.role_count, self.slots_with_role, 2 * self.role_count)
@@ -168,10 +169,10 @@ class Strides:
 
 
 class GatewayLinks:
-    """The changing links between two shells, made by the satellites set aside for that purpose (gateways).
+    """Chooses the links between two shells over time. Only satellites set aside for that purpose (gateways) take part.
 
-    If both shells are the same, northbound gateways are linked to southbound ones. Without such links, a message
-    between those two groups would have to follow a plane to its highest latitude.
+    A shell can also be paired with itself, which links its northbound satellites to its southbound ones. Without those
+    links, a message between the two groups would have to detour via the orbit's highest latitude.
     """
 
     def __init__(self, one: Strides, other: Strides) -> None:
@@ -192,9 +193,10 @@ class GatewayLinks:
         return found
 
     def _match_gateways(self, half: int, middle_s: float) -> IntArray:
-        """Pair up satellites of the two shells that are each other's nearest candidate at the time `middle_s`.
+        """Choose links between the two shells from the positions at `middle_s`, and return the linked satellite pairs.
 
-        The candidates are one `half` (0 or 1) of the gateways, the satellites set aside for links between these shells.
+        Only satellites set aside for such links (gateways) take part. They form two groups, and `half` (0 or 1) selects
+        one. Two gateways are linked if each is the other's nearest, within `GATEWAY_RANGE_KM`.
         """
         from scipy.spatial import cKDTree  # imported lazily: it takes 0.3 s, and few policies need it
 

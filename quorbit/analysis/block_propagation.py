@@ -36,7 +36,7 @@ class Arrivals:
     light_ns: IntArray
 
     def among(self, satellites: IntArray) -> Arrivals:
-        """Return a copy that has only the delays and hop counts of the satellites with the indices `satellites`."""
+        """Return a new `Arrivals` that covers only the satellites with the given indices."""
         return Arrivals(self.delay_ns[satellites], self.hops[satellites], self.light_ns[satellites])
 
 

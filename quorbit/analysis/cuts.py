@@ -38,11 +38,11 @@ class VotingGraph:
     quorum: int
 
     def largest_group(self, down: BoolArray) -> BoolArray:
-        """Return a mask of the connected group of nodes that has the most votes, once the nodes in the mask `down` have
-        failed.
+        """Return a mask of the connected group of nodes that has the most votes, after the nodes in the mask `down`
+        fail.
 
-        A node that does not forward messages may be linked to several separate parts of the graph. Such a node could
-        lead and collect votes from all those parts, so together they also count as a group.
+        Separate parts of the graph can also form one group. That happens if a single non-forwarding node is linked to
+        all of them, because that node could act as leader and collect their votes.
         """
         from scipy.sparse import coo_array
         from scipy.sparse.csgraph import connected_components
@@ -74,11 +74,10 @@ class VotingGraph:
         return found & ~down
 
     def relevant_nodes(self) -> BoolArray:
-        """Return a mask of the nodes that have a path to a connected quorum. Only these nodes matter when searching for
-        a cut.
+        """Return a mask of the nodes worth considering in a search for failures that would disconnect the quorum.
 
-        The path may pass through nodes that do not forward messages. If no quorum is connected, the mask selects the
-        connected group with the most votes.
+        These are all nodes with any path to the connected group that has the most votes, even a path through
+        non-forwarding nodes. If that group is already short of a quorum, only the group itself is selected.
         """
         from scipy.sparse import coo_array
         from scipy.sparse.csgraph import connected_components
@@ -213,20 +212,20 @@ def _connectivity_bound(graph: VotingGraph, domain_of: IntArray) -> int:
 
 
 def _solve_cut_milp(graph: VotingGraph, domain_of: IntArray, count: int) -> tuple[tuple[int, ...] | None, int]:
-    """Search for the fewest failure domains that disconnect every quorum, by solving an integer programme.
+    """Search for the fewest failure domains whose failure leaves no connected quorum, by solving an integer programme.
 
-    Returns the best set of domains found, or None, and a lower bound on the size of such a set.
+    `domain_of` assigns each node to one of `count` domains, which are groups of nodes that fail together. Returns the
+    best set of domains found (or None), and a lower bound on the size of such a set.
 
-    The surviving nodes must split into two sides, with no link between the sides and no quorum on either. Binary
-    variables say whether each domain fails, and whether each node is on each side.
-
-    The model has two limits. It misses a cut that removes no votes and leaves three parts with exactly a third of the
-    votes each. It also ignores that a non-forwarding node can collect votes from both sides, so a real cut may need
-    more domains.
+    The caller must verify the set. The programme ignores that a non-forwarding node can collect votes from separate
+    parts of the graph, so more domains may have to fail.
     """
     from scipy.optimize import Bounds, LinearConstraint, milp
     from scipy.sparse import coo_array
 
+    # The surviving nodes must split into two sides, with no link between the sides and no quorum on either. Binary
+    # variables say whether each domain fails, and whether each node is on each side. With only two sides, the model
+    # misses a cut that removes no votes and leaves three parts with exactly a third of the votes each.
     places = len(graph.votes)
     unknowns = count + 1 + 2 * places  # an extra domain that never fails holds the nodes without one
     fails = np.where(domain_of == NOWHERE, count, domain_of)

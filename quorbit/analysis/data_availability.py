@@ -48,19 +48,19 @@ class Coding:
         return tuple(dict.fromkeys(min(samples, self.columns) for samples in SAMPLES))
 
     def tolerated_failures(self, held: IntArray, left: int) -> int:
-        """Return how many holders of coded columns can fail, in the worst case, while the block can still be rebuilt.
+        """Return how many groups of satellites can fail, in the worst case, without losing an erasure-coded block.
 
-        A holder is a group of satellites, such as an orbital plane. `held` has the number of columns of each holder.
-        `left` is the total number of columns that are still available.
+        A group is, for example, an orbital plane. `held` has the number of the block's pieces (columns) that each group
+        stores. `left` is the total number of pieces that are available before any group fails.
         """
         lost = np.cumsum(np.sort(held)[::-1])
         return int(np.searchsorted(lost, left - self.needed, side="right"))
 
     def false_accept_probability(self, samples: int) -> float:
-        """Return the probability that a client takes an unrecoverable block for available after sampling `samples`
-        columns.
+        """Return the probability that a client wrongly concludes that an erasure-coded block is available.
 
-        This assumes the worst case: `needed` - 1 columns are available, one too few to rebuild the block.
+        The client requests `samples` random pieces (columns), and is fooled if it gets them all. The worst case is
+        assumed: `needed` - 1 pieces are available, one too few to rebuild the block.
         """
         return comb(self.needed - 1, samples) / comb(self.columns, samples)
 
@@ -137,11 +137,13 @@ def data_in_orbit(world: World, coding: Coding, at_s: float) -> dict[str, object
 
 
 def client_rows(world: World, coding: Coding, at_s: float) -> Iterator[dict[str, object]]:
-    """Yield a JSON row per ground station that samples the erasure-coded columns stored on satellites.
+    """Yield a JSON row per ground station that says how fast the station can sample a block stored on satellites.
 
-    A row has the number of columns that the station can reach. For each sample size, it also has the median time in ms
-    to receive all sampled columns. The median is over all possible choices of columns, and is None if at least half of
-    the choices include an unreachable column. Columns are requested in parallel and share the station's downlink.
+    The block is erasure-coded into pieces (columns), and the station downloads a few random ones. The downloads run in
+    parallel and share the station's downlink.
+
+    A row has the number of reachable columns and, for each sample size, the median download time in ms. The median is
+    None if at least half of all possible samples include an unreachable column.
     """
     assert world.constellation is not None, "columns are kept by satellites"
     places = [

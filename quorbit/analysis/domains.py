@@ -55,7 +55,10 @@ class Domains:
     stations: Mapping[str, int] = field(default_factory=dict)
 
     def named(self, domains: Sequence[int]) -> list[str]:
-        """Return the names that select the numbered `domains` as the target of a fault, such as plane/s1/4."""
+        """Return the names of the failure domains with the numbers `domains`, such as plane/s1/4.
+
+        A scenario can use these names as the target of a fault.
+        """
         return [name for domain in domains for name in self.targets[domain]]
 
     def of_nodes(self, plan: OrbitDelays) -> IntArray:
@@ -220,10 +223,10 @@ def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatch
 
 
 def _votes(world: World, committee: Committee, at_s: float) -> IntArray:
-    """Return an array with the votes of each replica at `at_s`. A replica that a fault has stopped has 0 votes.
+    """Return an array with each replica's voting weight at `at_s`: its stake, or 1 if the committee has no stakes.
 
-    With store-and-forward, a replica counts as stopped only if the fault lasts for as long as messages can wait for a
-    link.
+    A replica that a fault has stopped gets 0. In a store-and-forward network, short stops are ignored: the fault must
+    last for the whole time that messages can wait for a link.
     """
     votes, at_ns = _stakes(committee), round(at_s * SECOND_NS)
     last_ns = max(at_ns, at_ns + world.network.connectivity_span_ns - 1)
@@ -246,10 +249,10 @@ def _stops(world: World) -> Iterator[Episodes]:
 
 
 def _halted_until_s(world: World, committee: Committee, down: BoolArray, at_s: float) -> float | None:
-    """Return the first time at which a quorum is connected, if the nodes in the mask `down` fail for good at `at_s`.
+    """Return the time at which a quorum of replicas is connected again after a permanent failure at `at_s`.
 
-    Links are reconfigured around the failed nodes. Returns `at_s` if a quorum stays connected. Returns None if no
-    recovery is found before the end of the run.
+    The mask `down` selects the nodes that fail. Links are reconfigured around them. Returns `at_s` if a quorum stays
+    connected, and None if no recovery is found before the end of the run.
     """
     scenario, at_ns = world.scenario, round(at_s * SECOND_NS)
     mesh = world.network.mesh()
@@ -283,8 +286,10 @@ def _sum_by_domain(domain_of: IntArray, count: int, amount: IntArray | int = 1) 
 
 
 def voting_graph(network: NetworkModel, votes: IntArray, quorum: int, at_s: float) -> VotingGraph:
-    """Build the graph of the links that are usable at `at_s`, and give each node the `votes` of the replicas that it
-    hosts."""
+    """Build the graph of the links that are usable at `at_s`, with a voting weight on each node.
+
+    `votes` has each replica's weight. A node's weight is the sum over the replicas that the node hosts.
+    """
     mesh = network.mesh()
     held = np.zeros(len(mesh.node_names), dtype=np.int64)
     np.add.at(held, mesh.senders, votes)

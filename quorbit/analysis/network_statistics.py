@@ -40,9 +40,10 @@ def unwatched(steps: Sequence[_Step], doing: str) -> Iterable[_Step]:
 
 
 def span_s(scenario: Scenario, at_s: Sequence[float]) -> float:
-    """Return the duration over which link and route changes are counted: from the start to the latest time in `at_s`.
+    """Return for how many seconds from the start the survey counts link and route changes.
 
-    If that time is 0, return the scenario's duration, capped at `LOOKED_AHEAD_S`.
+    This is the latest of the requested times `at_s`. If no time after 0 is requested, it is the scenario's duration,
+    capped at `LOOKED_AHEAD_S`.
     """
     return max(at_s, default=0.0) or min(scenario.duration_s, LOOKED_AHEAD_S)
 
