@@ -251,10 +251,11 @@ def _leader_schedule(setup: Setup, ledger: Ledger) -> Leaders:
 def _incidents(
     setup: Setup, ledger: Ledger, rows: IntArray, proposals: Proposals, final_ns: IntArray, missed: BoolArray
 ) -> list[str]:
-    """Return, for each block, the reason to exempt it from the check against its lower bound; "" if there is none.
+    """Return, for each block, the event that exempts it from the check against its lower bound, or "" for none.
 
-    A reason is an event between proposal and finality that the bound does not model: Byzantine behaviour, a view
-    change, a fetched ancestor, or a `missed` DAG round.
+    The bound does not model these events between a block's proposal and its finality: Byzantine behaviour, a view
+    change, a fetched ancestor, and a missed round of a DAG protocol. The mask `missed` marks the blocks with a missed
+    round.
     """
     start_ns = ledger.proposed_ns[rows]
     misbehaving = np.zeros(len(rows), dtype=np.bool_)
@@ -277,8 +278,10 @@ def _incidents(
 
 
 def _next_view_change_ns(ledger: Ledger, rows: IntArray) -> IntArray:
-    """Return, for each block in the ledger's `rows`, the time of the first view change to a view later than the
-    block's."""
+    """Return the time of the first view change that moved past each block's view.
+
+    `rows` selects the blocks in the ledger. The time is `FAR` (never) if there was no such view change.
+    """
     views = np.array(sorted(ledger.view_changes_ns), dtype=np.int64)
     changed_ns = np.array([*(ledger.view_changes_ns[view] for view in views.tolist()), FAR], dtype=np.int64)
     first_ns = np.minimum.accumulate(changed_ns[::-1])[::-1]

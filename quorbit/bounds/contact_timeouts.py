@@ -124,9 +124,10 @@ def _warn_if_too_short(world: World, timeout_ms: float | None) -> Iterator[str]:
 
 
 def _warn_of_lost_contacts(scenario: Scenario, found: Mapping[str, float]) -> Iterator[str]:
-    """Yield a warning if the delay bound Δ was derived from the fault-free network, but faults may prolong delays.
+    """Yield a warning if the scenario's faults may delay messages beyond the derived delay bound Δ.
 
-    `found` has the timing settings that were derived, by name.
+    Δ is derived from the network without faults. `found` has the derived timing settings by name. A Δ that the scenario
+    sets itself causes no warning.
     """
     kinds = dict.fromkeys(each.kind for each in scenario.fault if bound_ignores(each.kind, each.behaviour, waits=True))
     if kinds and "delta_ms" in found:
@@ -237,16 +238,15 @@ def _search_longest_ns(
 ) -> int:
     """Search by bisection for the longest time from a proposal to its commit, over all `views` and start times.
 
-    `committed_ns(views, starts_ns)` gives the commit times. The search stops once it is within a factor of
-    `TIMEOUT_MARGIN` of the maximum, or has evaluated about `most` proposals.
-
-    A later proposal is never committed earlier. For start times a < b, a proposal in between therefore takes at most
-    commit(b) - a. An interval is halved only while this limit exceeds the longest time found so far.
+    `committed_ns(views, starts_ns)` gives the commit times. The result is within a factor of `TIMEOUT_MARGIN` of the
+    true maximum, unless the search reaches its limit of about `most` proposals.
     """
     first, last = np.zeros(len(views), dtype=np.int64), np.full(len(views), len(starts_ns) - 1)
     until_ns = committed_ns(views, starts_ns[last])
     longest_ns = max((committed_ns(views, starts_ns[first]) - starts_ns[0]).max(), (until_ns - starts_ns[-1]).max())
     tried = 2 * len(views)
+    # A later proposal is never committed earlier. For start times a < b, a proposal in between therefore takes at most
+    # commit(b) - a. An interval is halved only while this limit exceeds the longest time found so far by the margin.
     while tried < most and longest_ns < FAR // 2:
         promised_ns = until_ns - starts_ns[np.minimum(first + 1, last)]
         open_ = (last - first > 1) & (promised_ns > TIMEOUT_MARGIN * longest_ns)

@@ -71,11 +71,10 @@ class EarliestArrivals:
 
 
 class SparseArrivals:
-    """A callable that gives the earliest arrival times of messages, computing delays only for the periods that matter.
+    """A callable that gives the earliest arrival times of messages in long runs with many delay updates.
 
-    It suits long runs with many steps (periods of constant delay). While the topology stays the same, delays change far
-    more slowly than time passes. Holding a message back can therefore help only until the next step, or until a
-    topology change that precedes its arrival.
+    It looks up delays only at the times when sending could be fastest: at once, at the next delay update, and at each
+    later topology change.
     """
 
     def __init__(self, plan: DelayMap, begins_ns: IntArray, jumps: IntArray) -> None:
@@ -98,6 +97,8 @@ class SparseArrivals:
         step = step[order]
         sent, sources, targets = (each.ravel()[order] for each in (sent_ns, source, target))
         arrival_ns = np.full(len(order), FAR)
+        # While the topology stays the same, delays change far more slowly than time passes. Holding a message back can
+        # therefore help only until the next step, or until a topology change that precedes its arrival.
         jumps = self._jumps[self._jumps > step[0]]
         seen = np.unique(np.concatenate((step, step + 1, jumps)))
         for each in seen[seen < len(self._begins_ns)].tolist():
@@ -154,10 +155,10 @@ class PlanArrivals:
         return np.searchsorted(self.begins_ns, times_ns, side="right") - 1
 
     def within(self, first: int, last: int, times: int = MANY) -> EarliestArrivals | SparseArrivals:
-        """Return a function that gives the earliest arrival times of messages sent in the steps `first` to `last`.
+        """Return a function that gives the earliest arrival times of messages sent in one part of the run.
 
-        A step is a period between delay updates. The function is valid only until the end of step `last`. `times`
-        estimates how many distinct send times will be queried, and only selects the faster implementation.
+        The part consists of the steps (periods between delay updates) `first` to `last`. The function is not valid
+        after step `last`. `times` is the expected number of distinct send times, and affects only speed.
         """
         settled = self._links is None and self._passing_on is None
         if settled and self._jumps is not None and last - first > times:

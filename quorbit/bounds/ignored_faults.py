@@ -13,11 +13,11 @@ if TYPE_CHECKING:
 
 
 def bound_ignores(kind: str, behaviour: str | None, *, waits: bool) -> bool:
-    """Return True if the lower bound on finality ignores this kind of fault, although it loses or delays messages.
+    """Return True if this kind of fault can lose or delay messages, but the lower bound on finality ignores it.
 
-    The bound always ignores network faults such as partitions and message loss. It normally accounts for outages,
-    because it uses the routes that avoid them. `waits` is true in a store-and-forward network, whose link schedule
-    follows from the orbits alone. There the bound also ignores outages and crashes.
+    - Network faults, such as partitions and message loss, are always ignored.
+    - Outages and crashes are ignored only in a store-and-forward network (`waits` is true). The bound of such a network
+      uses a link schedule that is computed from the orbits alone.
     """
     return kind in NETWORK_FAULTS or (waits and behaviour is None)
 

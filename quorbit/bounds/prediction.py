@@ -105,7 +105,8 @@ class MonteCarlo(NamedTuple):
 def monte_carlo_bound(world: World, facts: ProtocolFacts, committee: Committee, at_least: float = 0) -> MonteCarlo:
     """Estimate the mean lower bound on finality in a network with random delays, by sampling blocks.
 
-    Sampling stops at `MAX_SAMPLES` blocks, or earlier if there are `at_least` samples and their mean is precise.
+    Sampling stops once the mean is precise and the number of samples has reached `at_least`. It always stops at
+    `MAX_SAMPLES`.
     """
     scenario, draws = world.scenario, world.network.draws
     assert draws is not None, "only random delays need drawing"
@@ -251,9 +252,10 @@ def _add_statistics(found: ScenarioBound, commits_ns: IntArray, leaders: int, co
     n = committee.n
 
     def at(votes: int, stakes: Sequence[int] | None = None) -> Summary | None:
-        """Summarise, over all blocks, the time until the replicas that have committed hold `votes` votes in total.
+        """Summarise, over all blocks, the time until enough replicas have committed the block.
 
-        Return None if some block never reaches that total.
+        `votes` is the required number of replicas, or their required total stake if `stakes` is given. Return None if
+        some block never gets that many commits.
         """
         times_ns = reached_at(commits_ns, votes, stakes)
         return summary(times_ns / MS) if (times_ns < FAR).all() else None

@@ -93,8 +93,11 @@ def race(rule: Rule, share: float, confirmations: int, deepest: int) -> Race | N
 
 
 def _reversed_by_depth(wins: FloatArray) -> FloatArray:
-    """Return the expected number of reversed blocks with at least 1, 2, … confirmations. `wins[k]` is the probability
-    that a branch of k blocks is reversed."""
+    """Convert the probabilities of reversing whole branches into expected numbers of reversed blocks.
+
+    `wins[k]` is the probability that a branch of k blocks is reversed. The result counts the reversed blocks that had
+    at least 1, 2, … confirmations.
+    """
     longer = wins[::-1].cumsum()[::-1]  # at least so long
     beyond: FloatArray = np.append(longer[1:][::-1].cumsum()[::-1], 0.0)
     return beyond
@@ -103,8 +106,8 @@ def _reversed_by_depth(wins: FloatArray) -> FloatArray:
 def fork_survival_probability(metrics: BlockMetrics, weights: FloatArray, interval_s: float) -> float | None:
     """Estimate the probability that a fork between honest miners is still unresolved after the next block.
 
-    Two blocks of equal height split the miners into two sides, by which block they received first. The fork continues
-    if one side finds a block before the other side's next block reaches it. The estimate assumes that delays are much
+    In a fork, each miner extends the branch that it received first. The fork survives if both branches grow at nearly
+    the same time, before either side hears of the other side's new block. The estimate assumes that delays are much
     shorter than the block interval.
 
     Return None if no block of the run reached all replicas.

@@ -68,10 +68,10 @@ class Proposals:
 
 
 def turns_needed(facts: ProtocolFacts, epochs: int) -> int:
-    """Return how many consecutive leaders, starting with a block's proposer, can be involved in making the block final.
+    """Return how many consecutive leaders it can take to make a block final, including the block's proposer.
 
-    `epochs` matters only for protocols with epochs of fixed length, such as Streamlet. It is the most epochs that a
-    block may need to become final.
+    `epochs` is the largest number of epochs that a block may need to become final. It matters only for protocols with
+    epochs of fixed length, such as Streamlet.
     """
     if isinstance(facts.shape, Chained):
         return facts.shape.chain + 1
@@ -206,9 +206,10 @@ def lane_cuts(
 ) -> IntArray:
     """Return each block's earliest commit time at each replica in Autobahn, assuming the best possible leader.
 
-    The leader proposes the block as soon as it receives it. It then collects either the votes of all replicas once, or
-    a quorum twice, and announces the decision. The best leader is the one that minimises the median commit time of the
-    replicas in the mask `counted`.
+    Any replica can create a block, and a leader proposes the block on receiving it. The leader decides after one round
+    of votes from all replicas, or after two rounds of votes from a quorum. It then announces the decision.
+
+    The best leader gives the lowest median commit time among the replicas in the mask `counted`.
     """
     up, everybody = proposals.up, np.arange(proposals.up.shape[1])
     held_ns = _broadcast_ns(arrive, proposals.start_ns, proposals.leaders[:, 0], up)
@@ -235,10 +236,11 @@ def lane_cuts(
 def lockstep(arrive: Arrive, proposals: Proposals, committee: Committee, epoch_ns: int) -> IntArray:
     """Return each block's earliest commit time at each replica, for a protocol with one proposal per epoch (Streamlet).
 
-    A block is final once the next epoch's block has a quorum of votes. A quorum for a later epoch's block also
-    suffices. That quorum can come first only if votes take longer than an epoch.
+    A block is final once the block of any later epoch has a quorum of votes. Normally the next epoch's block is the
+    first to get one.
     """
     final_ns = np.full(proposals.up.shape, FAR)
+    # An epoch after the next one can get its quorum first only if votes take longer than an epoch.
     for later in range(1, proposals.leaders.shape[1]):
         begins_ns = proposals.start_ns + later * epoch_ns
         if (begins_ns >= np.where(proposals.up, final_ns, 0).max(axis=1)).all():
@@ -251,9 +253,11 @@ def lockstep(arrive: Arrive, proposals: Proposals, committee: Committee, epoch_n
 def chained(arrive: Arrive, proposals: Proposals, committee: Committee, returned: bool = False) -> IntArray:
     """Return each block's earliest commit time at each replica, for a protocol in which later proposals commit a block.
 
-    Each leader proposes once it has the previous block and a quorum of votes for that block. A replica commits once it
-    has received all the required proposals. If `returned` is true, votes also go to the previous proposer, which
-    announces the quorum. That announcement may arrive before the next proposal.
+    Replicas send their votes for a block to the next leader. That leader proposes once it has the block and a quorum of
+    votes. A replica commits once it has received all the required proposals.
+
+    If `returned` is true, a block's own proposer also collects the votes and announces the quorum. Replicas then use
+    the announcement or the next proposal, whichever arrives first.
     """
     held_ns = done_ns = _broadcast_ns(arrive, proposals.start_ns, proposals.leaders[:, 0], proposals.up)
     for own, leader in zip(proposals.leaders.T, proposals.leaders.T[1:], strict=False):
@@ -368,11 +372,11 @@ def rank(times_ns: IntArray, counted: BoolArray, share: float) -> IntArray:
 
 
 def batches(first: IntArray, last: IntArray, at_most: int) -> Iterator[slice]:
-    """Split a sequence of blocks into batches, and yield the slice of each batch.
+    """Split a sequence of blocks into batches that are close together in time, and yield the slice of each batch.
 
-    Block i is in flight during steps `first[i]` to `last[i]`, where a step is a period between delay updates. A batch
-    spans at most `at_most` steps and has no long gap between blocks. A block that alone spans more steps forms its own
-    batch.
+    Time is counted in steps, which are the periods between delay updates. Block i is in flight from step `first[i]` to
+    step `last[i]`. A batch spans at most `at_most` steps, unless it has only one block. A long gap between blocks also
+    starts a new batch.
     """
     begin, lowest, highest = 0, int(first[0]), int(last[0])
     for index, (low, high) in enumerate(zip(first.tolist(), last.tolist(), strict=True)):

@@ -98,11 +98,12 @@ def _why_no_route(setup: Setup, client: int, effects: Sequence[FaultEffect], *, 
 
 
 def backlog_cause(setup: Setup, lanes: Lanes, metrics: BlockMetrics, backlog: int) -> str | None:
-    """Return a phrase that says where most of the `backlog` of unfinished transactions is stuck; None if that is
-    unknown.
+    """Return a phrase that says where most unfinished transactions are stuck, or None if that is unknown.
 
-    Two places are recognised. The transactions may still be in transit to a replica. Or they may be in mempools that
-    supplied nothing to final blocks in the second half of the run.
+    `backlog` is the number of unfinished transactions. Two places are recognised:
+
+    - in transit to a replica;
+    - in mempools from which no transaction became final in the second half of the run.
     """
     in_transit = sum(len(each.submitted_ns) - each.arrived - each.lost.total() for each in lanes.clients.values())
     if 2 * in_transit > backlog:

@@ -35,9 +35,12 @@ class _Account:
 class FetchedBytes(Check):
     """Checks that a replica which catches up does not download much more data than it missed.
 
-    The limit is `FACTOR` times the missed bytes, plus `ALLOWANCE_BYTES`. Downloads are the unicast messages that carry
-    blocks but are not proposals. Each downloaded block counts once as missed, unless the replica had already committed
-    its height. A restart resets both counts.
+    A replica may download `FACTOR` times the missed bytes, plus `ALLOWANCE_BYTES`. Only transaction bytes count.
+
+    - Downloaded bytes are those in the unicast messages that bring blocks to the replica, except proposals.
+    - Missed bytes are those of the distinct downloaded blocks above the replica's committed height.
+
+    A restart resets both counts.
     """
 
     name = "fetched bytes"

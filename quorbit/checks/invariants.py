@@ -91,10 +91,10 @@ class Check(Observer):
             self.first = _violation(self.name, sentence, now_ns, replicas, blocks)
 
     def commits_alike(self, commits: int) -> None:
-        """Add `commits` to the number of checked commits, without seeing them individually.
+        """Count `commits` more commits as checked, because they duplicate commits that this check has already seen.
 
-        The simulator calls this for replicas whose commits are identical to those of a replica that was checked. The
-        base class ignores the call.
+        If several replicas have identical commits, the simulator reports one replica's commits and calls this method
+        for the others. The base class ignores the call.
         """
 
     def verdict(self) -> Verdict:
@@ -459,10 +459,10 @@ class CertificateSoundness(Check):
 def progress_verdict(
     commits: int, expected: bool, replicas: Iterable[int] = (), *, stopped_early: bool = False
 ) -> Verdict:
-    """Return the outcome of the check that the run committed at least one block, or none if `expected` is false.
+    """Return the outcome of the progress check, given the run's number of `commits`.
 
-    The check does not apply if a commit was expected but the run was stopped before the first one. `replicas` are the
-    replicas to name in a violation.
+    If `expected` is true, the run must have at least one commit. Otherwise it must have none. A run that was stopped
+    before its first expected commit gets "not applicable". `replicas` are the replicas to name in a violation.
     """
     word = "commits" if commits != 1 else "commit"
     if expected and not commits and stopped_early:

@@ -181,7 +181,7 @@ def _large_default_delta_warning(setup: Setup) -> Iterator[str]:
 
 
 def _permanently_cut_off(setup: Setup) -> set[int]:
-    """Return the replicas that a permanent outage disconnects from all other replicas, even from each other."""
+    """Return the replicas that a permanent outage isolates. Such a replica can reach no other replica."""
     return {
         replica
         for fault, episodes in zip(setup.scenario.fault, setup.world.episodes, strict=True)

@@ -69,9 +69,11 @@ class Elections(Check):
                 self._compare(now_ns, view, block, later)
 
     def _compare(self, now_ns: int, earlier: View, final: Block, later: View) -> None:
-        """Record a violation if the leader of view `later` started without the block `final` in its log.
+        """Check Leader Completeness for one block: a new leader's log must contain the blocks committed in earlier
+        views.
 
-        `final` was committed in view `earlier`. Nothing is checked unless `later` is greater than `earlier`.
+        The block `final` was committed in view `earlier`. Record a violation if the leader of view `later` started
+        without that block. Do nothing unless `later` is greater than `earlier`.
         """
         if later <= earlier:
             return

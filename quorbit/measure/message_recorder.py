@@ -221,11 +221,12 @@ class Recorder(Observer):
         return kept, np.array(sorted(rows), dtype=np.int64)
 
     def _recording_windows(self) -> tuple[IntArray, IntArray, IntArray]:
-        """Return the period in which each block's messages are recorded, and how long the block took.
+        """Return the period in which each block's messages are recorded, as three arrays with one entry per block.
 
-        The three arrays have one entry per block: the period's start, its end, and the time from proposal until the
-        median replica committed the block (or received it, for mined blocks). That time is `NEVER_NS` if this never
-        happened.
+        - The period's start, which is the block's proposal.
+        - The period's end.
+        - The time from the proposal to the median replica's commit; `NEVER_NS` without such a commit. For mined blocks,
+          receipt replaces the commit.
         """
         ledger = self._ledger
         begin_ns = ledger.proposed_ns

@@ -421,9 +421,9 @@ class BlockMetrics:
     def _weighted_mean(self, times: IntArray) -> float | None:
         """Return the mean time in ms for a block to reach a replica, weighting replicas by stake or hash power.
 
-        `times[block, replica]` is the time from proposal to receipt. Replicas that never received another replica's
-        block are ignored. Only blocks that reached all other honest, running replicas count. Return None if there are
-        none.
+        `times[block, replica]` is the time from proposal to receipt. A replica counts if it is honest, was up at the
+        proposal, and is not cut off from all other proposers. A block counts if it reached all such replicas. Return
+        None if no block counts.
         """
         proposers = np.array([block.proposer for block in self.ledger.blocks], dtype=np.int64)
         others = self._base & (proposers[:, None] != np.arange(self.ledger.n))

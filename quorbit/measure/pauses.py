@@ -18,11 +18,10 @@ STALL_FACTOR: Final = 4
 
 
 def pauses_ns(committed_ns: IntArray, honest: BoolArray, finality_ms: Summary | None, until_ns: int) -> IntArray:
-    """Return the lengths of the successive periods in which no honest replica committed a new block.
+    """Return the lengths of the pauses in which no honest replica committed a new block, in order of time.
 
-    `committed_ns` is indexed [block, replica]. No commit is expected before one median finality time has passed, so the
-    first period begins only then. The last period ends at `until_ns`. If nothing is committed, the entire run is one
-    period.
+    `committed_ns` is indexed [block, replica]. The last pause ends at `until_ns`. The first pause is shortened by the
+    median finality time, because no commit is expected sooner. A run without commits is one long pause.
     """
     first_ns = committed_ns.min(axis=1, where=honest & (committed_ns != NOT_YET), initial=NEVER_NS)
     commits_ns = np.sort(first_ns[first_ns != NEVER_NS])

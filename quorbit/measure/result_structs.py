@@ -96,10 +96,10 @@ class ReportPart(msgspec.Struct, frozen=True):
 
 @cache
 def _keys(part: type[ReportPart]) -> tuple[tuple[str, str, bool, str], ...]:
-    """Return a tuple (name, JSON key, is optional, companion) for each attribute of a result struct.
+    """Describe how each attribute of the result struct `part` is written to JSON.
 
-    The companion is the name of another attribute, or "". If the companion has a value, this attribute is written to
-    JSON even when it is None.
+    Return one tuple per attribute: (name, JSON key, is optional, name of a linked attribute or ""). An optional
+    attribute that is None is omitted, unless its linked attribute has a value.
     """
     return tuple(
         (

@@ -38,11 +38,10 @@ class MinerRevenue(ReportPart, frozen=True, kw_only=True):
 
 
 def reversal_rates(ledger: Ledger, final: IntArray, deepest: int) -> list[ReversalRate]:
-    """Compute, for each number of confirmations, the share of blocks that had that many and were later reversed.
+    """Compute how often a block was reversed after it had k confirmations, for k = 1, 2, … `deepest`.
 
-    `final` has the ledger rows of the final chain, by height. The list normally covers 1 to `deepest` confirmations. It
-    is extended if a block with more was reversed. Above `MAX_UNREACHED_DEPTH`, numbers that no block reached are
-    omitted.
+    `final` has the ledger rows of the final chain, by height. The list goes beyond `deepest` if a deeper block was
+    reversed. It omits any k above `MAX_UNREACHED_DEPTH` that no block reached.
     """
     reached, branch = _confirmations(ledger, final)
     reversed_ = branch >= 0
@@ -67,10 +66,13 @@ def reversal_rates(ledger: Ledger, final: IntArray, deepest: int) -> list[Revers
 
 
 def _confirmations(ledger: Ledger, final: IntArray) -> tuple[IntArray, IntArray]:
-    """Return two arrays with one entry per block: its highest number of confirmations, and its losing branch.
+    """Find how many confirmations each block reached, and which abandoned branch it is on.
 
-    Confirmations count on any replica's chain, and are 0 for blocks higher than the `final` chain. A losing branch is
-    identified by the ledger row of its first block. Blocks on the final chain have -1.
+    `final` has the ledger rows of the final chain. Return two arrays with one entry per block:
+
+    - The block's highest number of confirmations at any replica. It is 0 if the block is higher than the final chain.
+    - The ledger row of the first block of the abandoned branch. It is -1 if the block is on the final chain, or was
+      never on any replica's chain.
     """
     blocks = ledger.blocks
     heights = np.array([block.height for block in blocks], dtype=np.int64)
@@ -106,5 +108,8 @@ def miner_revenues(proposers: IntArray, weights: FloatArray, honest: BoolArray) 
 
 
 def _mean_cluster_size(sizes: IntArray) -> float:
-    """Return the size-weighted mean of cluster sizes, or 1 if there are no clusters."""
+    """Return the mean size of the cluster that a random item is in, or 1 if there are no clusters.
+
+    For example, clusters of sizes 1 and 3 give (1·1 + 3·3) / 4 = 2.5.
+    """
     return float((sizes**2).sum() / sizes.sum()) if sizes.any() else 1.0

@@ -74,10 +74,10 @@ def summary(values: FloatArray, digits: int = 6) -> Summary | None:
 
 
 def reached_at(times: IntArray, votes: int, stakes: Sequence[int] | None = None) -> IntArray:
-    """Return the time at which a threshold of `votes` is reached, if replica i casts its votes at `times[..., i]`.
+    """Return the time at which enough replicas have voted, given each replica's voting time in `times`.
 
-    `stakes` gives each replica's number of votes; None means one each. The last axis of `times` is the replica, and the
-    result has the remaining axes.
+    `votes` is the required number of replicas, or their required total stake if `stakes` is given. For example, times
+    [5, 1, 3] and `votes=2` give 3. The last axis of `times` is the replica, and the result has the remaining axes.
     """
     if stakes is None:
         come: IntArray = np.partition(times, votes - 1, axis=-1)[..., votes - 1]

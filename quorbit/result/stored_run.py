@@ -215,10 +215,10 @@ class RunFiles(msgspec.Struct, frozen=True):
 
 
 def _find_lost_key(copy: object, written: object, key: str = "") -> str | None:
-    """Return the path of the first key of `copy` that `written` lacks or has with another type; None if there is none.
+    """Find a key that a run's scenario.toml has lost, and return the key's path; None if no key is lost.
 
-    The two are the same scenario, parsed from a run's JSON file and from its TOML file. `key` is the path so far, for
-    recursion.
+    A run stores its scenario twice: `copy` is parsed from the JSON file, and `written` from scenario.toml. A key of
+    `copy` is lost if `written` lacks it or has a value of another type. `key` is the path so far, for recursion.
     """
     if isinstance(copy, dict) and isinstance(written, dict):
         inner = [(value, written.get(name), f"{key}.{name}") for name, value in copy.items()]

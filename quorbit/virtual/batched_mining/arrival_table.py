@@ -43,9 +43,10 @@ class ArrivalTable:
     def add(self, block: Block, parent: int, came_ns: IntArray, turns: IntArray) -> None:
         """Append a newly mined block, whose parent is in row `parent`.
 
-        `came_ns` has the block's arrival time at each miner, and `turns` breaks ties between equal times. A miner
-        requests the parent if it is still missing after the delay bound Δ. Such a request is not modelled here, and
-        raises `NeedsEventsError`.
+        `came_ns` has the block's arrival time at each miner, and `turns` breaks ties between equal times.
+
+        Raises `NeedsEventsError` if a miner has to wait for the parent for Δ (the delay bound) or longer. That miner
+        would request the parent, and this table does not model requests.
         """
         row = len(self.blocks)
         joined_ns, by = came_ns, np.full(len(came_ns), row)

@@ -78,10 +78,13 @@ class Replay:
         return row, replica
 
     def _sort_orphans(self, row: IntArray, replica: IntArray, by: IntArray) -> None:
-        """Reorder `row` in place, so that blocks which waited for the same missing ancestor are in order of acceptance.
+        """Sort competing orphan blocks into the order in which their replica accepts them. This changes `row` in place.
 
-        Entry i says that block `row[i]` joins the chain of `replica[i]`. `by[block, replica]` is the block whose
-        arrival ended the wait. Only blocks of equal height at the same replica change places.
+        An orphan is a block that arrived before one of its ancestors. Orphans compete if they have equal height and
+        waited for the same ancestor at the same replica.
+
+        Entry i says that `replica[i]` accepts block `row[i]`. `by[block, replica]` is the ancestor that the block
+        waited for.
         """
         cause, height = by[row, replica], self._height[row]
         follows = (cause[1:] == cause[:-1]) & (replica[1:] == replica[:-1]) & (height[1:] == height[:-1])
@@ -108,9 +111,10 @@ class Replay:
                 self._check_descendants(pruned, mined_ns, last_ns)
 
     def _check_descendants(self, pruned: int, mined_ns: IntArray, last_ns: IntArray) -> None:
-        """Raise `NeedsEventsError` if a replica may receive a block that extends a branch it has already deleted.
+        """Raise `NeedsEventsError` if a replica may receive a block of a branch that the replica has already deleted.
 
-        This covers the losing branches that replicas delete when they prune their chain at height `pruned`.
+        Replicas delete losing branches from time to time to save memory. This call checks the deletion at height
+        `pruned`.
         """
         deep = pruned + self._confirmations - 1
         branch, finals = dict[int, int](), list[tuple[int, int]]()
@@ -213,10 +217,10 @@ class Replay:
             watch.digest.add(records[written:].tobytes())
 
     def _records(self, begin: int, end: int) -> tuple[npt.NDArray[np.void], IntArray]:
-        """Encode the block arrivals with indices `begin` to `end` (exclusive) as records for the run's trace hash.
+        """Encode block arrivals as the binary records from which the run's trace hash is computed.
 
-        An arrival also gets records for the change of chain head and the commits that it causes. Return the records,
-        and the index of each arrival's first record.
+        `begin` and `end` (exclusive) select the arrivals. Each arrival gives one record, plus one for each commit or
+        change of chain head that it causes. Return the records, and the index of each arrival's first record.
         """
         row, replica, commits = self._row[begin:end], self._replica[begin:end], self._commits
         some = slice(*np.searchsorted(commits.by, (begin, end)).tolist())

@@ -159,9 +159,10 @@ class FixedPoint:
         self._left, self._group = self._left[:count], self._group[:count]
 
     def _check_timers(self) -> None:
-        """Raise `NeedsEventsError` if a busy CPU delayed a miner's block until that miner's next block was due.
+        """Check that the mining times, which were computed in advance for idle CPUs, are still valid.
 
-        The mining times were computed in advance for idle CPUs, and would be wrong in that case.
+        Raises `NeedsEventsError` if a busy CPU delayed a block so long that the same miner's next block was already
+        due.
         """
         sign_ns, reached_ns = self._machine.setup.config.cpu.sign_ns, dict[int, int]()
         for (at_ns, me, _), mined_block in zip(self._timers, self.mined_blocks, strict=True):

@@ -95,9 +95,10 @@ class FloodArrays:
         return LinkCrossings.together(self._crossed)
 
     def _due(self) -> IntArray:
-        """Return the indices of the (block, node) pairs in which the node is next due to forward the block.
+        """Select the next batch of forwardings, and return their indices. A forwarding is a (block, node) pair.
 
-        Their forwarding times are so close that none can cause another. They can therefore be processed together.
+        The selected forwardings are so close in time that none can cause another. They can therefore be processed
+        together.
         """
         next_ns = self._next_ns.reshape(-1, self._nodes)
         if len(self._live) < len(next_ns):

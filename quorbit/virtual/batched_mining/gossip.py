@@ -101,10 +101,10 @@ class BatchedGossip:
         transport.copies += copies
 
     def _check_busy(self, known: ArrivalTable, mined_blocks: Sequence[MinedBlock]) -> None:
-        """Raise `NeedsEventsError` if a miner's CPU was still verifying a block when the miner found its own.
+        """Raise `NeedsEventsError` if a miner would announce two blocks in the same instant, which arrays cannot order.
 
-        Call this only if signing takes no time. The miner then announces both blocks in the same instant, and only an
-        event-by-event simulation can order the two announcements.
+        Call this only if signing takes no time. The case then arises if a miner finds a block while its CPU is
+        verifying another one.
         """
         for came_ns, mined_block in zip(known.came_ns, mined_blocks, strict=True):
             if mined_block.proposed_ns > came_ns[mined_block.envelope.sender]:
@@ -113,8 +113,8 @@ class BatchedGossip:
     def _count_announcements_in_flight(self, tells: BoolArray, end_ns: int) -> int:
         """Count the block announcements that are still in flight at `end_ns`.
 
-        `tells[block, miner]` is True if the miner has announced the block. An announcement is not counted if an earlier
-        one for the same block reaches the same peer no later.
+        `tells[block, miner]` is True if the miner has announced the block. An announcement counts only if it will reach
+        its peer before all earlier announcements of that block do.
         """
         flying, news_bytes = 0, self._waves.rules.announcement_bytes
         lasts_ns = self._told_ns[: len(tells)].max(axis=1) + self._internet.longest_ns

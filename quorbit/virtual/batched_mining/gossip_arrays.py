@@ -245,11 +245,13 @@ class GossipBatch:
         self._sent.append(sent.narrow())
 
     def _look_ahead(self, cells: IntArray, due_ns: IntArray, compactly: BoolArray) -> None:
-        """Process replies that will arrive at `due_ns` ahead of time, where no other event can change their outcome.
+        """Handle replies before they arrive, as far as no other event can affect their outcome.
 
-        `cells` has the (block, miner) pair of each reply, and `compactly` marks the replies that are compact blocks. A
-        miner that lacks transactions of a compact block requests them. The other miners accept their blocks now, but
-        only if CPU time is not modelled.
+        Reply i is for the (block, miner) pair `cells[i]`, and arrives at `due_ns[i]`. The mask `compactly` marks the
+        replies that are compact blocks.
+
+        - A miner that lacks transactions of a compact block requests them.
+        - A miner with a complete block accepts it, unless CPU time is modelled.
         """
         if compactly.any():
             header, came_ns = cells[compactly], due_ns[compactly]

@@ -98,9 +98,10 @@ class LinkArrays:
         return following - 1
 
     def leaving(self, step: IntArray, node: IntArray) -> tuple[IntArray, IntArray]:
-        """List the links that leave `node[i]` during `step[i]`, for every i. A step is a period between link updates.
+        """List the outgoing links of many nodes at once.
 
-        Return two arrays with one entry per link found: i, and the link's index in that step's graph.
+        Query i asks for the links of `node[i]` in `step[i]`, where a step is a period between link updates. Return two
+        arrays with one entry per link found: the query's number, and the link's index in that step's graph.
         """
         graph = self.graph_at[step]
         first = self._first[graph, node]

@@ -224,8 +224,8 @@ class Ballots:
     def _close(self) -> None:
         """Free the vote tables (polls) whose votes have all arrived.
 
-        A table is kept while a replica's simulated CPU still needs its signatures. If too many tables are open, the
-        signatures are copied to those CPUs and the table is freed anyway.
+        A table normally stays open while some replica's simulated CPU needs the signatures in it. If too many tables
+        are open, each such CPU gets a copy of the signatures instead.
         """
         now_ns, most = self.clock.now_ns, 4 + 4 * SIGNATURE_CACHE_SIZE // len(self.members)
         for poll in [poll for poll in self.open if poll.last_ns < now_ns]:
@@ -249,10 +249,10 @@ class Ballots:
     # Completing quorums
 
     def recount(self, poll: Poll, receiver: int, sender: ReplicaId, votes: int) -> None:
-        """Record that `sender`'s vote reached `receiver` as a separate event, outside the vote table `poll`.
+        """Count a vote from `sender` that reached `receiver` as a separate event, outside the vote table `poll`.
 
-        `votes` is the receiver's new total. An earlier vote in the table may now complete the receiver's quorum, so
-        that delivery is scheduled again.
+        `votes` is the receiver's new total. The receiver now needs fewer votes from the table to reach a quorum. The
+        delivery of the vote that completes the quorum is therefore rescheduled.
         """
         poll.note(receiver, sender)
         if votes >= poll.quorum[receiver]:
@@ -292,7 +292,10 @@ class Ballots:
         self.bringing = False
 
     def _advance_quorum(self, poll: Poll, receiver: int, votes: int) -> None:
-        """Set the vote count at which `receiver` next gets a delivery event: the smallest quorum size above `votes`."""
+        """Make `receiver` wait for the next larger quorum, now that its vote total is `votes`.
+
+        A protocol can have several quorum sizes. The receiver gets a delivery event only for a vote that completes one.
+        """
         following = bisect_right(self._quorums, votes)
         more = following < len(self._quorums)
         self._wait_for(poll, receiver, self._quorums[following] if more else _NO_MORE)
@@ -305,7 +308,10 @@ class Ballots:
             self._wake(poll, (receiver,))
 
     def go_on(self, poll: Poll, receiver: int, votes: int) -> None:
-        """Schedule the delivery of the vote that takes `receiver`'s total above `votes`, even without a quorum."""
+        """Schedule a delivery event for `receiver`'s next vote from the table `poll`, even if it completes no quorum.
+
+        `votes` is the receiver's current vote total.
+        """
         self._wait_for(poll, receiver, votes + 1)
 
     # Signatures

@@ -39,8 +39,8 @@ class CountedVotes(Protocol):
 class BatchedCpu(Processor):
     """A replica's simulated CPU that also spends time on batched votes, which arrive without a delivery event.
 
-    Before any other work, it adds the verification time of the votes that have arrived. Their signatures are not stored
-    in the cache of verified signatures. A vote's arrival time determines whether its signature counts as cached.
+    Before any other work, the CPU verifies the batched votes that have arrived. A verified signature is normally
+    cached. Batched votes get no cache entries; their signatures count as cached if they arrived recently enough.
     """
 
     __slots__ = ("_ballots", "_early", "_me", "_since", "_since_before", "_until")
