@@ -107,10 +107,12 @@ class Emulation:
         interrupted: Callable[[], bool] = lambda: False,
         store: Callable[[EmulationResult], None] = lambda result: None,
     ) -> EmulationResult:
-        """Run the emulation, and stop all of its processes afterwards. It ends early once `interrupted()` returns True.
+        """Run the emulation and return its result. All of its processes are stopped afterwards.
 
-        `store` receives a preliminary result before the logs are searched for events, which may take long. Raises
-        `IsolationError` if network namespaces are unavailable, and `FolderError` if the folder cannot be used.
+        The run ends early once `interrupted()` returns True. Searching the logs for events may take long, so `store` is
+        called with a preliminary result before that search.
+
+        Raises `IsolationError` if network namespaces are unavailable, and `FolderError` if the folder cannot be used.
         """
         with claimed(self._folder):
             self._make_folders()
@@ -217,9 +219,10 @@ class Emulation:
         self._start_next_when_ready(table, self._forwarder.now_ns)
 
     def _start_next_when_ready(self, table: int, now_ns: int) -> None:
-        """Start the next program if `scenario.program[table]` is ready; otherwise schedule another check.
+        """Start the next program once `scenario.program[table]` is ready on all of its hosts.
 
-        If all programs exit during the wait, the run ends.
+        While that program is not ready, this method schedules itself again. If all programs exit during the wait, the
+        run ends.
         """
         programs = self._world.scenario.program
         if self._stopping:

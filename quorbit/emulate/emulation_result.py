@@ -128,9 +128,10 @@ class EmulationResult(TabledReport, frozen=True, kw_only=True, eq=False):
         return parts | {"scenario": self.scenario.resolved()}
 
     def write(self, folder: str | Path, *, running: bool = False) -> None:
-        """Write emulation.json, the Parquet tables and scenario.toml, which repeats the run. Raises OSError.
+        """Write emulation.json, the Parquet tables and scenario.toml into `folder`. Raises OSError.
 
-        An emulation that is still `running` keeps its claim on the folder.
+        The run can be repeated from scenario.toml. Unless `running` is true, the file that marks the emulation as
+        running is deleted.
         """
         folder = Path(folder)
         _FILES.write(folder, self.to_dict(), {name: getattr(self, name) for name in _TABLES}, self.scenario)

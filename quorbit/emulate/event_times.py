@@ -131,10 +131,11 @@ def event_rows(logged: Iterable[LoggedEvent], until_ns: int) -> list[EventRow]:
 def _expand_up_to_events(
     logged: Sequence[LoggedEvent], first: dict[str | float, tuple[int, int]], happened: Happened
 ) -> None:
-    """Add to `happened` the events that cumulative log events imply: "final up to block 7" also covers block 6.
+    """Add the events that cumulative log events imply. For example, "final up to block 7" also makes block 6 final.
 
-    `logged` holds the cumulative events. `first` maps each key (here a block number) to the host and time of its first
-    appearance. An event covers only the keys that had appeared by the time of that event.
+    `logged` holds the cumulative events, and the implied events are added to `happened`. `first` maps each block number
+    to the host and time at which the block was first logged. An event does not cover a block that was first logged
+    after the event.
     """
     keys = sorted(key for key in first if not isinstance(key, str))
     left: dict[tuple[str, int], list[float]] = defaultdict(keys.copy)
@@ -157,9 +158,12 @@ def _text(key: str | float) -> str:
 def later_rows(rows: Sequence[EventRow]) -> dict[str, list[EventRow]]:
     """Return the log rows that measure a delay, grouped by event name.
 
-    The first row of each key (such as a block hash) only starts the measurement, and is omitted. The host that logged
-    the key first is omitted too for events that other hosts also log. Other zero delays are kept, because coarse
-    timestamps produce many.
+    A delay is the time since a row's key, such as a block hash, was first logged. Two kinds of row are omitted:
+
+    - The very first row of each key, which only starts the measurement.
+    - A row from the host that logged the key first, if another host logged the same event for that key.
+
+    Other rows are kept even if their delay is zero, which is common with coarse timestamps.
     """
     firsts = {row.key: row for row in reversed(rows)}
     elsewhere = {(row.event, row.key) for row in rows if row.member != row.first_member}
@@ -203,10 +207,10 @@ def unmatched_events(logged: Sequence[LoggedEvent], rows: Sequence[EventRow]) ->
 
 
 def event_ways(rows: Sequence[EventRow], plan: DelayMap) -> Iterator[EventWay]:
-    """Yield the median delay of each kind of log event for each pair of emulated hosts.
+    """Yield the median delay of each kind of log event for each (source, target) pair of emulated hosts.
 
-    A pair is the host that first logged a key (such as a block hash) and the host that logged the event. `plan`
-    supplies the network delay between the two, for comparison.
+    For an event about a block, the source is the host that first logged the block, and the target is the host that
+    logged the event. For comparison, each result also has the pair's network delay from the delay map `plan`.
     """
 
     def way(row: EventRow) -> tuple[str, int, int]:
@@ -229,12 +233,12 @@ def event_ways(rows: Sequence[EventRow], plan: DelayMap) -> Iterator[EventWay]:
 
 
 def _delays_ns(rows: Sequence[EventRow], plan: DelayMap) -> dict[EventRow, int]:
-    """Return, for each log row, the network delay in ns from `row.first_member` to `row.member`.
+    """Return, for each log row, the network delay in ns from the host `row.first_member` to the host `row.member`.
 
-    The delay is looked up in the delay map `plan` for the time at which the row's key was first logged. Lookups are
-    made in time order, because each new instant is expensive.
+    The delay map `plan` is read at the time when the row's key, such as a block hash, was first logged.
     """
     found = {}
+    # Look up the delays in time order, because each new instant is expensive.
     for row in sorted(rows, key=lambda row: row.at_ns - row.after_ns):
         snapshot = plan.at(max(0, row.at_ns - row.after_ns))
         found[row] = int(snapshot.delay_ns[row.first_member, row.member])

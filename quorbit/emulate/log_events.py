@@ -80,10 +80,10 @@ class LogPattern:
         self._whole_seconds = "start" not in self._time_s.names  # a time computed from a slot is exact
 
     def matches(self, lines: Sequence[str], log: str, first: int) -> dict[int, re.Match[str]]:
-        """Search `lines` with the regular expression, and return the matches by index in `lines`.
+        """Search log lines with the regular expression, and return {index in `lines`: match}.
 
-        A search that takes longer than `PATTERN_LIMIT_S` is stopped, and the pattern matches nothing from then on. The
-        file name `log` and the first line's number `first` are used to report where the search stopped.
+        After `PATTERN_LIMIT_S` of CPU time the search is abandoned, and later calls return no matches. `log` is the
+        file's name and `first` is the line number of `lines[0]`; both serve only to report where the search stopped.
         """
         found: dict[int, re.Match[str]] = {}
         if self.stopped_at:
@@ -181,7 +181,7 @@ def _cpu_limit(limit_s: float) -> Iterator[None]:
 
 
 def needs_clock(event: LogEvent) -> bool:
-    """Return True if an event needs the times at which lines are printed."""
+    """Return True if a log event's formulas use the variable `printed`, the time at which a line was printed."""
     return "printed" in Formula(event.time_s).names | Formula(event.key).names
 
 

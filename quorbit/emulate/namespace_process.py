@@ -64,8 +64,10 @@ def unshare(flags: int, step: str) -> None:
 
 
 def isolate() -> None:
-    """Create new network, PID and mount namespaces. Without root, first create a user namespace that keeps the user's
-    ids."""
+    """Create new network, PID and mount namespaces.
+
+    If this process lacks the privileges for that, it first creates a user namespace with the same user and group ids.
+    """
     own = CLONE_NEWNET | CLONE_NEWPID | CLONE_NEWNS
     with suppress(StepError):
         unshare(own, "network namespace")
@@ -127,8 +129,10 @@ def configure_namespace() -> None:
 
 
 def start(program: dict[str, Any]) -> int:
-    """Fork and execute a program, and return its process id. If it cannot start, it logs the reason and exits
-    with 127."""
+    """Start a program in a child process, and return the process id.
+
+    If the program cannot be executed, the child writes the reason to the program's log and exits with code 127.
+    """
     process = os.fork()
     if process:
         return process
@@ -203,9 +207,10 @@ class Member:
 
 
 def cpu_s_of(programs: Iterable[int]) -> dict[int, float]:
-    """Return each program's CPU time so far, including all processes of its session and their reaped children.
+    """Return the CPU seconds that each program has used so far. `programs` holds their process ids.
 
-    The times are 0 if /proc does not belong to the member's PID namespace.
+    A program's time includes all processes of its Unix session and their reaped children. The times are 0 if the
+    emulated host has no /proc of its own.
     """
     used_s = dict.fromkeys(programs, 0.0)
     own = os.path.exists("/proc/self") and os.readlink("/proc/self") == str(os.getpid())

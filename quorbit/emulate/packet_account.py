@@ -103,7 +103,7 @@ class PacketAccount:
         return self._lateness_of(min(ceil(0.99 * packets), packets - TOLERATED_OUTLIERS))
 
     def _lateness_of(self, wanted: int) -> float:
-        """Return the lateness of the packet with the rank `wanted`, counting from the most punctual."""
+        """Return how late, in ns, the `wanted`-th most punctual packet was delivered."""
         reached = np.cumsum(np.array(self._lateness, dtype=np.int64))
         if wanted <= 0:
             return 0.0

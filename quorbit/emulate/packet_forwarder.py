@@ -216,8 +216,10 @@ class PacketForwarder:
 
 
 def packets_in(content: bytes) -> tuple[int, int]:
-    """Return the number of IP packets that an offloaded segment or datagram represents, and their total size
-    in bytes."""
+    """Return (number of IP packets, their total bytes) for one oversized TCP segment or UDP datagram.
+
+    With segmentation offload, the kernel passes several packets as one such unit, `content`.
+    """
     piece, transport, checksum = (int.from_bytes(content[at : at + 2], "little") for at in (4, 6, 8))
     header = transport + ((content[_HEADER + transport + 12] >> 4) * 4 if checksum == _TCP_CHECKSUM else 8)
     payload = len(content) - _HEADER - header

@@ -51,11 +51,11 @@ Fields = dict[str, tuple[object, object]]
 
 
 def key_fields(declared: Mapping[str, Iterable[Key]], choice: str = "") -> Fields:
-    """Build pydantic field definitions for the scenario keys in `declared`.
+    """Build pydantic field definitions for a scenario table whose keys depend on a choice, such as the kind of fault.
 
-    `declared` maps each alternative, such as a kind of fault, to the keys that it accepts. `choice` is the key that
-    selects the alternative, such as `kind`. A key that several alternatives share gets a description with each of its
-    meanings.
+    `choice` names the key that makes the choice, such as "kind". `declared` maps each value of that key, such as
+    "crash", to the keys that go with it. If several values share a key, the field's description lists the meaning for
+    each value.
     """
     found: dict[str, Key] = {}
     meanings: dict[str, list[str]] = {}

@@ -25,10 +25,10 @@ class Portable(NamedTuple):
 
     @classmethod
     def of(cls, scenario: Scenario, taken: Collection[str] = ()) -> Portable:
-        """Bundle a scenario with its data files, avoiding the file names in `taken`. Raises OSError.
+        """Bundle a scenario with its data files. Data files are renamed to avoid the names in `taken`. Raises OSError.
 
-        The source of a user's protocol is included only if it is already loaded or was saved with a run. No module is
-        imported.
+        This method imports no module. It therefore includes a user's protocol only if the protocol is already loaded or
+        was saved with a run.
         """
         files: dict[str, bytes] = {}
         names: dict[Path, str] = {}
@@ -79,9 +79,10 @@ def _protocol_files(scenario: Scenario) -> tuple[Path, dict[str, bytes]] | None:
 
 
 def _as_package(name: str) -> dict[str, bytes]:
-    """Return package metadata files that mark a protocol's modules as saved with a run.
+    """Return {path: content} of the package metadata that is saved with a run beside the source of the protocol `name`.
 
-    They also let Python find the protocol by its entry point when its package is not installed.
+    The metadata marks that source as a saved copy. It also lets Python find the protocol by its entry point when the
+    original package is not installed.
     """
     files = {f"{KEPT}/METADATA": b"Metadata-Version: 2.1\nName: quorbit-kept\nVersion: 0\n"}
     path = entry_point_of(name)

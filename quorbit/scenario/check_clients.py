@@ -29,7 +29,10 @@ def check_client(places: Places, client: Client, path: KeyPath) -> Iterator[Mist
 
 
 def check_workload(places: Places) -> Iterator[Mistake]:
-    """Check that `[workload]` has no transaction rate if there are clients, and no mempool keys if there are none."""
+    """Check that the `[workload]` table suits the scenario's clients.
+
+    With clients, the table must not set a transaction rate. Without clients, it must not set mempool keys.
+    """
     workload = places.draft.workload
     if workload.block_bytes is not None:
         yield from _check_exact_size(workload, has_clients=bool(places.draft.client))

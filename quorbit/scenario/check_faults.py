@@ -155,7 +155,8 @@ def _check_condition(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mi
 def _check_random_crashes(fault: Fault, path: KeyPath) -> Iterator[Mistake]:
     """Check a fault's keys for random crashes.
 
-    `reboot_s` needs `crashes_per_day`. `crashes_per_day` needs a crash fault whose `during` is unset or "belt".
+    `reboot_s` is allowed only together with `crashes_per_day`. That key in turn requires kind = "crash", and allows no
+    `during` condition except "belt" (a radiation belt).
     """
     if fault.crashes_per_day is None:
         if fault.reboot_s is not None:

@@ -64,9 +64,9 @@ def try_load_protocol(tables: Mapping[str, object], folder: Path) -> type[Replic
 
 
 def load_scenario_protocol(scenario: Scenario) -> type[Replica]:
-    """Load a scenario's protocol class, using the scenario's `protocol_folder`. Raises ScenarioError.
+    """Load and return a scenario's protocol class, using the scenario's `protocol_folder`. Raises ScenarioError.
 
-    A process must call this before it looks up the protocol by name alone.
+    Call this in each process before any lookup by name alone, because such a lookup does not know the folder.
     """
     try:
         return protocol_of(scenario.consensus.protocol, scenario.consensus.protocol_folder)
@@ -126,10 +126,9 @@ def _check_parameters(
 
 
 def _parameter_limit(model: type[msgspec.Struct], key: str) -> float | None:
-    """Return the largest allowed value of the time parameter `key` of a built-in protocol.
+    """Return the upper limit of a built-in protocol's time parameter, such as `block_interval_s`.
 
-    Scenario keys with the same unit have the same limit. Return None for other parameters, including those that a
-    user's protocol adds.
+    Return None if `key` is not a time, or if a user's protocol declares it.
     """
     owner = next(each for each in model.__mro__ if key in inspect.get_annotations(each))
     if not owner.__module__.startswith("quorbit.consensus."):

@@ -40,9 +40,11 @@ def suggest_city(name: str) -> str:
 
 
 def expand_cities(tables: dict[str, object], folder: Path) -> Iterator[Mistake]:
-    """Turn the city names in `ground_stations` into stations, and give coordinates to stations that have only a name.
+    """Fill in ground stations from the built-in table of cities, changing a scenario's raw `tables` in place.
 
-    A station with an unknown name is reported once: it gets the coordinates 0, 0, so that no other check fails.
+    Each city listed in `ground_stations` becomes a station, and a station without coordinates gets those of its city.
+    Yield a mistake for each unknown city. Such a station gets the coordinates 0, 0, so that later checks do not report
+    it again.
     """
     stations = tables.get("ground_station", [])
     if not isinstance(stations, list | tuple):
@@ -71,7 +73,10 @@ def expand_cities(tables: dict[str, object], folder: Path) -> Iterator[Mistake]:
 
 
 def cities_among(endpoints: Iterable[object], stations: Iterable[str]) -> list[dict[str, object]]:
-    """Return a new station table for each endpoint gs/NAME or net/NAME that is a known city but not in `stations`."""
+    """Return new `[[ground_station]]` tables for the known cities that `endpoints` name, as in gs/tokyo or net/tokyo.
+
+    Cities whose names are already in `stations` are skipped.
+    """
     known = set(map(city_key, stations))
     added: list[dict[str, object]] = []
     for endpoint in endpoints:

@@ -95,10 +95,11 @@ _PRESETS: Final[Mapping[str, Mapping[str, Mapping[str, float]]]] = {
 
 
 def fill_in_compute(tables: dict[str, object], facts: ProtocolFacts | None) -> None:
-    """Fill in the missing keys of `[compute]` from its preset and verification method.
+    """Fill in the missing keys of `[compute]` from its `preset` and its method of verifying signatures.
 
-    The method defaults to "aggregate" for a protocol that aggregates signatures. "published" is replaced by the
-    protocol's published method. `facts` is None for an unknown protocol.
+    `facts` describes the protocol, and is None if the protocol is unknown. If the protocol aggregates signatures,
+    `verification` defaults to "aggregate". With a preset, the value "published" is replaced by the method that the
+    protocol declares in `facts.published_verification`.
     """
     aggregates = facts is not None and facts.aggregates
     compute = tables.setdefault("compute", {}) if aggregates else tables.get("compute")

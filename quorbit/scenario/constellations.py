@@ -87,13 +87,15 @@ CONSTELLATION_TITLES: Final = {
 
 
 def expand_constellation(tables: dict[str, object], name: object, lines: Mapping[KeyPath, int]) -> dict[KeyPath, int]:
-    """Write the `[[shell]]` tables of the constellation called `name` into a scenario's raw `tables`.
+    """Write the `[[shell]]` tables of a built-in constellation, such as "kuiper", into a scenario's raw `tables`.
 
-    If the file itself has a `constellation` key, the file's shells modify or extend the constellation's. Otherwise the
-    constellation's shells replace the file's and take over their names. An unknown name is left for validation to
-    report.
+    The shells that the scenario file already has are treated in one of two ways:
 
-    `lines` maps key paths to line numbers in the file. Return that map, updated for the new shells.
+    - If the file has a `constellation` key, they modify or extend the built-in shells.
+    - If `name` comes only from an override, they are replaced, and the built-in shells take over their names.
+
+    An unknown `name` is left for validation to report. `lines` maps key paths to line numbers in the file. Return a
+    copy of `lines` that is updated for the new shells.
     """
     written = tables.get("shell", [])
     if not isinstance(name, str) or name not in CONSTELLATIONS or not _is_array_of_tables(written):
@@ -118,7 +120,10 @@ def expand_constellation(tables: dict[str, object], name: object, lines: Mapping
 
 
 def expand_all_shells(committees: list[dict[str, object]], shells: list[dict[str, object]]) -> None:
-    """Replace `on = "orbit"` by the names of all shells, unless a shell has that name."""
+    """In each `[[committee]]` table, replace `on = "orbit"` by the names of all shells.
+
+    Nothing is replaced if a shell is itself called "orbit".
+    """
     names = [shell["name"] for shell in shells]
     for committee in committees if names and ALL_SHELLS not in names else ():
         if committee.get("on") == ALL_SHELLS:
@@ -130,10 +135,10 @@ def _is_array_of_tables(value: object) -> bool:
 
 
 def _merge_shell(shells: list[ShellTable], written: ShellTable, position: int) -> int:
-    """Merge the user's `[[shell]]` table `written` into `shells`, and return the index at which it ends up.
+    """Merge one `[[shell]]` table of the user, `written`, into the list `shells`. Return its index in that list.
 
-    A table with a name updates the shell of that name. An unnamed, incomplete table updates the shell at `position`.
-    Any other table is appended.
+    If `written` has the name of a listed shell, it updates that shell. If it has no name and defines its orbits
+    incompletely, it updates `shells[position]`. Otherwise it is appended as a new shell.
     """
     names = [shell.get("name") for shell in shells]
     if "name" in written:

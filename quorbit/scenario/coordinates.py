@@ -18,9 +18,10 @@ COORDINATE_FORMATS: Final = {
 
 
 def hemisphere_signs(column: str, cells: Iterable[str]) -> Mapping[str, int]:
-    """Return the sign (+1 or -1) of each hemisphere letter for a latitude or longitude column.
+    """Return the sign (+1 or -1) of each hemisphere letter, such as N or S, for a latitude or longitude column.
 
-    O means east in German and west in French. It is read as east if the column also has W, and as west if it has E.
+    The letter O is ambiguous: it means east in German and west in French. It is read as east if the column's `cells`
+    also use W, and as west if they also use E.
     """
     signs = dict(_SIGNS[column])
     letters = signs.keys() & {found[1] or found[5] for found in map(_COORDINATE.fullmatch, cells) if found}

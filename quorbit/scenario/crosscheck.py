@@ -141,9 +141,10 @@ def check_orbits(shell: Walker, path: KeyPath) -> Iterator[Mistake]:
 
 
 def check_strides(shell: Walker, path: KeyPath) -> Iterator[Mistake]:
-    """Check a shell's stride keys, which say how many satellites, planes or altitudes apart linked satellites are.
+    """Check a shell's stride keys. A stride is the distance between linked satellites, in satellites, planes or
+    altitudes.
 
-    The keys need isl = "strides", and their values must fit the shell's size.
+    The keys are allowed only with isl = "strides", and their values must fit the shell's size.
     """
     if shell.isl != STRIDES:
         for key in ("in_plane_stride", "cross_plane_strides", "altitude_strides"):

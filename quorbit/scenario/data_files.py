@@ -226,7 +226,10 @@ def read_stations(path: Path) -> StationRows:
 
 
 def _number_duplicate_names(path: Path, stations: Iterable[tuple[int, dict[str, object]]]) -> Iterator[str]:
-    """Add a number to the names of different stations with the same name, and yield a warning with the new names."""
+    """Rename stations that share a name but not a position: the second "Paris" becomes "Paris-2".
+
+    Yield one warning that lists the new names.
+    """
     known: dict[str, set[tuple[object, object]]] = {}
     renamed = []
     for line, station in stations:

@@ -24,10 +24,10 @@ _BLANK_DIAGONAL: Final = frozenset({"-", "--", "\u2013", "\u2014", "x", "n/a", "
 
 
 def parse_delay_matrix(table: TableFile, round_trips: bool) -> TabledDelays:
-    """Parse a delay matrix. Raises TableError.
+    """Parse a matrix of delays between locations, and return one-way delays. Raises TableError.
 
-    Round-trip times are halved, and in such a matrix a label may lack its row or its column. A corner label such as
-    "RTT (ms)" overrides the `round_trips` argument.
+    With `round_trips`, the numbers are round-trip times and are halved. A label such as "RTT (ms)" in the top left cell
+    overrides that argument. Only in a matrix of round-trip times may a location lack its row or its column.
     """
     titles, rows = _strip_titles_and_remarks(table, list(table.rows()))
     if len(rows) < 2:
@@ -56,10 +56,11 @@ def parse_delay_matrix(table: TableFile, round_trips: bool) -> TabledDelays:
 
 
 def _kind_and_unit(table: TableFile, corner: tuple[int, str], titles: list[Row], round_trips: bool) -> tuple[bool, str]:
-    """Return whether a delay matrix holds round-trip times, and the unit of its numbers.
+    """Decide how to read a delay matrix's numbers. Return (whether they are round-trip times, their unit).
 
-    A label in the top left cell (`corner`) overrides the defaults, which are `round_trips` and ms. A warning is added
-    if a title or the layout suggests another reading.
+    `corner` is the line number and text of the top left cell, such as "RTT (ms)". That text overrides the defaults,
+    which are `round_trips` and the unit ms. If a title or the layout suggests another reading, a warning is added to
+    `table`.
     """
     line, label = corner
     stated_kind, stated_unit = _parse_kind_and_unit(label)
@@ -140,7 +141,8 @@ def _strip_titles_and_remarks(table: TableFile, rows: list[Row]) -> tuple[list[R
 def _is_title(table: TableFile, cells: Sequence[str], below: Sequence[str], width: int) -> bool:
     """Return True if the row `cells` is a title above a matrix's column labels.
 
-    A title has a single filled cell. A row with empty cells also counts if the next row, `below`, is all text.
+    A row with a single filled cell is a title. So is a partly empty row if the next row, `below`, looks like the column
+    labels because it holds only text.
     """
     one = sum(map(bool, cells)) < 2 < width
     return one or (not all(cells[1:]) and all(below[1:]) and _is_all_text(table, below[1:]))

@@ -126,9 +126,11 @@ def _duplicate_pair_error(table: TableFile, line: int, pair: tuple[str, str]) ->
 
 
 def _merge_spellings(table: TableFile, found: dict[tuple[str, str], _Measured], repeated: bool) -> TabledDelays:
-    """Merge different spellings of a location's name and average repeated measurements.
+    """Combine the measurements in `found` into one mean delay for each pair of locations.
 
-    Spellings stay separate if the table gives a nonzero delay between two of them.
+    Spellings such as "New York" and "new-york" count as one location. However, if the table gives a nonzero delay
+    between two such spellings, no spellings are merged. Unless `repeated` is true, a pair that occurs twice raises
+    TableError.
     """
     names = list(dict.fromkeys(chain((source for source, _ in found), (target for _, target in found))))
     spelled = first_spellings(names)
@@ -185,7 +187,8 @@ class _DelayColumns:
     def delay(self, table: TableFile, line: int, cells: Sequence[str]) -> tuple[int, int]:
         """Return a row's minimum one-way delay and mean jitter in ns.
 
-        If the minimum would be negative, the jitter is reduced so that the minimum is 0 and the mean or median is kept.
+        Both are derived from the row's mean or median delay and its spread. A very large spread would imply a negative
+        minimum, so the jitter is capped at the value that makes the minimum 0.
         """
         centre_ns = parse_delay_ns(table, line, cells[self.centre], self.scale)
         if self.spread is None or not cells[self.spread]:
@@ -219,8 +222,10 @@ def _delay_columns(table: TableFile, header: Header) -> _DelayColumns:
 
 
 def _check_units(table: TableFile, header: Header, names: Sequence[str]) -> None:
-    """Raise TableError if the delay columns' units are ambiguous: one states no unit, and another one that is
-    not ms."""
+    """Raise TableError if one delay column states no unit while another states a unit other than ms.
+
+    The default unit, ms, would then be an unsafe guess.
+    """
     matches = [header.matches[name][0] for name in names]
     bare = [header.names[place] for place, unit in matches if not unit]
     other = [header.names[place] for place, unit in matches if MILLISECONDS.get(unit, 1) != 1]

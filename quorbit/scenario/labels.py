@@ -160,9 +160,10 @@ def tables_in(annotation: object) -> Iterator[type[BaseModel]]:
 
 
 def find_label(table: type[BaseModel], key: str) -> Label:
-    """Return the label of a key as `--set` takes it, such as `shell.0.planes`, `shell.s1.planes` or `shell[0].planes`.
+    """Return the display label of a dotted key of `table`, such as `shell.0.planes` or `shell.s1.planes`.
 
-    Any other key, such as a protocol's parameter, is labelled from its name.
+    The key may have any form that `--set` accepts. If no label is declared, as for a protocol's parameter, one is
+    derived from the key's name.
     """
     labels = dict(declared_labels(table))
     parts = re.sub(r"\[(\w+)\]", r".\1", key).split(".")

@@ -142,10 +142,11 @@ def _build(
 def _apply_settings(
     tables: dict[str, object], overrides: Sequence[str | Setting], lines: Mapping[KeyPath, int]
 ) -> tuple[Mapping[KeyPath, int], dict[KeyPath, str], list[str]]:
-    """Apply overrides to a scenario's raw tables. Return new line numbers, the overridden keys, and error messages.
+    """Apply `key=value` overrides to a scenario's raw `tables`, in place.
 
-    A named constellation is expanded into shells first, and unnamed shells get names. Other overrides can then refer to
-    a shell as `shell.s1`.
+    Return (the updated map `lines` from keys to line numbers, the overridden keys, error messages). A named
+    constellation is expanded into shells first, and unnamed shells get names, so that overrides can refer to
+    `shell.s1`.
     """
     settings = [Setting.read(each) if isinstance(each, str) else each for each in overrides]
     chosen = {key: value for key, value in tables.items() if key == "constellation"}
@@ -194,10 +195,10 @@ def _name_shells(tables: dict[str, object]) -> list[dict[str, object]]:
 def _read_station_table(
     tables: dict[str, object], folder: Path
 ) -> tuple[dict[KeyPath, tuple[Path, int]], tuple[str, ...], list[Mistake]]:
-    """Read the file that the key `ground_stations` names, and append its stations to the `ground_station` tables.
+    """Load the file of ground stations that a scenario's key `ground_stations` names.
 
-    The key is then removed, unless the file is invalid. Return each station's file and line, the warnings, and the
-    mistakes.
+    If the file is valid, its stations are appended to the `[[ground_station]]` tables, and the key is removed. Return
+    (each station's file and line number, warnings, mistakes).
     """
     file = tables.get("ground_stations")
     stations = tables.get("ground_station", [])
@@ -218,9 +219,10 @@ def _read_station_table(
 
 
 def _add_named_cities(tables: dict[str, object]) -> None:
-    """Add a station for each city in which a replica, a client or a program is placed.
+    """Add a ground station for each known city in which the scenario places a replica, a client or a program.
 
-    Nothing is added if a committee chooses among all stations, because that would change the committee.
+    Nothing is added if a committee selects its replicas from all stations, because a new station would change that
+    selection.
     """
     stations, committees = tables.get("ground_station", []), _tables(tables, "committee")
     chooses = any(each.get("on") in (GROUND, TERRESTRIAL) and not _is_list(each.get("select")) for each in committees)

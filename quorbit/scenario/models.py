@@ -411,7 +411,7 @@ class Scenario(Table):
 
 
 def label_of(key: str) -> Label:
-    """Return the label of a scenario key, written as `--set` takes it."""
+    """Return the display label of a dotted scenario key such as `consensus.delta_ms`."""
     return find_label(Scenario, key)
 
 

@@ -67,8 +67,11 @@ class Places:
         self.draft = draft
 
     def shell(self, name: str) -> Shell | None:
-        """Return the shell with this name, or None. Raises UnreadableError if none matches and a shell's name is
-        invalid."""
+        """Return the shell with this name, or None if there is none.
+
+        Raises UnreadableError instead of returning None if some shell's name failed validation, since that shell might
+        be the one meant.
+        """
         names = [getattr(shell, "name", None) for shell in self.draft.shell]
         if name in names:
             return self.draft.shell[names.index(name)]

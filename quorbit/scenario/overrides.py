@@ -129,7 +129,10 @@ def _resolve_key_part(holder: object, name: str, path: KeyPath) -> str | int:
 
 
 def _is_key(tables: list[object], name: str) -> bool:
-    """Return True if `name` does not select one of `tables` by index or name, and so must be a key inside a table."""
+    """Return True if `name`, one part of a dotted key, is neither an index nor the name of one of `tables`.
+
+    For example, "count" in `committee.count` is a key inside a table, but "0" in `committee.0.count` is not.
+    """
     return not name.isdecimal() and _index_named(tables, name) < 0
 
 

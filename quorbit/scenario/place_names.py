@@ -29,7 +29,7 @@ def city_key(name: str) -> str:
 
 
 def first_spellings(names: Iterable[str]) -> dict[str, str]:
-    """Map each name to the first name in the list that differs from it only in spelling."""
+    """Map each name to its first spelling in `names`. Given "New York" and "new-york", both map to "New York"."""
     first: dict[str, str] = {}
     return {name: first.setdefault(place_key(name), name) for name in names}
 

@@ -123,7 +123,8 @@ def expand_scenario_folder(program: dict[str, object], folder: Path) -> None:
 def program_of(command: Sequence[str]) -> Program:
     """Build a `Program` from a command given on the command line.
 
-    Raises ValueError if a scenario file could not hold the command, because every emulation is saved with a scenario.
+    Raises ValueError if the command would be invalid in a scenario file. It must be valid there, because every
+    emulation is saved with its scenario.
     """
     program = Program(command=tuple(command))
     if (why := invalid_value_reason(list(command), verbatim=True)) is not None:

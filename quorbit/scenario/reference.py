@@ -95,8 +95,11 @@ def scenario_markdown() -> str:
 
 
 def _descriptions(tables: Sequence[JsonSchema]) -> Iterator[str]:
-    """Yield the description in each JSON Schema of `tables`. If there are several, prefix each with its
-    `pattern` key."""
+    """Yield the description of each scenario table in `tables`, which are JSON Schemas.
+
+    If there are several, they are variants of `[[shell]]`. Each description then becomes a list item that begins with
+    the variant's `pattern`.
+    """
     for table in tables:
         pattern = table["properties"].get("pattern", {}).get("const")
         yield f"- `{pattern}`: {table['description']}" if len(tables) > 1 else table["description"]

@@ -165,11 +165,12 @@ class World:
         return self.plan.endpoints[:5] if self.constellation is None else self.constellation.endpoints[:5]
 
     def outage_effect(self, number: int) -> int | None:
-        """Count the routes that the outage `scenario.fault[number]` cuts or changes.
+        """Count the routes from senders to replicas that the outage `scenario.fault[number]` cuts or changes.
 
-        There is one route from each sender to each replica. Routes are counted when the outage begins. If none is
-        affected then, later times are sampled. Return None if the outage targets only inter-satellite links that do not
-        exist while it lasts.
+        The count is taken when the outage begins. If it is 0 then, later times are sampled until a route is affected.
+        In a store-and-forward network, count the interrupted contacts (periods in which a link exists) instead.
+
+        Return None if the outage targets only inter-satellite links that do not exist while it lasts.
         """
         if not self.episodes[number]:  # the fault's condition never held
             return 0
@@ -208,8 +209,10 @@ class World:
         return [begins_ns[0], *later_ns[:: 1 + len(later_ns) // MAX_SAMPLED_TIMES]]
 
     def _outage_target_exists(self, fault: Fault, times_ns: Sequence[int]) -> bool:
-        """Return False if an outage targets only inter-satellite links, and none of them exists at any of
-        these times."""
+        """Return whether the outage `fault` has a target that exists at one or more of `times_ns`.
+
+        Only inter-satellite links are checked. Any other target is assumed to exist.
+        """
         target, constellation = self.target(fault.targets), self.constellation
         if target.endpoints or constellation is None:
             return True
@@ -313,8 +316,10 @@ def world_for(scenario: Scenario, world: World) -> World:
 
 
 def _reusable_parts(scenario: Scenario, before: World) -> tuple[Constellation | None, Topology | None]:
-    """Return the constellation and topology of the world `before` that `scenario` can reuse; None for each that
-    differs."""
+    """Return the (constellation, topology) of the earlier world `before`, for reuse in building `scenario`.
+
+    A part is None if `scenario` needs a different one.
+    """
     built = before.scenario
     if (scenario.shell, scenario.start) != (built.shell, built.start):
         return None, None
@@ -323,10 +328,10 @@ def _reusable_parts(scenario: Scenario, before: World) -> tuple[Constellation | 
 
 
 def with_drawn_targets(scenario: Scenario, directory: Directory) -> Scenario:
-    """Return the scenario with random targets drawn for each fault that has a `count`.
+    """Return a copy of the scenario in which each fault with a `count` targets that many randomly chosen replicas.
 
-    The fault's target is replaced by `count` of the replicas that it covers. A fault whose target has too few replicas
-    is left unchanged, and is reported later.
+    The replicas are drawn from the fault's original target. If that target has too few replicas, the fault is left
+    unchanged for a later check to report.
     """
     if all(fault.count is None for fault in scenario.fault):
         return scenario

@@ -41,7 +41,7 @@ def wait_horizon_ns(world: World) -> int:
 def always_linked(world: World, until_ns: int) -> bool:
     """Return True if no message between replicas has to wait for a link before `until_ns`.
 
-    Return False if all replicas share one endpoint.
+    As an exception, return False if all replicas share one endpoint and so use no links at all.
     """
     plan, n = contacts_until(world, until_ns), len(world.plan.endpoints)
     return len(set(plan.members[:n])) > 1 and longest_wait_ns(plan, n, until_ns) == 0
@@ -93,7 +93,9 @@ def median_pass_s(world: World) -> float:
 
 
 def snapshot_option_warning(world: World, option: str) -> Iterator[str]:
-    """In a store-and-forward network, yield a warning that the command-line `option` ignores links that
-    appear later."""
+    """Yield a warning that the command-line `option` considers only the links of one moment.
+
+    The warning applies only to a store-and-forward network, where messages can also wait for later links.
+    """
     if world.network.contacts is not None:
         yield f"{option} uses the links of one moment, and no later contacts; --between gives the longest wait"

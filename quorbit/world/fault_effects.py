@@ -107,10 +107,11 @@ def _unit(world: World, fault: Fault) -> str:
 
 
 def count_unshared_crashes(crashes: Iterable[tuple[int, Window]], crashes_ns: Sequence[int]) -> Counter[int]:
-    """Count, for each fault, the crashes of one replica that added downtime.
+    """Count how many crashes of one replica added downtime. Return the counts by fault index.
 
-    A crash adds no downtime if other crashes cover its whole time window. `crashes` has the scheduled crashes as (fault
-    index, window). `crashes_ns` has the times at which the replica actually crashed.
+    A crash adds no downtime if other crashes keep the replica down for its whole time window. `crashes` lists the
+    scheduled crashes as (fault index, window). `crashes_ns` lists the times of the actual crashes; scheduled crashes
+    before the first of those are not counted.
     """
     found = Counter[int]()
     first_ns, before_ns = min(crashes_ns, default=math.inf), -math.inf

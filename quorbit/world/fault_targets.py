@@ -40,8 +40,10 @@ class Target:
 
 
 def victims_of(behaviour: str, target: Target) -> frozenset[int]:
-    """Return the numbers of the clients in `target` if the Byzantine `behaviour` attacks clients, else of its
-    replicas."""
+    """Return the numbers of the victims in `target` that the Byzantine `behaviour` attacks.
+
+    The victims are the target's clients if the behaviour attacks clients. Otherwise they are the target's replicas.
+    """
     return target.clients if BEHAVIOURS[behaviour].aims_at == "clients" else target.replicas
 
 
@@ -118,7 +120,10 @@ class Directory:
 
     @staticmethod
     def _located_at(everybody: Mapping[str, set[int]], places: Iterable[str]) -> frozenset[int]:
-        """Return the replicas or clients at the endpoints `places`. `everybody` maps each endpoint to those at it."""
+        """Return the numbers of the replicas or clients at the endpoints `places`.
+
+        `everybody` maps each endpoint to the numbers of the replicas or clients located there.
+        """
         return frozenset[int]().union(*(everybody.get(place, ()) for place in places))
 
     def _named(self, kind: str, rest: str, target: str) -> frozenset[str]:

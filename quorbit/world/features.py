@@ -218,7 +218,7 @@ class Features:
 def features_of(scenario: Scenario) -> Features:
     """Return the optional model features that a scenario turns on.
 
-    A key or choice that this module's tables do not list counts as the feature `UNCLASSIFIED`.
+    A scenario key or value that this module has not classified counts as the feature `UNCLASSIFIED`.
     """
     found: dict[Feature, FeatureUse] = {}
     for key, rule in (*SWITCHES.items(), *_unclassified()):
@@ -251,9 +251,9 @@ def _unclassified() -> list[tuple[str, Switch]]:
 
 
 def _values_at(value: object, names: list[str], path: KeyPath = ()) -> Iterator[tuple[KeyPath, object]]:
-    """Yield (key path, value) for the nested attribute of `value` that `names` spells, such as ["fault", "kind"].
+    """Yield (key path, value) for each value that a dotted scenario key has within the object `value`.
 
-    A list on the way, such as the list of faults, gives one result per item.
+    `names` is the key split at its dots. For example, ["fault", "kind"] yields the kind of every fault in a scenario.
     """
     if not names:
         yield path, value

@@ -45,8 +45,10 @@ def missing_routes(plan: DelayMap, topology: Topology | None) -> Iterator[str]:
 
 
 def describe_uncovered_stations(endpoints: Sequence[str], topology: Topology) -> str:
-    """Describe which stations among `endpoints` see no satellite at the start, and which key limits their view. Return
-    "" if all see one."""
+    """Return a message that names the stations among `endpoints` that see no satellite at the start.
+
+    The message also names the scenario key that limits their view. Return "" if every station sees a satellite.
+    """
     members, satellite_km = set(endpoints), topology.constellation.positions_itrs_km(0.0)
     blind = [
         endpoint
@@ -79,7 +81,7 @@ def _largest_connected_group(reachable: BoolArray) -> int:
 def isl_limit_warning(
     scenario: Scenario, topology: Topology, members: Sequence[str], outages: Sequence[Outage]
 ) -> Iterator[str]:
-    """Yield a warning if a limit on inter-satellite links prevents routes between the endpoints in `members`.
+    """Yield a warning if relaxing a limit on inter-satellite links would connect more of the endpoints in `members`.
 
     The limits are a link's maximum range and its minimum altitude above the Earth. If `members` is empty, warn only if
     a limit prevents all inter-satellite links.
@@ -100,7 +102,10 @@ def isl_limit_warning(
 def _count_connections(
     scenario: Scenario, topology: Topology, members: Sequence[str], outages: Sequence[Outage]
 ) -> int:
-    """Count the routes between the endpoints in `members` at time 0. Without any, count the inter-satellite links."""
+    """Count the routes between the endpoints in `members` at time 0.
+
+    If `members` is empty, count the inter-satellite links instead.
+    """
     if not members:
         return len(topology.isl_at(0.0))
     return int(build_delay_map(scenario, members, topology, outages).at(0).reachable.sum())

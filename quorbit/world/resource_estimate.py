@@ -129,9 +129,9 @@ def require_resources(scenario: Scenario, needs: Iterable[Need], environment: Ma
 
 
 def exceeded_limits(needs: Iterable[Need], free: float) -> Iterator[Mistake]:
-    """Yield a mistake for each need that exceeds the free memory or the time limit.
+    """Yield a mistake for each resource estimate in `needs` that exceeds `free` bytes of memory or the time limit.
 
-    If only the total memory is too large, report the largest need.
+    If each estimate fits in memory but their sum does not, the largest estimate is reported.
     """
     needs = list(needs)
     large = [need for need in needs if need.memory_bytes > free]
@@ -318,8 +318,10 @@ def _connection_needs(scenario: Scenario, facts: ProtocolFacts, replicas: int) -
 
 
 def _timer_needs(scenario: Scenario, facts: ProtocolFacts, parameters: object, replicas: int) -> Iterator[Need]:
-    """Estimate the CPU time that extremely short timeouts or intervals cost. Only the signing time limits
-    their rate."""
+    """Estimate the CPU time for simulating extremely short timeouts or intervals.
+
+    A timer is assumed to fire at most once in the time that a replica needs to sign a message.
+    """
     consensus, compute, delay_s = scenario.consensus, scenario.compute, _delay_s(scenario)
     signing_s = max(compute.sign_us / 1e6, 1e-9)
 

@@ -260,7 +260,10 @@ def view_ns_of(scenario: Scenario, facts: ProtocolFacts) -> int:
 
 
 def _adversaries(world: World, number: int, fault: Fault, round_ns: int) -> Iterator[Adversary]:
-    """Yield one `Adversary` for each group of replicas that a Byzantine fault affects in the same time windows."""
+    """Yield the `Adversary` records for one Byzantine fault, whose index in the scenario is `number`.
+
+    Replicas that misbehave in exactly the same time windows share one record.
+    """
     assert fault.behaviour is not None, "a byzantine fault has a behaviour"
     victims, schedule = fault.victim_names, None
     if fault.leaders is not None and fault.partitions is not None:

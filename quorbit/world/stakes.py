@@ -23,7 +23,7 @@ def committee_with(
     """Build the `Committee` for a protocol, with one replica for each stake in `weights`.
 
     `quorum` is in the same unit as the stakes. If `planes` groups the replicas by orbital plane, only the first replica
-    of each group has votes.
+    of each plane has voting power.
     """
     if planes:
         weights = representative_weights(weights, planes)
@@ -41,10 +41,10 @@ def committee_with(
 
 
 def _integer_votes(weights: tuple[float, ...]) -> tuple[tuple[int, ...], Fraction]:
-    """Scale stakes to integer numbers of votes. Return the votes and the scale factor.
+    """Scale stakes to integers, and return those with the scale factor: (0.5, 1.5) gives (1, 3) and the factor 2.
 
-    The factor is the smallest that makes all `weights` integers. If the total would exceed `MAX_VOTES`, the factor is
-    reduced and the votes are rounded.
+    The smallest integer factor that works is used. If the total would exceed `MAX_VOTES`, the factor is reduced and the
+    results are rounded.
     """
     exact = [Fraction(Decimal(repr(weight))) for weight in weights]
     scale = min(Fraction(lcm(*(each.denominator for each in exact))), MAX_VOTES / sum(exact, Fraction()))
@@ -52,13 +52,15 @@ def _integer_votes(weights: tuple[float, ...]) -> tuple[tuple[int, ...], Fractio
 
 
 def format_stake(votes: int, committee: Committee) -> str:
-    """Format a number of votes in the unit in which the scenario gives stakes."""
+    """Format an amount of voting power, converted from the committee's integer `votes` to the scenario's unit
+    of stake."""
     scale = 1.0 if committee.stakes is None else sum(committee.weights) / committee.total
     return f"{votes * scale:,.15g}"
 
 
 def replicas_within(votes: int, committee: Committee) -> int:
-    """Return the largest k such that any k replicas together have at most `votes` votes."""
+    """Return the largest k such that the k replicas with the most stake have a total voting power of at most
+    `votes`."""
     if committee.stakes is None:
         return votes
     return bisect_right([*accumulate(sorted(committee.stakes, reverse=True))], votes)
