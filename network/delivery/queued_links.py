@@ -198,11 +198,7 @@ class Fabric:
             self._cross(flight.copy(), link, now_ns)
 
     def _cross(self, flight: MessageInFlight, link: Link, now_ns: int) -> None:
-        """Queue the message `flight` on `link`, and schedule its arrival at the far end.
-
-        At an intermediate node, the message arrives with its first packet. At the destination, it arrives with its
-        last.
-        """
+        """Queue the message `flight` on `link`, and schedule its arrival at the far end of that link."""
         # This is one function with plain numbers, because every copy comes through here at every hop.
         if not link.present:
             # The link has disappeared since the multicast tree was built, or since this packet began to wait.
