@@ -64,7 +64,7 @@ class Answer(NamedTuple):
         return " ".join((self.headline, *self.details))
 
     def with_details(self, *sentences: str) -> Answer:
-        """Return a copy with the non-empty `sentences` appended to the details."""
+        """Return a copy of this summary, with the non-empty `sentences` appended to its details."""
         return self._replace(details=(*self.details, *filter(None, sentences)))
 
 
@@ -176,11 +176,12 @@ def _describe_no_transaction(result: Result) -> Answer:
 
 
 def _describe_unfinished(result: Result, *, also_in_flight: bool) -> str:
-    """Return a sentence on the fraction of transactions that are still pending or were dropped, or "" if negligible.
+    """Return a sentence on the fraction of transactions that were still pending or dropped when a run ended.
 
-    Even a healthy run ends with some pending transactions. The normal number is at most those submitted within the
-    longest latency, plus three standard deviations. A normal number is mentioned only if `also_in_flight` is set.
+    Returns "" if the fraction is negligible. Even a healthy run ends with some transactions in flight. Those are
+    mentioned only if `also_in_flight` is set.
     """
+    # A normal backlog is at most the transactions submitted within the longest latency, plus three standard deviations.
     workload, latency_ms = result.workload, result.consensus.transaction_latency_ms
     if not workload.submitted or result.scenario.workload.block_bytes is not None:
         return ""
@@ -214,8 +215,8 @@ def _describe_blocks(result: Result, finality_ms: Summary) -> Answer:
 def _compare_with_bound(result: Result) -> str:
     """Return a clause that compares a run's finality with its lower bound, such as ", 12 % above the lower bound".
 
-    Returns "" if the comparison is meaningless. That is the case if the bound is zero, as for a single replica, or if
-    finality is below a bound that does not apply to those blocks.
+    If finality is below a valid bound, the clause flags the error. Returns "" if the bound is missing or zero, or if
+    finality is below a bound that does not apply.
     """
     bound, finality_ms = result.bound, result.consensus.finality_ms
     if bound.ok is False and bound.finality_ms is not None and finality_ms is not None:

@@ -113,16 +113,19 @@ def _without_processors(scenario: Scenario) -> Scenario:
 
 
 def _without_transport(scenario: Scenario) -> Scenario:
-    """Return the scenario without a transport protocol, and without random loss, which nothing would repair."""
+    """Return a copy of the scenario without TCP or QUIC.
+
+    Random packet loss is turned off too, because lost packets would no longer be retransmitted.
+    """
     network = scenario.network.model_copy(update={"transport": TransportTable(), "loss": 0.0})
     return scenario.model_copy(update={"network": network})
 
 
 def _share_saved(result: Result, free: Scenario) -> float:
-    """Return the fraction of a run's excess finality that disappears when a source of delay is removed.
+    """Measure how much of a run's delay is due to one cause, such as CPU time, as a fraction from 0 to 1.
 
-    Excess finality is the time above the lower bound. `free` is the scenario without that source, such as CPU time.
-    Only the first blocks are rerun.
+    `free` is the run's scenario with that cause removed. Its first blocks are simulated and compared with those of
+    `result`. Only the part of finality above the lower bound counts as delay.
     """
     made = 0
 

@@ -70,10 +70,10 @@ class RunReplayer:
     def replay_events(
         self, wanted: Callable[[ReplicaEvent], bool], until_ns: int | None = None, *, latest: bool = False
     ) -> list[ReplicaEvent]:
-        """Replay the run up to `until_ns`, or to its end, and return the events for which `wanted` is true.
+        """Replay the run and return the events that the filter `wanted` accepts.
 
-        With `latest`, only each replica's last event per kind is kept. Raises KeyboardInterrupt if Ctrl-C stops the
-        replay.
+        The replay stops at `until_ns` if that is given. If `latest` is set, only the last event of each kind is kept
+        for each replica. Raises KeyboardInterrupt if Ctrl-C stops the replay.
         """
         transcript = Transcript(self.setup, wanted, latest=latest)
         if self.result.engine.bus != "virtual":
@@ -115,9 +115,10 @@ def same_run(stored: Result, repeated: Result) -> bool:
 
 
 def _rows_before(table: Table, time: str, end_ns: int) -> Table:
-    """Return the rows of `table` in which the column named `time` is below `end_ns`.
+    """Cut a result table off at `end_ns`, so that runs of different lengths can be compared.
 
-    Only that column and the columns that identify a row are kept, because later events may change the others.
+    `time` names the column that is compared with `end_ns`. Only that column and the identifying columns are kept,
+    because events after `end_ns` may change the other columns.
     """
     from pyarrow import compute
 

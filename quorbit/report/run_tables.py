@@ -99,11 +99,11 @@ def _common_unit(rows: Sequence[Summary]) -> TimeUnit:
 
 
 def _add_statistics(table: Table, rows: Sequence[tuple[str, Summary]], unit: TimeUnit) -> None:
-    """Add rows of statistics to a table, all with the same number of decimals.
+    """Add a table row for each (label, statistics) pair in `rows`, with times converted to `unit`.
 
-    The least precise row sets the number of decimals. More are used if the smallest median would otherwise have fewer
-    than two significant digits.
+    All rows show the same number of decimals.
     """
+    # The least precise row sets the decimals, but the smallest median keeps at least two significant digits.
     known = [known_decimals(values.p50 / unit.ms, median_width(values) / unit.ms) for _, values in rows]
     smallest = min((values.p50 / unit.ms for _, values in rows if values.p50 > 0), default=10.0)
     decimals = min(MAX_DECIMALS, max(0, min(known, default=0), 1 - math.floor(math.log10(smallest))))
@@ -155,9 +155,10 @@ def describe_pending(result: Result) -> str:
 
 
 def _with_scope(rows: Mapping[str, Summary | None], reference: Summary | None) -> Iterator[tuple[str, Summary]]:
-    """Yield (label, statistics) for each entry of `rows` that is not None.
+    """Yield the (label, statistics) pairs in `rows`, marking the statistics that are based on unusually few blocks.
 
-    If an entry covers clearly fewer blocks than `reference` does, its label gets a note such as "(12 blocks only)".
+    Such a label gets a note like "(12 blocks only)". `reference` supplies the expected number of blocks. Entries that
+    are None are skipped.
     """
     expected = 0 if reference is None else reference.count
     for label, values in rows.items():
@@ -253,7 +254,8 @@ def _describe_most_stale_replica(result: Result) -> str | None:
 
 
 def _add_reversals(table: Table, consensus: ConsensusMetrics) -> None:
-    """Add the rows that only longest chains have: how often blocks were reversed, and what miners earned."""
+    """Add table rows on chain reorganisations and miners' revenue. Does nothing unless the protocol is
+    longest-chain."""
     rates = consensus.reversals
     if rates is None:
         return
@@ -422,7 +424,10 @@ def _add_load(table: Table, network: NetworkMetrics) -> None:
 
 
 def add_nodes(table: Table, engine: EngineMetrics) -> None:
-    """Add table rows on lateness, broker outages and killed nodes, if the replicas ran as real processes."""
+    """Add table rows for a run on real processes: how late messages were, broker outages and killed processes.
+
+    Does nothing for a simulated run.
+    """
     late = engine.lateness_ms
     if late is None:
         return

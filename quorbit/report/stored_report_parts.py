@@ -99,7 +99,11 @@ def failure_excerpt(result: Result, progress: Callable[[Progress], None] | None 
 
 
 def voting_of(world: World, notes: ProtocolNotes | None = None) -> Voting:
-    """Return the quorum size and the function that names views, from `notes` or else from the loaded protocol."""
+    """Return a protocol's quorum size, and a function that turns a view number into a display name.
+
+    Both come from `notes`, the data stored with a run, if that is given. Otherwise they come from the protocol of
+    `world`. The quorum size is None if the protocol is unavailable or is a longest-chain protocol.
+    """
     if notes is not None:
         names = notes.view_names
         return notes.quorum, lambda view: names.get(view) or NUMBERED(view)

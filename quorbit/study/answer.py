@@ -92,10 +92,10 @@ class _Writer:
     # Trends
 
     def _describe_trends(self) -> Iterator[str]:
-        """Yield a sentence for each curve that says how the metric changes along the x-axis.
+        """Yield sentences that say how the metric changes along the x-axis, for each curve of the study.
 
-        Points with caveats are normally left out. If that leaves no curve with two points, all points are used and the
-        sentence mentions the caveat.
+        Points with a caveat are left out if possible. If too few points would remain, all are used and the sentence
+        mentions the caveat.
         """
         design = self.design
         curves = [found for group in design.groups() if (found := [one for one in group if self.estimates[one].count])]
@@ -247,7 +247,10 @@ class _Writer:
         return f"{self._format_ratios(name, [contender.ratio])} {interval}{', but fails more often' if better else ''}"
 
     def _mention_waiting(self) -> Iterator[str]:
-        """Yield a remark if the variant with the best finality has a clearly worse transaction latency than another."""
+        """Yield a remark if the variant that finalises blocks fastest is clearly not the fastest for transactions.
+
+        This can happen because a transaction must first wait to be included in a block.
+        """
         rows = [row for rows in self.comparison.runs.values() for row in rows]
         if not self.metric.key.startswith("consensus.finality") or not any(
             WITH_THE_WAIT in row.numbers for row in rows

@@ -90,10 +90,10 @@ class _Progress:
 
 
 def _measure_progress(rows: Sequence[Row], key: str, among: OutOf) -> _Progress | None:
-    """Return the shares of a variant's blocks or transactions that finished, and that had enough time to finish.
+    """Measure what fraction of a variant's blocks or transactions finished, over the runs in `rows`.
 
-    `key` names the metric that counts the finished ones, and `among` describes the total. Returns None if no run
-    finished any.
+    The result also gives the fraction that started early enough to finish. `key` is the metric that counts finished
+    items, and `among.key` is the metric that counts all items. Returns None if nothing finished in any run.
     """
     rows = [row for row in rows if row.numbers.get(among.key) and row.numbers.get(key)]
     if not rows:
@@ -105,7 +105,11 @@ def _measure_progress(rows: Sequence[Row], key: str, among: OutOf) -> _Progress 
 
 
 def _count_due(numbers: Numbers, key: str, among: OutOf) -> float:
-    """Count the blocks or transactions of a run that were submitted early enough to finish before its end."""
+    """Estimate how many of a run's blocks or transactions were submitted early enough to finish before the run ended.
+
+    `numbers` holds the run's metrics. `key` is the metric that counts finished items, and `among.key` is the metric
+    that counts all items.
+    """
     if among.things == "transactions":  # a transaction waits for a block, then for its finality
         pace_ms = numbers.get("consensus.block_interval_ms.mean", 0.0) + numbers.get("consensus.finality_ms.p50", 0.0)
     else:
@@ -150,11 +154,12 @@ def _find_stopped(runs: Runs) -> Iterator[tuple[str, float]]:
 
 
 def _has_stopped(row: Row, furthest: float) -> bool:
-    """Return True if a run ended in a long stall while another variant kept finalising blocks.
+    """Return True if a run stopped finalising blocks long before its end, while another variant kept going.
 
-    `furthest` is the latest time at which any variant finalised a block, as a fraction of the run. That time must lie
-    in the second half of the stall.
+    `furthest` says when the last block of any variant became final, as a fraction of the run's duration. Longest-chain
+    runs always give False.
     """
+    # Another variant must have finalised a block in the second half of this run's final stall.
     silence = 1 - _last_final_share(row)
     return silence >= STOPPED_TAIL_SHARE and furthest > 1 - silence / 2 and not row.mined  # mining pauses at random
 

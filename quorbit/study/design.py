@@ -84,13 +84,12 @@ class Design(msgspec.Struct, frozen=True):
         return [index for index in range(len(self.factors)) if index != self.main]
 
     def with_main(self, key: str = "") -> Design:
-        """Return a copy of the design in which the factor (varied setting) named by `key` forms the x-axis.
+        """Return a copy of the design in which the varied setting named `key` forms the x-axis.
 
-        `key` is a scenario key, the last part of one, or a factor's label. Raises ValueError unless exactly one factor
-        matches.
+        `key` may be a scenario key, the last part of a scenario key, or the setting's label. Raises ValueError unless
+        exactly one setting matches.
 
-        Without `key`, the numeric factor with the most values is chosen. A numeric factor with only two values is
-        passed over if any other factor has more.
+        If `key` is empty, the x-axis is chosen automatically, preferring the numeric setting with the most values.
         """
         if key:
             found = [
@@ -104,6 +103,7 @@ class Design(msgspec.Struct, frozen=True):
             return msgspec.structs.replace(self, main=found[0])
         sizes = [len(factor.levels) for factor in self.factors]
         numeric = [index for index, factor in enumerate(self.factors) if factor.numeric]
+        # A numeric setting with only two values is passed over if any other setting has more.
         curves = [index for index in numeric if sizes[index] > 2 or max(sizes) == 2]
         categories = [index for index, factor in enumerate(self.factors) if not factor.numeric and sizes[index] > 1]
         return msgspec.structs.replace(self, main=max(curves, key=sizes.__getitem__, default=[*categories, 0][0]))
@@ -165,9 +165,10 @@ class Design(msgspec.Struct, frozen=True):
         return f"{self.capitalise(f'{subject}: {clause}' if subject else clause)}."
 
     def crossed(self, heading: str, variants: Mapping[str, tuple[str, str]]) -> Design:
-        """Return a copy of the design with one more factor (dimension of the study), titled `heading`.
+        """Return a copy of the design with one more varied setting, whose title is `heading`.
 
-        `variants` maps each new variant's name to a pair: the name of the existing variant, and the new factor's value.
+        `variants` lists the variants of the new design. Each entry has the form {new name: (name of the original
+        variant, value of the new setting)}.
         """
         factor = Factor.of_names(heading, (level for _, level in variants.values()))
         texts = [level.text for level in factor.levels]

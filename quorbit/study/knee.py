@@ -66,9 +66,10 @@ def with_load(scenario: Scenario, rate: float | None, duration_s: float) -> Scen
 
 
 def search_knee(scenario: Scenario) -> Search[Knee]:
-    """Search for the highest load that a scenario sustains, and for its bottleneck. The scenario must have no clients.
+    """Search for the highest load that a scenario sustains, and for the resource that limits that load.
 
-    This generator yields each scenario to run and must be sent that run's row.
+    This generator runs nothing itself. It yields a scenario, and the caller runs that scenario and sends back the run's
+    summary (`Row`). The generator finally returns a `Knee`. `scenario` must have no clients.
     """
     duration_s, full = yield from _run_until_steady(scenario)
     sustained, failed, best = 0.0, math.inf, 0.0
@@ -115,12 +116,13 @@ def _run_until_steady(scenario: Scenario) -> Search[tuple[float, float]]:
 
 
 def _startup_s(row: Row, duration_s: float) -> float:
-    """Estimate the start-up time in seconds of a run with full blocks, for choosing the length of the warm-up.
+    """Estimate how many seconds a run with full blocks took to reach its steady throughput.
 
-    The estimate is the time lost before throughput is steady, as with cold connections, or the median finality if that
-    is longer. At 70 % load, the start-up backlog is gone after 3.3 times the start-up time, so the warm-up must last
-    that long.
+    `row` is the run's summary. The estimate is used to choose the warm-up time of later runs, and is never below the
+    median finality.
     """
+    # The estimate is the time lost before throughput is steady, as with cold connections. At 70 % load, the start-up
+    # backlog is gone after 3.3 times that time, so the warm-up must last that long.
     steady = _throughput(row)
     lost_s = duration_s * (1 - row.numbers["consensus.transactions_per_s"] / steady) if steady else 0.0
     return max(lost_s, row.numbers.get("consensus.finality_ms.p50", 0.0) / 1e3)

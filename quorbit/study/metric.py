@@ -79,10 +79,10 @@ class Metric:
 
     @property
     def among(self) -> tuple[tuple[str, OutOf], ...]:
-        """The counts that show how complete this metric is, if it covers only finished blocks or transactions.
+        """The counts needed to check whether this metric ignores many unfinished blocks or transactions.
 
-        Each entry is a pair: the result key that counts the finished items, and a description of the total number of
-        items.
+        A latency, for example, covers only the items that became final. Each entry is a pair: the result key that
+        counts the finished items, and an `OutOf` that names the count of all items.
         """
         own = f"{self.key.rpartition('.')[0]}.count"
         return tuple((each.got or own, each) for each in self._definition.among)

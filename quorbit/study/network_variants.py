@@ -15,9 +15,10 @@ from quorbit.world.replica_placement import choose_members, weights_of
 
 
 def worlds_of(scenario: Scenario) -> Mapping[str, Callable[[Scenario], Scenario]]:
-    """Return three functions by name, which convert a scenario to fibre, to satellite relay and to replicas in orbit.
+    """Return the three networks that `--worlds` compares, as {name: function that converts a scenario to that network}.
 
-    Raises ValueError if the replicas are not at ground stations, or if the scenario has too few satellites.
+    The networks are fibre, satellite relay and replicas in orbit. Raises ValueError if the replicas of `scenario` are
+    not at ground stations, or if it has too few satellites.
     """
     if any(block.on not in (GROUND, TERRESTRIAL) for block in scenario.committee):
         raise ValueError('--worlds needs a committee of stations: on = "ground" or "terrestrial"')
@@ -46,7 +47,10 @@ def relayed(scenario: Scenario) -> Scenario:
 
 
 def in_orbit(scenario: Scenario) -> Scenario:
-    """Return the scenario with each replica moved to the free satellite nearest to its station at the start."""
+    """Return the scenario with each replica moved from its ground station to a satellite.
+
+    Each replica takes the nearest satellite that is not yet taken, judged by the positions at the start of the run.
+    """
     constellation = constellation_of(scenario)
     assert constellation is not None, "a scenario with three worlds has satellites"
     members, blocks, _ = choose_members(relayed(scenario), constellation)

@@ -141,7 +141,11 @@ class Panel:
 
 
 def _read_places(measure: Measure, size: float) -> dict[str, Place]:
-    """Return (mean, low, high) of the confidence interval for each variant that has a value, divided by `size`."""
+    """Return the values to plot for one metric, as {variant name: (mean, low, high)}.
+
+    `low` and `high` are the ends of the confidence interval. All three are divided by `size`, which converts them to
+    the display unit. Variants without a value are omitted.
+    """
     places = {}
     for point in measure.variants:
         if (mean := point.mean) is not None:

@@ -108,11 +108,12 @@ class Experiment:
         return row.numbers.get(self.published.statistic or self.study.metric, math.nan) if row.ok else math.nan
 
     def summarise(self, rows: Sequence[Row]) -> tuple[Estimate, list[float | None]]:
-        """Return the mean of the experiment's runs, and a list of errors. `rows` has the run results in job order.
+        """Return the value that Quorbit measured in this experiment, and its deviations from a published table.
 
-        If the experiment reproduces a table, the list has each cell's error in percent. Otherwise the list is empty.
-        The mean over repetitions of a metric is geometric, as in every study. All other means are arithmetic.
+        `rows` has the runs' results in the order of `list_jobs`. The measured value is their mean. The deviations are
+        in percent, one per table cell. That list is empty if the publication gives only a single number.
         """
+        # The mean over repetitions of a positive metric is geometric, as in every study. Other means are arithmetic.
         values = np.array([self.read_value(row) for row in rows])
         if not self.published.cases:
             return estimate(values, geometric=self.published.statistic is None and not (values <= 0).any()), []

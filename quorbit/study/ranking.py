@@ -68,7 +68,8 @@ class Contender:
 
     @property
     def unsure(self) -> bool:
-        """True if the variant ties with the best one only because the interval of their ratio is very wide."""
+        """True if this variant's tie with the best variant is inconclusive, because the confidence interval is very
+        wide."""
         return self.ties and (self.low < 1 / UNSURE_FACTOR or self.high > UNSURE_FACTOR)
 
 
@@ -84,10 +85,10 @@ def estimate(values: FloatArray, *, geometric: bool = False) -> Estimate:
 
 
 def pool_rate(hits: FloatArray, of: FloatArray) -> Estimate:
-    """Return the pooled rate sum(hits) / sum(of) and its Wilson interval. Both arguments are float64[repetitions].
+    """Combine the counts of all repetitions into one rate, sum(hits) / sum(of), with its Wilson confidence interval.
 
-    If the repetitions vary more than binomial sampling explains, the effective sample size is reduced accordingly (Rao
-    & Scott, Biometrics 1992).
+    `hits` counts the events in each repetition, and `of` counts the trials. The interval is widened if the repetitions
+    vary more than binomial sampling explains (Rao & Scott, Biometrics 1992).
     """
     share = hits.sum() / of.sum()
     spread = 1.0

@@ -58,7 +58,8 @@ def check_saturable(scenarios: Sequence[Scenario], design: Design, x: str) -> No
 def cross_with_loads(sweep: Sweep, old: Design, knees: Mapping[str, Knee]) -> tuple[Sweep, Design]:
     """Extend a study so that each variant runs at several loads. Returns the new sweep and design.
 
-    The loads are the multiples `LOADS` of the variant's maximum sustainable load, which `knees` holds.
+    `knees` holds each variant's maximum sustainable load. That maximum is multiplied by each number in `LOADS` to give
+    the loads.
     """
     label = Label("Load", PERCENT)
     levels = [Level(label.value(share), f"{label.value(share)} of the knee", share) for share in LOADS]

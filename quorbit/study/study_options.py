@@ -73,8 +73,8 @@ class MergedStudy:
     def scenario_of(self, variant: Variant) -> Scenario:
         """Load a variant's scenario, applying both the variant's own values and the settings that all variants share.
 
-        Shared settings normally come first. If the variant replaces a whole table or list, shared settings inside it
-        come afterwards, so that they are not lost. A key that the variant sets itself always keeps the variant's value.
+        If both set the same key, the variant's value wins. If the variant replaces a whole table or list, shared
+        settings for the other keys inside it still apply.
         """
         varied = [_key(key, self._tables) for key, _ in variant.values]
         before, after = list[Setting](), list[Setting]()
@@ -133,10 +133,10 @@ def _has(value: object, key: Key) -> bool:
 
 
 def _drawn_as(key: Key, *, varied: bool) -> str | None:
-    """Return the name of the random input, such as "leader", whose draw would overwrite the scenario key `key`.
+    """Return the name of the random input that overwrites the scenario key `key` in each repetition, or None.
 
-    Returns None if there is no such input. The key `seed` counts as overwritten only if the study varies it (`varied`).
-    A fixed seed is instead used to draw the repetitions.
+    For example, `consensus.first_leader` is overwritten by the input "leader". `varied` says whether the study varies
+    `key`. This matters only for the key `seed`: a fixed seed is not overwritten, but used to draw the repetitions.
     """
     match key:
         case ("consensus", "first_leader"):

@@ -79,7 +79,11 @@ def _tabulate_knees(findings: Findings) -> Table:
 
 
 def _tabulate_variants(findings: Findings) -> list[Table]:
-    """Build either one table per metric with a column per series, or a single table with a row per variant."""
+    """Build the tables that compare a study's variants.
+
+    Normally this is one table with a row per variant. If several varied settings form a suitable grid, each metric gets
+    its own table instead, with a row per x-axis value and a column per curve.
+    """
     design, shown = findings.design, findings.shown
     if findings.x is not None and all(each.metric != findings.x.metric for each in shown.values()):
         shown = {findings.x.label: findings.x, **shown}
@@ -139,10 +143,10 @@ def _format_values(findings: Findings, name: str, measure: Measure) -> tuple[str
 
 
 def _format_details(findings: Findings) -> dict[str, dict[str, Cell]]:
-    """Return the extra columns of a table that shows only one metric, as cells by heading and variant.
+    """Return the extra columns for a table that shows only one metric, as {heading: {variant name: cell}}.
 
-    The first column is the theoretical prediction if the varied setting is numeric, and otherwise the ratio to the best
-    variant. The others give the block interval, and the messages and bytes per block.
+    The columns give the block interval, and the messages and bytes per block. They are preceded by the theoretical
+    prediction if the x-axis is numeric, and by the ratio to the best variant if it is not. Empty columns are omitted.
     """
     columns = {}
     if findings.design.axis.numeric:

@@ -43,7 +43,10 @@ class Variant(NamedTuple):
 
 
 def variants_of(varied: Sequence[Varied], named: NamedVariants = MappingProxyType({})) -> list[Variant]:
-    """Return a variant for every combination of the factors' levels. Raises ValueError that lists every mistake."""
+    """Return a study's variants: one for every combination of the varied values and the named variants.
+
+    `varied` holds settings such as "key=a,b,c". Raises ValueError with a message that lists every mistake.
+    """
     factors, mistakes = [], []
     for written in varied:
         together = (written,) if isinstance(written, str) else written
@@ -72,7 +75,10 @@ def variants_of(varied: Sequence[Varied], named: NamedVariants = MappingProxyTyp
 
 
 def design_of(variants: Sequence[Variant], labels: Mapping[str, str] = MappingProxyType({})) -> Design:
-    """Return the design of variants that all have the same factors. `labels` replaces the labels of some keys."""
+    """Build the `Design` that records which settings `variants` vary, and which values each variant uses.
+
+    All variants must vary the same settings. `labels` maps scenario keys to custom display names.
+    """
     chosen = [variant.levels or variant.values for variant in variants]
     if not chosen[0]:
         return Design.of_names(variant.name for variant in variants)
@@ -114,9 +120,10 @@ def _make_factor(key: str, texts: Sequence[str], own_label: str | None) -> tuple
 
 
 def _read_levels(together: Sequence[str]) -> list[Variant]:
-    """Parse `key=a,b,c` settings that vary together, and return one variant for each position in their value lists.
+    """Parse `key=a,b,c` settings whose values change together, and return the resulting variants.
 
-    Each variant is named after its value of the first key.
+    For example, "x=1,2" and "y=3,4" give two variants: x=1 with y=3, and x=2 with y=4. Each variant is named after its
+    value of the first key.
     """
     lists = [[(key, value) for value in values] for key, values in map(_read_values, together)]
     if len(set(map(len, lists))) != 1:

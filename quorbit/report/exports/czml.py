@@ -64,7 +64,7 @@ def czml_packets(result: Result) -> list[Packet]:
 
 
 def _playback_speed(result: Result) -> float:
-    """Return a playback speed, to one digit, that shows about one block per second. Faster flashing is unpleasant."""
+    """Return a playback speed that shows about one block per second, because faster flashing is unpleasant."""
     return float(f"{result.engine.virtual_s / max(1, result.blocks.num_rows):.0e}") or 1.0
 
 
@@ -114,9 +114,10 @@ def _stations(world: World) -> Iterator[Packet]:
 
 
 def _mark_committee(places: Mapping[str, Packet], result: Result, start: datetime) -> None:
-    """Enlarge the points that host replicas, and colour each by its replica's newest block.
+    """Highlight the satellites and stations that host replicas, by editing their CZML packets in `places`.
 
-    If several replicas share an endpoint, the first one determines the colour.
+    Each such point is enlarged, and changes colour when its replica receives a new block. If a point hosts several
+    replicas, the first replica determines the colour.
     """
     seats: dict[str, list[int]] = {}
     for replica, endpoint in enumerate(result.replicas["endpoint"].to_pylist()):

@@ -75,7 +75,10 @@ def _block_slices(result: Result, names: list[str]) -> Mapping[int, list[Slice]]
 
 
 def _marks(result: Result) -> Mapping[int, list[Slice]]:
-    """Return the markers of view changes, crashes and restarts by replica. Link changes go to the "network" process."""
+    """Return the trace markers for a run's events, such as view changes and crashes, keyed by replica number.
+
+    Events without a replica, such as link changes, use the number after the last replica.
+    """
     found = defaultdict[int, list[Slice]](list)
     for at_ns, event, replica, view, links in _rows(result.events, "at_ns", "event", "replica", "view", "count"):
         about = {"view": view} if view is not None else {"links": links} if links is not None else {}

@@ -47,7 +47,10 @@ def netem(plan: DelayMap, at_s: float, until_s: float) -> str:
 
 
 def _changes(plan: DelayMap, at_s: float, until_s: float) -> Iterator[str]:
-    """Yield a line of the netem script for each pair and second in which the delay changes by a microsecond or more."""
+    """Yield the lines of the netem script's schedule, such as "3 0 1 delay 4200us" (second, source, target, delay).
+
+    Delays are sampled once per second. A pair of endpoints gets a new line only when its delay has changed.
+    """
     before = np.full((len(plan.endpoints),) * 2, -2)
     for second in range(int(until_s - at_s) + 1):
         snapshot = plan.at(round((at_s + second) * 1e9))
@@ -81,7 +84,10 @@ def shadow(plan: DelayMap, at_s: float, until_s: float) -> str:
 
 
 def _slowest_mbit(ns_per_byte: np.ndarray[tuple[int, ...], np.dtype[np.float64]]) -> int:
-    """Return the rate in Mbit/s of the slowest of these routes, or 100 Gbit/s if all rates are unlimited."""
+    """Return the rate in Mbit/s of the slowest route, given each route's transmission time in ns per byte.
+
+    If all rates are unlimited, the result is 100,000 (100 Gbit/s).
+    """
     slowest = float(ns_per_byte.max(initial=0.0))
     return max(1, round(8e3 / slowest)) if slowest else 100_000
 

@@ -201,7 +201,10 @@ def evenly_spaced_indices(count: int, most: int) -> list[int]:
 
 
 def add_legend(axes: Axes, entries: Mapping[str, Artist]) -> Legend:
-    """Add a one-row legend above the axes. If it would overlap the title, enlarge the figure and put it below."""
+    """Add a one-row legend above the axes.
+
+    If the legend would overlap the title, it goes below the axes instead, and the figure grows to make room.
+    """
     figure = axes.get_figure()
     assert isinstance(figure, Figure)
     marks, names = list(entries.values()), list(entries)
@@ -291,10 +294,13 @@ def _steps(line: Line2D) -> FloatArray:
 def _best_place(
     text: Text, track: FloatArray, boxes: Sequence[Bbox], tracks: Sequence[FloatArray]
 ) -> tuple[float, Bbox]:
-    """Find the best position for the label `text` next to its line. Returns the cost and the label's bounding box.
+    """Find the best position for the label `text` beside a plotted line. Returns a cost and the label's bounding box.
 
-    `track` holds points along that line, and `tracks` holds the points of all lines. `boxes` holds the frame of the
-    axes, followed by the labels already placed. A cost of 1 or more means that the label covers something.
+    A cost of 1 or more means that the label covers something or leaves the axes.
+
+        track   points along the line to be labelled
+        boxes   the frame of the axes, followed by the labels already placed
+        tracks  the points of every line in the plot
     """
     figure = text.get_figure()
     assert figure is not None

@@ -139,12 +139,13 @@ def carried_by_few(result: Result) -> bool:
 
 
 def _busiest(result: Result, directed: Mapping[tuple[str, str], float]) -> set[tuple[str, str]]:
-    """Return the busiest 10 % of the directed inter-satellite links. `directed` has the traffic of each used link.
+    """Return the busiest 10 % of the directed inter-satellite links, as pairs of endpoints.
 
-    Idle links count towards the total but are not stored. The busiest links are therefore taken until their share of
-    the bytes reaches `network.busiest_lasers_share`. If that share is 100 %, the busiest 10 % of the used links are
-    returned instead.
+    `directed` maps each link that was used to its traffic. The 10 % normally refers to all links, including idle ones.
+    If at most 10 % of the links were used at all, it refers to the used links only.
     """
+    # Idle links are not stored, so the size of the top 10 % is unknown here. The result does record their share of the
+    # bytes, so links are taken, busiest first, until that share is reached.
     order = sorted(directed, key=lambda pair: (-directed[pair], pair))
     if carried_by_few(result):
         return set(order[: -(-len(order) // 10)])

@@ -88,10 +88,11 @@ def _merge_similar_curves(curves: Mapping[str, FloatArray], least: float) -> dic
 
 
 def finality_curves(result: Result) -> dict[str, FloatArray]:
-    """Return the sorted finality times in ms for the first, median and last replica, and the lower bound if known.
+    """Return the curves of the finality figure by label. Each curve is a sorted array of times in ms.
 
-    A block that the last replica never committed has an infinite time. The last replica's curve is omitted if all its
-    times are infinite.
+    "first", "median" and "last" give the time from each final block's proposal until the first, median and last replica
+    committed it. A commit that never happened has an infinite time. "lower bound" is included if known. "last" is
+    omitted if no block was committed by every replica.
     """
     finality_ns = result.blocks["finality_ns"].to_numpy()
     final = ~np.isnan(finality_ns.astype(np.float64))
@@ -166,11 +167,13 @@ def propagation_curves(result: Result) -> dict[str, FloatArray]:
 
 
 def propagation_delay_curves(result: Result) -> dict[str, FloatArray]:
-    """Return lower bounds on the time that blocks take to reach the replicas, as a curve per class of location.
+    """Return the lower-bound curves of the block propagation figure, one per replica location, such as orbit or ground.
 
-    The bounds are computed for a sample of blocks. They count only the propagation delay of the fastest routes, or the
-    wait for contacts. The curves have the format of `propagation_curves`. The result is empty if the run has no
-    satellites, or too many replicas or satellites.
+    A curve shows how fast blocks would spread if they were delayed only by signal travel time and by waiting for a
+    link. Each row holds a fraction of the replicas, then the 5th, 50th and 95th percentile of the time in ms to reach
+    that fraction. Only a sample of the blocks is used.
+
+    Returns {} if the run has no satellites, or too many replicas or satellites.
     """
     if not result.scenario.shell or len(result.replicas) > MAX_BOUND_REPLICAS or not can_recompute_routes(result):
         return {}
@@ -192,10 +195,13 @@ def _replicas_by_location(result: Result) -> dict[str, BoolArray]:
 
 
 def _percentiles_over_blocks(times_ms: FloatArray, base: BoolArray) -> FloatArray:
-    """Return how long blocks took to reach growing fractions of the replicas selected by the mask `base`.
+    """Build a block propagation curve: how long blocks took to reach each fraction of the replicas.
 
-    Each row holds a fraction, then the 5th, 50th and 95th percentile of the time, over the blocks that reached that
-    fraction. A fraction is omitted if fewer than half of the blocks reached it.
+    `times_ms` holds arrival times, with a row per block and a column per replica. The mask `base` selects the entries
+    that count.
+
+    Each row of the result holds a fraction, then the 5th, 50th and 95th percentile of the time to reach it. Blocks that
+    never reached the fraction are ignored. If that applies to more than half of the blocks, the row is omitted.
     """
     steps = evenly_spaced_indices(int(base.sum(axis=1).max(initial=1)), MOST_STEPS)
     shares = (np.array(steps) + 1) / (steps[-1] + 1)

@@ -108,10 +108,10 @@ def _find_recorded_block(result: Result, log: MessageLog, row: int) -> int:
 
 
 def lane_order(log: MessageLog, chosen: int) -> IntArray:
-    """Return each replica's vertical position in the message diagram, in the order of receiving the block `chosen`.
+    """Return each replica's vertical position in the message diagram. The first to receive block `chosen` is on top.
 
-    The array has an entry for each of `log.replicas`, plus a last entry for a proposer that is not among them. That
-    proposer is drawn at the top position.
+    The array has an entry for each of `log.replicas`. One extra entry at the end is for a proposer that is not in that
+    list, and is always 0 (the top).
     """
     place = np.zeros(len(log.replicas) + 1, dtype=np.int64)
     place[np.argsort(log.held_ms[chosen, :-1], kind="stable")] = np.arange(len(log.replicas))

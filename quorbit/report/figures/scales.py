@@ -97,8 +97,8 @@ def with_unit(axis: Axis, unit: TimeUnit, text: str) -> str:
 def set_time_range(axes: Axes, low: float, typical: float, high: float, unit: TimeUnit | None = None) -> float:
     """Set the x-axis to cover `low` to `high`, on a logarithmic scale if `high` is far above `typical`.
 
-    Returns the width of the range in data units. For a logarithmic axis, this is the width of a linear axis with the
-    same resolution at `low`.
+    Returns the span of the axis in data units, for judging which time differences are visible. A logarithmic axis has
+    no uniform scale, so its span is computed from the scale at `low`.
     """
     format_axis_ticks(axes.xaxis, unit)
     if low > 0 and high > LOG_SCALE_RATIO * typical:

@@ -111,7 +111,11 @@ def block_durations(result: Result) -> tuple[FloatArray, FloatArray]:
 
 
 def _mark_events(axes: Axes, result: Result, stale_s: FloatArray, never_s: FloatArray) -> None:
-    """Mark view changes, link changes and long pauses. The top strip shows faults and blocks without a latency."""
+    """Annotate the plot of block latencies with faults, view changes, link changes and any long pause.
+
+    Blocks that have no latency are marked in a strip along the top. `stale_s` has the proposal times of stale blocks,
+    and `never_s` those of the other blocks without a latency.
+    """
     edge, unit_s = axes.get_xaxis_transform(), clock_unit(result.engine.virtual_s).s
     windows = {on_s for fault in result.faults for on_s in fault.times_s(result.engine.virtual_s)}
     if windows or len(stale_s) or len(never_s):
@@ -150,7 +154,7 @@ def _mark_events(axes: Axes, result: Result, stale_s: FloatArray, never_s: Float
 
 
 def _remove_top_ticks(axes: Axes) -> None:
-    """Remove the y-axis ticks beside the top strip, whose markers have no latency."""
+    """Remove the y-axis ticks from the top strip of the latency plot, which is reserved for annotations."""
     if axes.get_yscale() == "linear":
         low, high = axes.get_ylim()
         axes.set_yticks([tick for tick in axes.get_yticks() if low <= tick <= low + DATA_HEIGHT_SHARE * (high - low)])

@@ -47,10 +47,10 @@ class LinkLifetimes(NamedTuple):
     extra_ns: IntArray
 
     def rows_at(self, ends: IntArray, before_ns: IntArray) -> IntArray:
-        """For each pair of endpoints `ends[i]`, find their latest link that was set up before the time `before_ns[i]`.
+        """Look up links by endpoints and time, and return their row numbers in this table.
 
-        Returns each such link's row in this table, or -1 if there is no such link. `ends` has two columns of endpoint
-        indices.
+        Query i asks for the newest link between the two endpoints `ends[i]` that was set up before `before_ns[i]`. A
+        query without a match gives -1.
         """
         ends, begin_ns = np.concatenate((self.ends, ends)), np.concatenate((self.begin_ns, before_ns))
         asked = np.arange(len(ends)) >= len(self.ends)
@@ -158,5 +158,9 @@ class _LinkSnapshot(NamedTuple):
 
 
 def _relaying_endpoints(mesh: Mesh, place_of: IntArray) -> IntArray:
-    """Return the endpoints that can forward messages: those with a graph node that has incoming and outgoing links."""
+    """Return the indices of the endpoints that can forward messages.
+
+    `place_of` maps each node of the routing graph to its endpoint. A node can forward if it has both incoming and
+    outgoing links.
+    """
     return place_of[np.intersect1d(mesh.graph.tail, mesh.graph.head)]

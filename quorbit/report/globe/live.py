@@ -98,9 +98,9 @@ class SceneServer(ThreadingHTTPServer):
             self._changed.notify_all()
 
     def wait_for_pages(self, expected: int) -> None:
-        """Wait until the update stream of every served page has ended, or until a timeout expires.
+        """Wait until every browser that loaded the globe has finished receiving updates, or until a timeout expires.
 
-        At least `expected` streams must end, even if fewer pages have been served so far.
+        `expected` is the minimum number of browsers to wait for, including any that have not loaded the page yet.
         """
         with self._changed:
             self._changed.wait_for(

@@ -146,10 +146,11 @@ def answer_from_events(result: EmulationResult) -> str:
 
 
 def answer_from_last_lines(result: EmulationResult) -> str:
-    """Merge the last log lines of all programs into one line, in which each number is replaced by its range.
+    """Summarise an emulation by merging the last log lines of its programs into one line.
 
-    The line serves as the answer to the scenario's question. Returns "" if there is no question, if the run failed or
-    is invalid, or if the lines differ in more than their numbers.
+    For example, "took 5 ms" and "took 9 ms" become one line that gives the range from 5 to 9 ms. Returns "" if the
+    lines differ in more than their numbers. Also returns "" if the scenario asks no question, or if the run failed or
+    is invalid.
     """
     if not result.scenario.question or result.failed or result.invalid:
         return ""

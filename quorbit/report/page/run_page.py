@@ -90,9 +90,10 @@ def report_page(result: Result, folder: Path, progress: Callable[[Progress], Non
 
 
 def _build_if_possible(make: Callable[[], Part], lacking: dict[str, None]) -> Part | None:
-    """Call `make` to build a part of the page. On ScenarioError, add the reasons to `lacking` and return None.
+    """Build an optional part of the report page by calling `make`. Returns None if that raises ScenarioError.
 
-    That happens if the run's protocol is not loaded, its files are missing, or its network does not fit in memory.
+    The error's messages are then added as keys to `lacking`. Typical causes are a protocol that is not loaded, missing
+    files and lack of memory.
     """
     try:
         return make()

@@ -33,9 +33,10 @@ class Line(NamedTuple):
 
 
 class _Group(NamedTuple):
-    """The key by which events are merged into one line.
+    """The key that decides which events share one line of the event log.
 
-    Events are merged if they have the same wording, the same recipients and the same observing replica.
+    Events can share a line if they have the same wording (`phrase`) and recipients (`to`). If the log shows messages as
+    they arrive, the receiving replica (`hearer`) must match too.
     """
 
     phrase: Phrase
@@ -46,11 +47,15 @@ class _Group(NamedTuple):
 def format_events(
     happenings: Sequence[ReplicaEvent], setup: Setup, *, votes_known: bool, hearers: Collection[int] = ()
 ) -> list[Line]:
-    """Format events as lines of text. Equal events of different replicas share a line.
+    """Format replicas' events as lines of a readable log.
 
-    Equal events that are further apart than the delay bound Δ get separate lines. Set `votes_known` if the events
-    include all votes, so that a line can say which replicas get no quorum. `hearers` are the replicas whose viewpoint
-    is shown: messages to them appear at the time of arrival.
+    If several replicas do the same thing at about the same time (within the delay bound Δ), they share one line.
+
+    Set `votes_known` if `happenings` includes every vote. Lines about votes can then say which replicas received a
+    quorum.
+
+    If `hearers` lists replicas, the log takes their viewpoint. It shows their own events, and the messages that they
+    receive, at the time of arrival.
     """
     n, name_of = setup.committee.n, setup.view_name
     to_all = {phrase(each.what, name_of) for each in happenings if isinstance(each.what, Vote) and each.to is None}
@@ -115,9 +120,10 @@ def _format_replicas(happenings: Sequence[ReplicaEvent]) -> str:
 
 
 def _describe_delivery(group: _Group, happenings: Sequence[ReplicaEvent], setup: Setup, votes_known: bool) -> str:
-    """Return a clause that names the replicas that a message did not reach, or "" if there is nothing to report.
+    """Return a clause on the delivery of a log line's messages, such as ", without reaching replica 3", or "".
 
-    For broadcast votes with `votes_known` set, the clause instead says which replicas received a quorum.
+    `happenings` are the events that sent the messages. If the messages are broadcast votes and all votes were recorded
+    (`votes_known`), the clause instead says which replicas received a quorum.
     """
     if group.hearer is not None:
         return ""

@@ -107,7 +107,10 @@ def first_final(result: Result) -> str | None:
 
 
 def _is_about(happening: ReplicaEvent, blocks: Collection[str]) -> bool:
-    """Return True if an event concerns one of `blocks` or proposes a child of one, or if `blocks` is empty."""
+    """Return True if an event is relevant to any of `blocks`, which are given as hashes.
+
+    The proposal of a block's child counts as relevant. If `blocks` is empty, every event is relevant.
+    """
     if not blocks:
         return True
     subject = happening.subject

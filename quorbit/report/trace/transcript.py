@@ -104,9 +104,10 @@ class TwinTracker:
 
 
 def _continues_message(event: ReplicaEvent, envelope: Envelope, copy: int | None) -> bool:
-    """Return True if `envelope` carries the message of an earlier event to a new recipient.
+    """Return True if `envelope` sends the message already recorded in `event` to one more recipient.
 
-    A Byzantine replica may send one message to each recipient separately.
+    This lets the log show one event when a Byzantine replica sends a message to each recipient separately. If the
+    sender runs as two instances (twins), `copy` says which one sent `envelope`, and must match the event.
     """
     if event.to is None or envelope.to is None or envelope.to in event.to or event.copy != copy:
         return False
@@ -150,10 +151,10 @@ class Transcript(Observer):
         return bool(changes) and changes[-1][2] == CRASHED
 
     def _keep(self, happening: ReplicaEvent) -> ReplicaEvent | None:
-        """Record an event and return the stored record, or return None if the filter rejects the event.
+        """Record an event and return its record. Returns None if the transcript's filter rejects the event.
 
-        If only the latest events are kept, a repeated event is counted in its earlier record, and that record is
-        returned.
+        A transcript that keeps only the latest events merges repeats: it increments the count in the existing record,
+        and returns that record.
         """
         if not self._wanted(happening):
             return None

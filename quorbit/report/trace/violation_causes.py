@@ -85,9 +85,10 @@ def _block_event_lines(replayer: RunReplayer, violation: Violation) -> list[Line
 
 
 def _lineage(replayer: RunReplayer, blocks: Collection[str], until_ns: int) -> dict[str, tuple[int, int]]:
-    """Return (proposal time in ns, view) by block hash, for `blocks` and their relevant descendants.
+    """Find the blocks whose events can explain why `blocks` were committed.
 
-    A descendant is relevant if it may have caused one of `blocks` to be committed.
+    These are `blocks` themselves, plus the descendants that may have triggered their commit by `until_ns`. Returns a
+    mapping from block hash to (proposal time in ns, view).
     """
     result = replayer.result
     columns = (result.blocks[name].to_pylist() for name in ("block", "parent", "height", "proposed_ns", "view"))
@@ -106,11 +107,13 @@ def _lineage(replayer: RunReplayer, blocks: Collection[str], until_ns: int) -> d
 
 
 def _decided_by(replayer: RunReplayer, until_ns: int) -> Callable[[int, int], int]:
-    """Return a function that gives the height of the highest descendant that may have caused a block's commit.
+    """Return a function that limits the search for the descendants that triggered a block's commit.
 
-    The function takes the block's row in `result.blocks` and its height. A descendant can cause a commit in two ways:
-    committing a block also commits its ancestors, and chained protocols commit a block once later blocks confirm it.
+    The function takes a block's row in `result.blocks` and the block's height. It returns the greatest height at which
+    a descendant may have triggered the commit. Commits after `until_ns` are ignored.
     """
+    # A descendant can trigger a commit in two ways: committing a block also commits its ancestors, and chained
+    # protocols commit a block once later blocks confirm it.
     setup, result = replayer.setup, replayer.result
     on_it = min(_confirmation_depth(setup), _GENERATIONS)
     heights = np.array(result.blocks["height"].to_pylist(), dtype=np.int64)
@@ -137,7 +140,10 @@ def _confirmation_depth(setup: Setup) -> int:
 
 
 def _last_event_lines(replayer: RunReplayer, violation: Violation) -> list[Line]:
-    """Return lines for the last event of each kind at each stalled replica."""
+    """Return log lines that show what each stalled replica did last. `violation` names the stalled replicas.
+
+    For each replica, the last event of each kind is included.
+    """
     stuck = frozenset(violation.replicas)
     until_ns = None if violation.at_s is None else round(violation.at_s * 1e9)
 
