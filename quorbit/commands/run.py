@@ -105,7 +105,11 @@ def run(
 
 
 def _check_broker(broker: str) -> None:
-    """Validate `--broker` before loading the scenario, whose error messages could reveal a password in the URL."""
+    """Raise BadParameter if the value of `--broker` is invalid.
+
+    Call this before loading the scenario, because the scenario's error messages could reveal a password in the broker's
+    URL.
+    """
     from quorbit.network.mqtt.broker_address import check_broker
 
     try:
@@ -115,7 +119,7 @@ def _check_broker(broker: str) -> None:
 
 
 def _refuse_mqtt(**given: object) -> None:
-    """Raise BadParameter if any option in `given` is set. The caller passes the options that need `--bus mqtt`."""
+    """Raise BadParameter if the user set an option that needs `--bus mqtt`. `given` holds those options, by name."""
     for name, value in given.items():
         if value not in (None, []):
             raise typer.BadParameter("goes with --bus mqtt", param_hint=f"--{name.replace('_', '-')}")

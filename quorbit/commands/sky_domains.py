@@ -28,10 +28,13 @@ _BY_CONTACTS: Final = (
 def show_domains(
     scenario: Scenario, at_s: float, domains: bool, data: str | None, again: Sequence[object], as_json: bool
 ) -> None:
-    """Print how many failures stop the chain (`domains`), how many lose erasure-coded data (`data`), or both.
+    """Print how many failures the scenario's network survives at time `at_s`.
 
-    Failures are counted in failure domains: groups that fail together, such as orbital planes. `again` is the command
-    line that runs the scenario. It is printed with an added outage that demonstrates the loss of the quorum.
+    With `domains`, print how many failure domains must fail to stop the chain. A failure domain is a group that fails
+    together, such as an orbital plane. A command that demonstrates the stop is printed too; it extends `again`, the
+    command line that runs the scenario.
+
+    With `data`, an erasure code such as "64/128", print how many failures lose data stored with that code.
     """
     coding = _coding_of(data)
     found: dict[str, Any] = {}

@@ -181,7 +181,10 @@ def _store_study(folder: Path, study: "Findings", jobs: "Sequence[Job]", rows: "
 
 
 def _repetition_counts(study: "Study") -> Iterator[int]:
-    """Yield the numbers of repetitions after which to check whether the precision asked for by `--until` is reached."""
+    """Yield the growing totals of repetitions that a study may run, starting with `study.repeat`.
+
+    Larger totals follow only with `--until`, which repeats the runs until a given precision is reached.
+    """
     yield study.repeat
     if study.until is not None:
         yield from range(study.repeat + _MORE, MOST_REPETITIONS + 1, _MORE)

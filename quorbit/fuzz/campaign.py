@@ -84,7 +84,10 @@ class Campaign:
             self.failures[number] = trial
 
     def take(self, number: int, task: Task, result: object) -> None:
-        """Record the `result` of a worker's `task`, and remember the lowest task `number` that found a failure."""
+        """Record the `result` of a worker's `task`, which is task `number` of the campaign.
+
+        Of all tasks that find a failure, the campaign remembers the one with the lowest number.
+        """
         before = self._count_failures()
         task.take(result)
         if self._count_failures() > before and (self.first_task is None or number < self.first_task):
@@ -237,10 +240,9 @@ def shrink_schedule(protocol: str, outcome: Outcome) -> tuple[Tables, Trial]:
 
 
 def _shrink_failure(tables: Tables, wanted: set[str], is_allowed: Callable[[Tables], bool]) -> tuple[Tables, Trial]:
-    """Shrink the scenario `tables` as far as it still fails one of the checks named in `wanted`.
+    """Return a smaller version of the failing scenario `tables`, and the outcome of running that version.
 
-    Only candidates that pass the filter `is_allowed` are tried. Returns the smallest scenario and the outcome of
-    running it.
+    The smaller scenario must still fail one of the checks named in `wanted`, and must pass the filter `is_allowed`.
     """
     deliveries = 0
 

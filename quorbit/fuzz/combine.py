@@ -209,7 +209,7 @@ def _endpoints(tables: Tables) -> list[str]:
 
 
 def _groups(tables: Tables) -> Iterator[str]:
-    """Yield the scenario's fault targets that name several endpoints: all, a shell, a plane or an operator."""
+    """Yield names with which a fault can target a group of the scenario's endpoints, such as "all" or "plane/s1/0"."""
     yield "all"
     for shell in tables.get("shell", ()):
         yield from (f"shell/{shell['name']}", f"plane/{shell['name']}/0")
@@ -253,7 +253,11 @@ def _set_keys(rng_for: RngFactory, share: float, tables: Tables) -> None:
 
 
 def _item_schema(items: JsonSchema, item: Tables) -> JsonSchema:
-    """Return the schema of `item`, one table of a list. For a shell, the schema depends on its `pattern`."""
+    """Return the JSON Schema of `item`, one table in a scenario's list of tables.
+
+    `items` is the schema for the entries of that list. If it offers alternatives, as for shells, the item's `pattern`
+    key selects one.
+    """
     kinds = [_resolve_reference(kind) for kind in items.get("oneOf", [items])]
     return next(kind for kind in kinds if len(kinds) == 1 or kind["properties"]["pattern"]["const"] == item["pattern"])
 
@@ -322,10 +326,10 @@ def _repair(rng: random.Random, tables: Tables) -> World:
 
 
 def _repair_key(rng: random.Random, tables: Tables, path: KeyPath, *, late: bool) -> None:
-    """Repair the key at `path`, which scenario validation has rejected.
+    """Change the scenario `tables` to repair the key at `path`, which validation has rejected.
 
-    A key that `tables` sets is removed. An unset key gets a random value, because only an explicit value overrides a
-    rejected one from a preset. If `late` is true, an unset key gets its default instead, if it has one.
+    If `tables` sets the key, the key is removed. Otherwise the rejected value is inherited, for example from a preset,
+    and is overridden with a random value. With `late`, the key's default is preferred to a random value.
     """
     if (path[0], path[-1]) == ("committee", "on"):
         # Keep the committee, since its size sets the fault bound. The cause is a lack of ground links.

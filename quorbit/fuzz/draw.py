@@ -126,9 +126,10 @@ def draw(protocol: str, seed: int, number: int, in_orbit: float = 0.25) -> Table
 
 
 def draw_sleeper(protocol: str, seed: int, number: int) -> Tables:
-    """Draw a scenario in which one satellite is down for a long time, while slow links carry a steady load.
+    """Draw a scenario that tests how a satellite catches up over slow links after a long crash.
 
-    Only catching up can overload a link: blocks are so small that one copy per replica crosses a link within Δ/2.
+    The normal load is light: a block can be sent to all replicas over one link in half the delay bound Δ. An overloaded
+    link is therefore caused by the catching up.
     """
     facts, rng = load_protocol(protocol).facts, python_random(seed, f"fuzz/{protocol}/{number}/sleeper")
     n = max(facts.resilience + 1, facts.shape.chain + 2 if isinstance(facts.shape, Chained) else 0)
@@ -185,8 +186,8 @@ def draw_flapping(protocol: str, seed: int, number: int) -> Tables:
 def draw_for_campaign(protocol: str, seed: int, number: int) -> Tables:
     """Draw random scenario `number` of this `seed` for fuzzing `protocol`.
 
-    Most are general scenarios from `draw`. At fixed intervals, a scenario instead tests how a crashed replica catches
-    up.
+    Most numbers give a general scenario. Some give a scenario that tests how a crashed replica catches up, except for
+    longest-chain protocols.
     """
     if not isinstance(load_protocol(protocol).facts.shape, Lottery):
         if number % SLEEPERS == 4:
@@ -238,8 +239,11 @@ def faulty_replicas(tables: Tables) -> frozenset[int]:
 
 
 def is_within_fault_bound(tables: Tables, facts: ProtocolFacts) -> bool:
-    """Return True if the scenario stays within the protocol's fault bound, and expects progress only where the protocol
-    guarantees it."""
+    """Return True if the scenario `tables` demands no more than the protocol guarantees.
+
+    The protocol must tolerate the scenario's faulty replicas. If the scenario expects progress, the protocol must also
+    guarantee progress despite those replicas.
+    """
     faulty = faulty_replicas(tables)
     if facts.crashes_only and any(fault["kind"] == "byzantine" for fault in tables["fault"]):
         return False
@@ -256,16 +260,14 @@ def _tolerates(faulty: Collection[int], committee: Committee, facts: ProtocolFac
 
 
 def _tolerated_votes(committee: Committee, facts: ProtocolFacts) -> int:
-    """Return the total votes of permanently faulty replicas that the protocol tolerates."""
+    """Return how much stake may be permanently faulty under the protocol. Without stakes, this counts replicas."""
     return committee.spare if facts.crashes_only else committee.f
 
 
 def _draw_stakes(rng: random.Random, place: Tables, facts: ProtocolFacts, faulty: Sequence[int]) -> list[Tables]:
-    """Return the `committee` tables of the partial scenario `place`, with random stakes added with probability
-    `STAKED`.
+    """Return the `committee` tables of the partial scenario `place`, sometimes with random stakes added.
 
-    The stakes are discarded if the replicas in `faulty` would then exceed the fault bound, or if one replica alone
-    would be a quorum.
+    No stakes are added that would put the `faulty` replicas over the fault bound, or make a single replica a quorum.
     """
     groups: list[Tables] = place["committee"]
     if rng.random() >= STAKED:
@@ -347,7 +349,8 @@ def _draw_link_model(rng: random.Random) -> Tables:
 def _draw_faulty(rng: random.Random, facts: ProtocolFacts, n: int) -> list[int]:
     """Draw the permanently faulty replicas of a committee of `n`, at most as many as the protocol tolerates.
 
-    Their numbers are consecutive, which leaves the run of honest leaders that chained protocols need.
+    The faulty replicas have consecutive numbers, so the honest ones do too. Chained protocols need several honest
+    leaders in a row to commit.
     """
     count = rng.randint(0, _tolerated_votes(Committee.of(n, resilience=facts.resilience), facts))
     first = rng.randrange(n)
@@ -371,26 +374,26 @@ def _draw_faulty_by_plane(rng: random.Random, planes: Planes) -> list[int]:
 def must_recover(tables: Tables, facts: ProtocolFacts, faulty: Collection[int]) -> bool:
     """Return True if the protocol guarantees progress in this scenario although the replicas in `faulty` stay faulty.
 
-    A commit rule of k chained blocks needs k+1 consecutive honest leaders; the last one collects the votes. If leaders
-    are chosen from recent voters, a faulty replica may be chosen any number of times.
+    Only chained protocols can lack this guarantee, because they need several honest leaders in a row to commit.
     """
     if not isinstance(facts.shape, Chained):
         return True
     if tables.get("consensus", {}).get("leaders") == "recent_voters":
+        # A faulty replica may then be chosen as the leader any number of times.
         return not faulty
     committee = committee_of(tables, facts)
     live = "".join("x" if round_robin(committee, View(view)) in faulty else "." for view in range(3 * committee.n))
+    # A commit rule of k chained blocks needs k+1 honest leaders in a row; the last one collects the votes.
     return "." * (facts.shape.chain + 1) in live
 
 
 def _draw_fault_kinds(
     rng: random.Random, rng_for: Callable[[str], random.Random], lottery: bool
 ) -> Iterator[tuple[random.Random, type[FaultKind]]]:
-    """Yield the kinds of temporary fault for a scenario, each with the random generator for drawing its details.
+    """Choose the kinds of temporary fault for a scenario. Yield (random generator for the details, kind) pairs.
 
-    Up to four kinds are drawn with `rng`. Kinds marked "alone" have their own generator, `rng_for(name)`, and are each
-    included with probability `ALONE`. `lottery` is true for a longest-chain protocol. That does not tolerate long
-    partitions, so kinds that partition the network are then left out.
+    Most kinds share the generator `rng`. Some have their own, which `rng_for` returns for the kind's name. Set
+    `lottery` for a longest-chain protocol, to leave out the kinds that partition the network.
     """
     kinds = [kind for kind in FAULTS.values() if not (lottery and kind.divides)]
     # Crashes sort last. This order must stay, so that a seed keeps drawing the same scenarios.
@@ -443,9 +446,10 @@ def _draw_adversary(rng: random.Random, facts: ProtocolFacts, replica: int, n: i
 def _draw_extra_behaviours(
     rng_for: Callable[[str], random.Random], faults: Sequence[Tables], faulty: Sequence[int]
 ) -> Iterator[Tables]:
-    """Yield extra Byzantine faults at random, for those replicas in `faulty` that `faults` already makes Byzantine.
+    """Yield random faults that each give one more behaviour to a replica that is already Byzantine.
 
-    The candidates are the behaviours marked `drawn_alone`. Each is drawn with its own generator, `rng_for(name)`.
+    `faults` lists the scenario's faults so far, and `faulty` its faulty replicas. Only behaviours with the flag
+    `drawn_alone` are added. `rng_for` returns the random generator for a behaviour's name.
     """
     for behaviour in (name for name, each in BEHAVIOURS.items() if each.drawn_alone):
         rng = rng_for(behaviour)

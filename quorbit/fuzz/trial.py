@@ -30,8 +30,10 @@ class RunFeatures(Observer):
     recovered."""
 
     def __init__(self, heal_ns: int | None, awaited: frozenset[int]) -> None:
-        """Wait for each replica in `awaited` to commit after the time `heal_ns`. If `heal_ns` is None, no commit
-        counts."""
+        """Create an observer that expects each replica in `awaited` to commit after the network heals at `heal_ns`.
+
+        If `heal_ns` is None, no commit counts as a recovery.
+        """
         self._heal_ns = heal_ns
         self._stuck = set(awaited)
         self.view_changes = False
@@ -151,9 +153,10 @@ def _make_trial(tables: Tables, result: Result, observed: RunFeatures) -> Trial:
 
 
 def _has_idle_fault(result: Result) -> bool:
-    """Return True if a fault of the run had no effect, although its kind should always have one.
+    """Return True if the run has a fault that should have had an effect but had none.
 
-    A fault counts only if the run has no second such fault of the same kind.
+    Faults that depend on orbits or on chance are ignored. So are faults of a kind that occurs more than once among the
+    rest.
     """
     # A fault that depends on the orbit or on randomness may affect no replica.
     certain = [fault for fault in result.faults if FAULTS[fault.kind].certain and fault.struck_s is None]

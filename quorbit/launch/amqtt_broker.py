@@ -38,7 +38,10 @@ class Settings(TypedDict):
 
 
 def covers(allowed: str, asked: str) -> bool:
-    """Check that the filter `allowed` matches everything that the topic or filter `asked` matches."""
+    """Return True if the MQTT topic filter `allowed` matches every topic that `asked` matches.
+
+    `asked` is a topic or another filter. For example, "a/#" covers "a/+", but "a/+" does not cover "a/#".
+    """
     allowed_levels, asked_levels = allowed.split("/"), asked.split("/")
     for position, level in enumerate(allowed_levels):
         if level == "#":

@@ -68,7 +68,10 @@ class ReportAssembler:
         )
 
     def records(self, decode: Callable[[bytes], TraceRecord]) -> list[TraceRecord]:
-        """Decode the node's trace, clamping timestamps so that they never decrease. Raises what `decode` raises."""
+        """Return the node's trace records, each decoded with `decode`. Errors from `decode` are not caught.
+
+        Timestamps are adjusted so that they never decrease.
+        """
         if self.node_report is None:
             return []
         records, latest_ns = [], 0
@@ -81,10 +84,10 @@ class ReportAssembler:
 
 
 def with_stops(records: Sequence[TraceRecord], stops_ns: Iterable[int]) -> list[TraceRecord]:
-    """Return a node's trace with a `StoppedRecord` for each time in `stops_ns` at which the node was found dead.
+    """Return a node's trace `records` with a `StoppedRecord` inserted for each time that the node died.
 
-    Each record is placed after the last event before the node's restart. If a restart has no known stop, the node is
-    assumed to have stopped at the preceding event, or at time 0.
+    `stops_ns` lists the times at which the node was found dead. A restart without such a time gets a stop too, dated at
+    the previous record, or at time 0 if there is none.
     """
     unplaced = sorted(stops_ns, reverse=True)
     whole: list[TraceRecord] = []
@@ -118,8 +121,8 @@ class Undelivered(NamedTuple):
 def undelivered(traces: Mapping[ReplicaId, Sequence[TraceRecord]], end_ns: int) -> Undelivered:
     """Count the messages that were due by `end_ns` but that their receivers did not report as delivered.
 
-    A crash loses late messages and unwritten records. Missing messages are therefore counted only since each node's
-    last restart.
+    The result has two counts: messages that were due while their receiver was down, and messages that are missing. The
+    second count starts at each receiver's last restart, because a crash can lose the records of earlier deliveries.
     """
     directions = Directions(len(traces))
     due_ns: dict[int, list[int]] = {replica: [] for replica in traces}
@@ -143,7 +146,10 @@ def undelivered(traces: Mapping[ReplicaId, Sequence[TraceRecord]], end_ns: int) 
 
 
 def _windows_down(records: Sequence[TraceRecord], end_ns: int) -> Iterator[tuple[int, int]]:
-    """Yield (stop time, restart time) for each downtime of a node. One that lasts to the end closes at `end_ns` + 1."""
+    """Yield (stop time, restart time) in ns for each period in which a node was down, given its trace `records`.
+
+    If the node stayed down to the end, the restart time is `end_ns` + 1.
+    """
     stopped_ns: int | None = None
     for record in records:
         if isinstance(record, StoppedRecord):

@@ -280,10 +280,13 @@ class _Run:
     async def _until_all(
         self, done: Callable[[int], bool], what: str, timeout_s: float, *, interruptible: bool = True
     ) -> bool:
-        """Wait until `done(replica)` is true for every node. Return False if the user interrupts the wait.
+        """Wait until `done(replica)` is true for every node, and return True.
 
-        After `timeout_s`, raises `LaunchError` with the message "nodes … did not `what`". If `interruptible` is true,
-        nodes that the user starts manually have no timeout.
+        Raises `LaunchError` after `timeout_s`. `what` completes the error message, as in "nodes 1, 2 did not get
+        ready".
+
+        With `interruptible`, Ctrl-C ends the wait and False is returned. In that mode, nodes that the user starts
+        manually have no timeout.
         """
         deadline_s, told = time.monotonic() + timeout_s, False
         while late := [i for i in range(self._n) if not done(i)]:

@@ -180,9 +180,10 @@ class LauncherChannel:
             self._confirm_report(frame.sender)
 
     def _answer_last_will(self) -> None:
-        """Republish the run status after the launcher's MQTT last will has appeared, to show that it is still alive.
+        """Republish the run status, to show the nodes that the launcher is still alive.
 
-        Replies are rate-limited, because any client can trigger them.
+        Call this when the launcher's MQTT last will appears: the message that announces its disconnection. Any client
+        can trigger this call, so the replies are rate-limited.
         """
         if time.monotonic() - self._will_answered_s > WILL_REPLY_INTERVAL_S:
             self._will_answered_s = time.monotonic()

@@ -39,10 +39,10 @@ def leave_ctrl_c_to_parent() -> None:
 
 @contextmanager
 def shield_children_from_ctrl_c() -> Iterator[None]:
-    """Block Ctrl-C for child processes started in this context, until they call `begin_worker` to ignore it.
+    """Protect child processes started in this `with` block from Ctrl-C while they start up.
 
-    The parent receives a pending Ctrl-C when the context exits. Systems without signal masks cannot protect the
-    children.
+    Each child should then call `begin_worker`, to ignore Ctrl-C for good. A Ctrl-C pressed during the block reaches the
+    parent when the block ends. On systems without signal masks (Windows), the children are not protected.
     """
     if not can_block_signals():
         with _defer_sigint():

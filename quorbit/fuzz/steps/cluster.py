@@ -130,10 +130,9 @@ class Cluster:
         ]
 
     def leader(self, committee: Committee, view: View) -> ReplicaId:
-        """Return the leader of `view`: the replica that the script last chose to lead, or else the protocol's own
-        leader.
+        """Return the leader of `view`. A `lead` step of the fuzzer's script can override the protocol's choice.
 
-        The choice is fixed for all replicas when the first replica asks.
+        The first call for a view fixes its leader, so all replicas get the same answer.
         """
         turn = self.protocol.turn(self.committee, view, 1)
         if turn not in self.leaders:
@@ -201,9 +200,10 @@ class Node:
         return self._cluster.now_ns
 
     def at(self, due_ns: int, action: Callable[[Any, int], object], parcel: Any = None) -> None:
-        """Store the timer `parcel`, whose `action` runs when the fuzzer chooses to fire it.
+        """Set a timer that is due at `due_ns`. Its callback `action` runs only when the fuzzer fires the timer.
 
-        If `parcel` is None, `action` runs at once: the host makes such a call to start the replica.
+        `parcel` is the timer object, which is passed to `action`. If `parcel` is None, `action` runs at once; the host
+        starts its replica that way.
         """
         if parcel is None:
             action(None, due_ns)

@@ -118,10 +118,11 @@ def mutate(message: Message, field: str, change: str, known: Sequence[Message]) 
 
 
 def _other(key: object, old: Any, known: Sequence[Message], age: int) -> Any:
-    """Return a replacement for the value `old` of the field `key`, taken from the same field in the `known` messages.
+    """Return a different value for a message field, borrowed from the same field in one of the `known` messages.
 
-    `age` selects among the values that differ from `old`: 0 is the newest. A hash may also be replaced by the id of any
-    known block. Raises `IndexError` if there is no other value.
+    `key` identifies the field, and `old` is its current value. `age` selects among the values found: 0 is the newest.
+    For a hash field, the ids of all known blocks are candidates too. Raises `IndexError` if no different value is
+    found.
     """
     values: list[Any] = []
     for message in reversed(known):

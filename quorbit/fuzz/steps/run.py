@@ -141,9 +141,11 @@ class Run(Cluster):
         self._collect()
 
     def _carry(self, step: Step) -> None:
-        """Execute a `deliver`, `duplicate` or `echo` step on a message in transit.
+        """Deliver the message in transit that `step` selects. The step's verb decides how:
 
-        `duplicate` also leaves the message in transit. `echo` delivers a copy signed by the Byzantine replica instead.
+        - `deliver`: the message arrives and is no longer in transit.
+        - `duplicate`: the message arrives and stays in transit.
+        - `echo`: a copy signed by the Byzantine replica arrives, and the original stays in transit.
         """
         if waiting := self.in_transit.get((step.sender, step.replica, step.kind)):
             index = max(0, len(waiting) - 1 - step.age)
@@ -245,10 +247,10 @@ class Run(Cluster):
     # The fair phase
 
     def _run_fairly(self, stalled: float) -> None:
-        """Test recovery after the script: deliver all messages and fire all timers on time.
+        """Test that the replicas recover after the script, by delivering all messages and firing all timers on time.
 
-        This ends when every honest replica has committed enough new blocks, or one has stalled. `stalled` is the basic
-        time allowed without a commit, in view timeouts.
+        The test ends when every honest replica has committed enough new blocks, or one has stalled. `stalled` is the
+        time allowed between commits, in view timeouts. Extra time is added for timeouts that grew during the script.
         """
         script, progress = self.script, self.progress
         faulty = self.stopped | {me for me in range(self.n) if me == script.byzantine}

@@ -200,13 +200,14 @@ class Scheduler:
     def _period(
         self, apart: set[int], share: float, rounds: float, strikes: float
     ) -> Generator[Step, None, int | None]:
-        """Yield the fuzzer's steps for one period with a fixed network disturbance.
+        """Yield the fuzzer's steps for one period in which some messages are held back.
 
-        The period lasts for about `rounds` all-to-all exchanges. The replicas in `apart` are cut off from the rest.
-        Messages are grouped, for example by sender and kind, and a fraction `share` of the groups is held back.
+        - `apart`: the replicas that are cut off from the rest.
+        - `share`: the fraction of message classes to hold back. A class is, for example, one kind from one sender.
+        - `rounds`: the period's approximate length, in all-to-all exchanges of messages.
+        - `strikes`: the probability of ending early when a replica is the first to commit a height.
 
-        When a replica is the first to commit a height, the period ends early with probability `strikes`, and the
-        generator returns that replica. Otherwise it returns None.
+        Returns the replica whose commit ended the period early, or None.
         """
         run, rng, progress = self._run, self._rng, self._run.progress
         classify, favoured, fired = rng.choice(CLASSES), rng.randrange(run.n), 0
@@ -242,9 +243,10 @@ class Scheduler:
         return None
 
     def _release(self) -> None:
-        """Move all queued messages back to `Run.fresh`, so that the scheduler decides again which ones to hold back.
+        """Make the scheduler decide afresh which pending messages to hold back.
 
-        The latest held-back messages are moved too, unless this run treats held-back messages as lost.
+        Queued messages are treated as newly sent again. So are the latest held-back messages, unless this run is set to
+        lose them.
         """
         self._run.fresh[:0] = ([] if self._loses else self._held[-8 * self._run.n :]) + self._free.drain()
         self._held = []
@@ -285,10 +287,9 @@ class Scheduler:
         return None
 
     def _interrupt(self, link: Link) -> Iterator[Step]:
-        """Yield steps that crash a replica for good in the middle of a broadcast, which only a random subset receives.
+        """Yield steps that cut a broadcast short: some replicas receive the message, then its sender stops for good.
 
-        `link` is the (sender, receiver, kind) of the broadcast message. Nothing is yielded if the crash would exceed
-        the fault bound.
+        `link` is the message's (sender, receiver, kind). Nothing is yielded if the crash would exceed the fault bound.
         """
         run, rng, (sender, _, kind) = self._run, self._rng, link
         if run.script.byzantine in (None, sender) and not isinstance(run.facts.shape, Lottery):
@@ -321,8 +322,9 @@ class Queue:
     def __init__(self, rng: random.Random, classify: Callable[[Link], Hashable] = len, hurry: float = 0.3) -> None:
         """Create an empty queue, in which each class of messages gets a random priority.
 
-        `classify` maps a message's (sender, receiver, kind) to its class; by default there is only one class. `hurry`
-        is the probability of firing a timer while all waiting messages are ones that `add` has demoted.
+        `classify` maps a message's (sender, receiver, kind) to its class; by default there is only one class. Repeated
+        messages can be demoted to the end of the queue. When only those remain, the fuzzer fires a timer with
+        probability `hurry`.
         """
         self.ranks: defaultdict[Hashable, float] = defaultdict(rng.random)
         self._rng, self._classify, self._hurry = rng, classify, hurry
@@ -343,7 +345,8 @@ class Queue:
     def timer_probability(self, usual: float) -> float:
         """Return the probability that the fuzzer fires a timer next instead of delivering a message.
 
-        It is 1 for an empty queue, the queue's `hurry` if only demoted messages wait, and `usual` otherwise.
+        The result is normally `usual`. It is 1 if the queue is empty. It is the constructor's `hurry` if the queue
+        holds only repeated messages that were demoted to its end.
         """
         return 1 if not self._waiting else self._hurry if self._waiting[0][0] else usual
 
@@ -423,9 +426,9 @@ class Ambush(Scheduler):
                 self._leaders += [absent] * self._rng.choice([0, 0, 3])
 
     def _interrupt(self, link: Link) -> Iterator[Step]:
-        """Drop all queued and newly sent messages, so that no replica learns what the sender on `link` has just learnt.
+        """Drop all queued and newly sent messages, to keep what their senders know from the other replicas.
 
-        Sometimes this also yields steps that restart replicas.
+        Sometimes this also yields steps that restart replicas. `link` is unused.
         """
         self._run.fresh.clear()
         self._free.drain()
@@ -445,10 +448,11 @@ class Liar:
         """Probability that the echo of a vote names a block that does not exist."""
 
     def echo(self, delivery: Step, message: Message) -> Iterator[Step]:
-        """Yield a step in which the Byzantine replica sends an honest replica's `message` under its own signature.
+        """Yield a step in which the Byzantine replica repeats an honest replica's `message` under its own signature.
 
-        The copy goes to the receiver of the step `delivery`. Each message is copied once, which gives every vote and
-        timeout a second signer.
+        This gives votes and timeouts a second signer. `delivery` is the step that delivers the original, and the repeat
+        goes to the same receiver. Each receiver gets a given repeat only once. Proposals and block fetches are not
+        repeated.
         """
         if (
             delivery.sender in self._others
@@ -463,9 +467,9 @@ class Liar:
                 yield delivery._replace(verb="echo")
 
     def lie(self, victim: int | None) -> Iterator[Step]:
-        """Yield steps that send new or repeated forgeries to one or more replicas, preferring `victim`.
+        """Yield steps in which the Byzantine replica sends forged messages to other replicas, often only to `victim`.
 
-        A forgery may also become a rule that corrupts all later messages of its kind.
+        Sometimes a step instead makes the Byzantine replica alter all its later messages of one kind.
         """
         rng, others = self._rng, self._others
         if self._left <= 0:
@@ -480,9 +484,10 @@ class Liar:
             yield from (lie._replace(verb="corrupt" if lasting else "forge", replica=to) for to in receivers)
 
     def lie_last(self, victim: int | None) -> Iterator[Step]:
-        """Yield the last steps with forged messages, just before the network becomes timely.
+        """Yield steps that send a few final forged messages, just before the test of recovery begins.
 
-        They preferably target the replica that has committed least, or `victim` if no honest replica is behind.
+        The preferred receiver is the honest replica that has committed least. If no honest replica is behind, it is
+        `victim`.
         """
         heights = self._run.progress.heights
         behind = min(self._rng.sample(self._others, len(self._others)), key=heights.__getitem__)

@@ -20,17 +20,21 @@ _STEP: Final = re.compile(
 
 
 class Step(NamedTuple):
-    """One step of a script. An impossible step is skipped, so any subsequence of a script is a valid script.
+    """One action in a fuzzer script. `verb` is one of these:
 
-    - `deliver`: a message in transit arrives. `duplicate`: it arrives, and stays in transit.
-    - `forge`: the Byzantine replica signs and sends a message that it has sent or received, with one field changed.
-    - `echo`: it signs a message that is in transit as its own, and sends that to the same receiver.
-    - `corrupt`: from now on it makes that change in every message of that kind to that replica.
-    - `lead`: the replica leads the next turn whose leader no replica has looked up yet.
-    - `fire`: the replica's earliest timer fires.
-    - `restart`: the replica starts again from its store. `crash`: the same, but in the middle of its next event that
-      sends a message, right after that message. `stop`: the replica is down for good.
+    - `deliver`: a message in transit arrives at `replica`.
+    - `duplicate`: the message arrives, and also stays in transit.
+    - `forge`: the Byzantine replica changes one field of a message that it has sent or received, and sends the result.
+    - `echo`: the Byzantine replica copies a message in transit, and sends it to `replica` under its own signature.
+    - `corrupt`: like `forge`, but the change applies to all later messages of that kind to `replica`.
+    - `lead`: `replica` takes the next turn as leader that is still unassigned.
+    - `fire`: the earliest timer of `replica` fires.
+    - `restart`: `replica` starts again from its store.
+    - `crash`: `replica` restarts in the middle of an event, right after the next message that it sends.
+    - `stop`: `replica` goes down for good.
     - `rewind`: the Byzantine replica restarts without its last writes, so that it may vote and propose differently.
+
+    An impossible step is skipped, so a script stays valid when steps are removed.
     """
 
     verb: str

@@ -98,15 +98,17 @@ class Arena:
         )
 
     def hearing(self, groups: Partition, told: tuple[int, ...] = ()) -> Hearing:
-        """Return the receivers of each node's messages under the partition `groups`. Nodes in `told` receive from all
-        nodes."""
+        """Return a table of which nodes receive each node's messages when the network is partitioned into `groups`.
+
+        Nodes in `told` receive from all nodes, whatever their group.
+        """
         hearing = self._hearing.get((groups, told))
         if hearing is None:
             hearing = self._hearing[groups, told] = Hearing(groups, self.space.committee.n, self.space.twin, told)
         return hearing
 
     def hearing_votes(self, choice: Round) -> Hearing:
-        """Return the receivers of each node's votes in the round `choice`."""
+        """Return a table of which nodes receive each node's votes in `choice`, one round of a Twins schedule."""
         groups = choice.votes_reach
         return self.hearing(groups, groups[0]) if groups else self.hearing(choice.groups)
 

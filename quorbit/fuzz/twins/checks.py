@@ -166,7 +166,11 @@ class TwinsWatch:
             self.violate(f"certificates: two of view {certificate.view} ({certificate.phase}) contradict each other")
 
     def _voted(self, node: int, vote: CastVote) -> None:
-        """Check that an honest replica votes once, and compare its vote with those of others."""
+        """Record a vote of `node`, and report a violation if an honest replica has cast two conflicting votes.
+
+        The vote is also compared with other nodes' votes, to note in the outcome whether the schedule caused
+        disagreement.
+        """
         phase, view, height, block = vote
         place = (phase, view, height if self._by_height else 0)
         if node in self._copies:
@@ -178,9 +182,9 @@ class TwinsWatch:
             self.outcome.features.add(LOCKS)
 
     def _compare_copies(self, place: tuple[str, int, int], block: BlockId) -> None:
-        """Record an equivocation if the duplicated replica proposed or voted for a block other than `block` at `place`.
+        """Record that the duplicated replica proposed or voted for `block` at `place`, a (phase, view, height) triple.
 
-        `place` is a (phase, view, height) triple.
+        If either of its two copies chose a different block there before, this counts as an equivocation.
         """
         if self._of_copies.setdefault(place, block) != block:
             self.outcome.features.add(EQUIVOCATIONS)

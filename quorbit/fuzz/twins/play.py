@@ -147,9 +147,9 @@ class Play:
         self.watch.outcome.choices = choices
 
     def in_common(self, rounds: int) -> int:
-        """Return how many events of this simulation would be identical under any schedule with the same first rounds.
+        """Return how many of this simulation's first events depend only on the first `rounds` rounds of its schedule.
 
-        `rounds` is the number of those shared rounds.
+        Another schedule that begins with the same rounds can reuse those events.
         """
         # A schedule that does not wait for recovery ends at `over`, even if this play went further.
         untouched = self.untouched[rounds] if rounds < len(self.untouched) else self.events
@@ -175,9 +175,9 @@ class Play:
     def run(self, recover: bool = True) -> Outcome:
         """Simulate the schedule and return its outcome.
 
-        With `recover`, the simulation ends when all honest replicas have committed a new block after the schedule's
-        end. Otherwise it ends when one of them leaves the last round. It also ends if no event is left or replicas have
-        stalled.
+        If `recover` is false, the simulation ends as soon as an honest replica is past the schedule's last round. If it
+        is true, the simulation continues until every honest replica has committed a new block after that round. A stall
+        ends it in either case.
         """
         waiting = self.watch.waiting
         healed_ns = self.length * self.round_ns
@@ -255,10 +255,10 @@ class Play:
         self._execute(node, replica.start(dict(self.stores[node]), self.now_ns))
 
     def _deliver(self, machines: Machines, sender: ReplicaId, message: Message) -> None:
-        """Deliver `message` to its receivers, which `machines` lists as one tuple of nodes per machine.
+        """Deliver `message` from `sender` to the receiving nodes, which `machines` groups by machine.
 
-        The two copies of the duplicated replica share a machine. Messages that a machine sends to itself are delivered
-        before the next machine is served.
+        Each machine holds one node, except that the two copies of the duplicated replica share one. A machine handles
+        any messages that it sends to itself before the next machine gets `message`.
         """
         receives, now_ns, own = self.receives, self.now_ns, self.own
         for machine in machines:
@@ -305,11 +305,10 @@ class Play:
                 self.timers[node].pop(effect.timer, None)
 
     def _hold_back_late(self, node: int, effects: Sequence[Effect]) -> Sequence[Effect]:
-        """Hold back messages among the `effects` of `node`, a copy of the duplicated replica, and return the other
-        effects.
+        """Delay the messages of the duplicated replica in the round that the schedule marks as late.
 
-        The schedule may mark one round as late. The first message of that round and all messages after it are held
-        back.
+        `effects` are the actions requested by `node`, one of that replica's two copies. Returns the effects to execute
+        now. Once a message of the late round is held back, later messages are held back too, which keeps their order.
         """
         sends = [effect for effect in effects if isinstance(effect, Broadcast | Send)]
         if not sends or not (self.held_back or any(self._round_of(node, each.message) == self.late for each in sends)):
@@ -328,8 +327,10 @@ class Play:
             self._execute(node, (effect,))
 
     def _note_progress(self, node: int) -> None:
-        """Update the progress of the schedule after `node` entered a view or committed. Only honest replicas advance
-        the schedule."""
+        """Advance the schedule if `node` is the first honest replica to reach a new round.
+
+        Call this after `node` has entered a view or committed.
+        """
         if self.identity[node] != self.twin:
             number = self._round_at(node)
             if number > self.furthest:
@@ -365,22 +366,23 @@ class Play:
         heappush(self.alarms, (at_ns, self.serial, node, timer))
 
     def _round_at(self, node: int) -> int:
-        """Return the current round of `node`, which follows from its view and the next height that it can commit."""
+        """Return the round of the schedule that `node` is in, judged by its view and its committed height."""
         return self.rounds.place(self.views[node], self.finals[node] + 1)
 
     # Messages
 
     def _send(self, node: int, message: Message, to: int) -> None:
-        """Send `message` from `node` to the replica `to`, or to all (`_TO_ALL`), unless a partition blocks it.
+        """Send `message` from `node` to the replica `to`, or to all replicas if `to` is `_TO_ALL`.
 
-        The partition is that of the message's round, and expires at a fixed time. The expiry is compared with the time
-        of sending for the duplicated replica's messages, and with the time of arrival for all others.
+        Each round of the schedule has a network partition. The partition of the message's round may block some
+        receivers.
         """
         me, now_ns = self.identity[node], self.now_ns
         due_ns = now_ns + self.arena.delay_ns
         number = self._round_of(node, message)
         hearing = self.hearing[0]
         # A round's partition is lifted when the round's time is over.
+        # The time of sending counts for the duplicated replica's messages, and the time of arrival for all others.
         if 0 < number <= self.length and (now_ns if me == self.twin else due_ns) < number * self.round_ns:
             self._use(number)
             hearing = (self.voting if type(message) is Vote else self.hearing)[number]
@@ -397,9 +399,10 @@ class Play:
         self.queue.append((due_ns, self.serial, node, message, machines if number != _RECEIVERS else None, to))
 
     def _round_of(self, node: int, message: Message) -> int:
-        """Return the round of the schedule whose partition applies to `message`, which `node` sends.
+        """Return the number of the round whose network partition applies to `message`, sent by `node`.
 
-        The result is `_OUTSIDE` if no partition applies, and `_RECEIVERS` if each receiver's current round decides.
+        There are two special results. `_OUTSIDE` means that no partition applies. `_RECEIVERS` means that each receiver
+        uses the partition of the round that it is in.
         """
         kind = type(message)
         if kind is Fetch or kind is Ancestors:
@@ -410,9 +413,10 @@ class Play:
         return number
 
     def _receivers(self, sending_node: int, to: int) -> Machines:
-        """Return the nodes that receive a message without a view, which `sending_node` sent to `to`.
+        """Return the nodes that receive a message from `sending_node` to `to`, grouped by machine.
 
-        Each addressee receives it only if the partition of that addressee's current round allows.
+        This is for messages that belong to no view. Such a message reaches a node only if the partition of that node's
+        current round allows it.
         """
         everybody = self.hearing[0]
         meant = everybody.all[sending_node] if to == _TO_ALL else everybody.one[sending_node][to]

@@ -42,8 +42,10 @@ earlier rounds."""
 
 
 def set_partitions(nodes: int, most_groups: int) -> Iterator[Partition]:
-    """Yield all partitions of `nodes` nodes into at most `most_groups` groups, ordered by their restricted growth
-    strings."""
+    """Yield every way to split the nodes 0 to `nodes` - 1 into at most `most_groups` groups.
+
+    The order is fixed, and starts with all nodes in one group.
+    """
 
     def grow(groups: list[list[int]], node: int) -> Iterator[Partition]:
         if node == nodes:
@@ -100,14 +102,14 @@ class Space:
         return tuple(self._digits(index, self.rounds))
 
     def spread(self) -> Iterator[Choices]:
-        """Yield every schedule once, in a fixed order that samples the whole space evenly even if it is stopped early.
+        """Yield every schedule once, in a fixed order that samples the whole space evenly even if stopped early.
 
-        Schedules come in families that differ only in their last two rounds. From one family to the next, the index
-        advances by about 0.618 times the number of families, so that all rounds keep changing. This stride is coprime
-        to that number, so every family is visited.
+        Schedules come in families: batches that differ only in their last two rounds.
         """
         steps = [max(1, len(self.choices) // fan) for fan in FANS[-self.rounds :]]
         families = int(len(self.choices) ** (self.rounds - len(steps))) * math.prod(steps)
+        # A stride of about 0.618 times the number of families keeps all rounds changing. It is made coprime to that
+        # number, so that every family is visited.
         stride = (math.isqrt(5 * families**2) - families) // 2
         while math.gcd(stride, families) > 1:
             stride += 1

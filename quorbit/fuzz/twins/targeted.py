@@ -45,10 +45,10 @@ def _copy_rng(rng: random.Random) -> random.Random:
 
 
 def _play_with_continuations(arena: Arena, aim: Aim, choices: Choices) -> Iterator[Outcome]:
-    """Simulate the schedule `choices` and yield its outcome, possibly followed by the outcomes of variants.
+    """Simulate the schedule `choices` and yield its outcome. If it is promising, also yield the outcomes of variants.
 
-    Variants are tried if one honest replica committed a block that another had not. They keep the schedule up to that
-    round, and `aim` draws the rest.
+    A schedule is promising if, in some round, one honest replica committed a block that another had not. Each variant
+    keeps the schedule up to that round, and continues with new rounds drawn by `aim`.
     """
     outcome = Play(arena, choices).run(recover=False)
     yield outcome
@@ -123,17 +123,19 @@ class Aim:
     def attack_on_lock(self) -> Choices:
         """Draw a schedule that tempts replicas to abandon their locked block for an older certified one.
 
-        First, only one copy of the duplicated replica receives a quorum of votes for a block. The other nodes then
-        certify a second block, and only one of them learns that the second block is final. The copy then proposes to
-        the rest.
+        The Byzantine replica runs as two copies. The attack has three stages:
 
-        In each round every node receives a quorum of votes, though not always for one block, so no node has to wait. A
-        random adversarial round may replace one of these rounds.
+        - Block A is certified, but only one Byzantine copy sees the certificate.
+        - The other nodes certify block B, and only one of them learns that B is final.
+        - The copy that knows A's certificate proposes to the remaining replicas.
+
+        Sometimes one round is replaced with a random adversarial round.
         """
         rng, twin, n = self._rng, self._space.twin, self._space.committee.n
         informed, late = rng.sample(self._honest, 2)
         hiding, other = rng.sample((twin, n), 2)
         leaders = [node for node in range(n) if node != late]
+        # In each round every node receives a quorum of votes, though not always for one block, so none has to wait.
         only_one_decides = ((informed,), *self._without(informed, other)[1:], (other,))
         restarts = tuple(node for node in self._honest if node != informed) if rng.random() < 0.3 else ()
         back = Round(twin, self._without(informed, other), only_one_decides, restarts)
@@ -169,10 +171,11 @@ class Aim:
         )
 
     def attack_by_memory(self) -> Choices:
-        """Draw a schedule in which replica A keeps an older certificate while the others agree on another block.
+        """Draw a schedule in which an honest replica returns from a partition with an outdated certificate.
 
-        Only replica B learns that this block is final. B is then cut off, and A rejoins the rest with its old
-        certificate.
+        - Only replica A sees the certificate of a block, and A is then cut off.
+        - The others agree on a second block, but only replica B learns that it is final.
+        - B is cut off, and A rejoins with its old certificate.
         """
         rng = self._rng
         keeper, late = rng.sample(self._honest, 2)
@@ -192,12 +195,14 @@ class Aim:
         )
 
     def attack_after_timeout(self) -> Choices:
-        """Draw a schedule in which the duplicated replica's proposal arrives just after the honest replicas have timed
-        out.
+        """Draw a schedule in which the Byzantine replica's proposal arrives just after the honest replicas time out.
 
-        In one variant, all honest replicas restart between the timeout and the proposal, which tests whether they
-        persisted the timeout. In the other variant, one replica restarts earlier. It is then the first to see a quorum
-        of timeouts, and leads the next view before the proposal arrives.
+        One of two variants is chosen:
+
+        - All honest replicas restart between their timeout and the proposal. This tests that they persisted the
+          timeout.
+        - One replica restarts early, and is then the first to see a quorum of timeouts. It leads the next view before
+          the late proposal arrives.
         """
         rng, twin, honest = self._rng, self._space.twin, self._honest
         together = (self._everybody,)
@@ -238,10 +243,11 @@ class Aim:
         )
 
     def attack_with_few(self) -> Choices:
-        """Draw a schedule in which a leader that missed a committed block proposes with too little support.
+        """Draw a schedule that tests whether a leader with too little support can override a committed block.
 
-        The leader is one copy of the duplicated replica, and one honest replica misses the block too. The proposal can
-        rely only on these two nodes. Only one other replica knows that the block is final.
+        The Byzantine replica runs as two copies. One copy and one honest replica miss a block. Another honest replica
+        alone learns that the block is final, and is cut off. The uninformed copy then leads, backed only by the
+        uninformed honest replica.
         """
         rng, twin = self._rng, self._space.twin
         copy, other = rng.sample((twin, self._space.committee.n), 2)
@@ -260,11 +266,11 @@ class Aim:
         )
 
     def attack_by_two_blocks(self) -> Choices:
-        """Draw a schedule in which the duplicated replica proposes two blocks, and both are certified and extended.
+        """Draw a schedule in which the Byzantine replica proposes blocks A and B, and both are certified and extended.
 
-        Only the next leader sees the first block's certificate, and that leader is cut off. The others certify the
-        second block, which only one copy of the duplicated replica learns. Then one replica commits the first block
-        alone, and the others continue with the second.
+        - Only the next leader sees A's certificate, and that leader is cut off.
+        - The others certify B, but only one of the Byzantine replica's two copies sees that certificate.
+        - One replica commits A alone, while the others continue with B.
         """
         rng, twin, other = self._rng, self._space.twin, self._space.committee.n
         early, late = rng.sample(self._honest, 2)
@@ -284,10 +290,11 @@ class Aim:
         )
 
     def attack_after_silence(self) -> Choices:
-        """Draw a schedule in which the duplicated replica leads after some views without a proposal.
+        """Draw a schedule in which the Byzantine replica leads after some views without a proposal.
 
-        Before that, one replica commits alone and is cut off, and the others certify the same chain. By the time the
-        duplicated replica leads, those others know the newest certificate and have not voted since.
+        - One honest replica commits alone and is cut off. Views that it leads now have no proposal.
+        - The others certify more blocks of the same chain, and then pass through such an empty view.
+        - The Byzantine replica leads. The others know the newest certificate, and have not voted since.
         """
         rng = self._rng
         late = rng.choice(self._honest)
