@@ -94,7 +94,7 @@ RECENT := import sys; sys.exit(sys.version_info < (3, 11))
 pictures: .venv/ready
 	$(BIN)/python -m benchmarks.pictures
 
-# The tables and charts of studies in docs/; some quarter of an hour.
+# The tables and charts of studies in docs/; about two CPU-hours.
 studies: .venv/ready
 	$(BIN)/python -m benchmarks.studies
 
