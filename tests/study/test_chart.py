@@ -174,7 +174,10 @@ def test_an_overloaded_point_is_marked_in_every_output_of_the_stored_study(lab, 
         assert main(["report", "studies/lab", "--format", form]) == 0
         assert "cover only the" in capsys.readouterr().out
     assert main(["report", "studies/lab"]) == 0
-    assert Path("studies/lab/report.html").read_text().count("† ") >= 4
+    page = Path("studies/lab/report.html").read_text()
+    assert page.count("† Overloaded") == 3, "in the wide figure, the narrow figure and under the table"
+    assert page.count("†</text>") == 2, "at the point in both figures"
+    assert "†</small>" in page, "in the table's cell"
     assert main(["plot", "studies/lab", "--x", THROUGHPUT, "--y-scale", "log"]) == 0
     assert b"/MediaBox [ 0 0 252 " in Path("lab.pdf").read_bytes()  # 88.9 mm
     assert main(["plot", "studies/lab", "--x", "luck"]) == 2
