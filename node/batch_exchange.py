@@ -118,14 +118,12 @@ class _Author:
 
 @dataclass(slots=True)
 class _Blocked:
-    """A consensus message that is held back until the receiver has the transaction batches that it refers to.
-
-    `lanes` is the number of batch creators whose batches are still missing. `crashes` is the receiver's crash count
-    when the message arrived; a further crash loses the message.
-    """
+    """A consensus message that is held back until the receiver has the transaction batches that it refers to."""
 
     envelope: Envelope
+    # The number of batch creators whose batches are still missing.
     lanes: int
+    # The receiver's crash count when the message arrived; a further crash loses the message.
     crashes: int
 
 
@@ -342,11 +340,10 @@ class BatchExchange(Intake):
     # Fetching
 
     def _want(self, me: int, lane: int, batches: int, holder: int, now_ns: int, *, author_first: bool = False) -> None:
-        """Make replica `me` fetch the transaction batches that it is missing from one creator, the replica `lane`.
+        """Make replica `me` fetch any that it lacks of the first `batches` batches created by replica `lane`.
 
-        `me` needs that creator's batches numbered 0 to `batches - 1`. The peer `holder` is known to have them, and is
-        normally asked first. Set `author_first` to ask the creator first; this has no effect on a fetch that is already
-        under way.
+        `holder` is a peer known to have these batches. A new fetch asks `holder` first, or the creator if
+        `author_first` is set.
         """
         stored = self._batches.stored[me][lane]
         if batches <= stored:
@@ -362,12 +359,12 @@ class BatchExchange(Intake):
         self._request(me, lane, fetch, now_ns)
 
     def _request(self, me: int, lane: int, fetch: _Fetch, now_ns: int) -> None:
-        """Make replica `me` send a peer the next request for missing transaction batches created by replica `lane`.
+        """Send replica `me`'s next request for missing transaction batches that replica `lane` created.
 
-        `fetch` records which batches are needed and which were already requested. Only the `FETCH_WINDOW` batches after
-        the last stored one may be requested.
+        `fetch` records which batches are needed, which were already requested, and which peer to ask.
         """
         stored = self._batches.stored[me][lane]
+        # Only the `FETCH_WINDOW` batches after the last stored one may be requested.
         first, end = max(stored, fetch.requested), min(fetch.wanted, stored + FETCH_WINDOW)
         fetch.requested = max(first, end)
         if numbers := tuple(number for number in range(first, end) if number not in fetch.early):
@@ -375,9 +372,9 @@ class BatchExchange(Intake):
             self._transmit(me, fetch.holders[0], REQUEST, size_bytes, BatchRequest(me, lane, numbers), now_ns)
 
     def _retry(self, alarm: tuple[int, int, _Fetch, int], now_ns: int) -> None:
-        """Handle the timeout of a request for batches, and set the next timeout.
+        """Ask another peer for missing transaction batches if the last request timed out without progress.
 
-        If none of the batches was stored in the meantime, ask the next peer and double the timeout.
+        Also schedules the next timeout. The timeout doubles after each failure, up to a limit.
         """
         me, lane, fetch, stored_before = alarm
         if self._fetches.get((me, lane)) is not fetch:
@@ -424,9 +421,9 @@ class Dealer:
     def deal(self, dealt: int, now_ns: int) -> None:
         """Distribute the next few thousand transactions among the running replicas, and schedule the next call.
 
-        `dealt` is the number of transactions distributed so far. Transactions that arrive after the next crash or
-        restart are left for a later call, because the set of running replicas changes then.
+        `dealt` is the number of transactions distributed so far.
         """
+        # Stop at the next crash or restart, because the set of running replicas changes then.
         until_ns = now_ns + 1 + int(min(_DEALT_AT_ONCE * 1e9 / self.rate_per_s, self.end_ns - now_ns))
         up = []
         for replica, windows in enumerate(self.windows_down):

@@ -74,7 +74,7 @@ class BatchedLanes(Lanes):
         return super()._size(payload.lanes)
 
     def batches_before(self, lane: int, transaction: int) -> int:
-        """Count the batches of replica `lane` that begin before its transaction number `transaction`."""
+        """Count the batches created by replica `lane` whose first transaction has an index below `transaction`."""
         return min(bisect_left(self.bounds[lane], transaction), len(self.sealed_ns[lane]))
 
     def payloads(self, me: ReplicaId) -> Payloads:
@@ -94,17 +94,19 @@ class BatchedLanes(Lanes):
         return LanePayload(parent.payload.end, count, self._size(spans), spans)
 
     def _stored_from(self, me: int, lane: int, first: int) -> Iterator[tuple[int, int, int]]:
-        """Yield the transaction batches that replica `me` has stored from one creator, the replica `lane`.
+        """Yield the transaction batches that replica `lane` created and replica `me` has stored.
 
-        Batches that begin before the creator's transaction number `first` are skipped. Each item is (creation time,
-        `lane`, number of the first transaction after the batch).
+        Batches that begin before transaction number `first` are skipped. Each item is (creation time, `lane`, end),
+        where `end - 1` is the batch's last transaction.
         """
         for number in range(self.batches_before(lane, first), self.stored[me][lane]):
             yield self.sealed_ns[lane][number], lane, self.bounds[lane][number + 1]
 
     def valid(self, payload: AnyPayload, parent: Block, now_ns: int) -> bool:
-        """Return True if `payload` validly continues the chain of `parent` and consists of whole batches created by
-        `now_ns`."""
+        """Return True if `payload` is valid for a child of the block `parent`.
+
+        The payload must continue where `parent` stopped, and contain only whole batches that were created by `now_ns`.
+        """
         if not super().valid(payload, parent, now_ns):
             return False
         return all(self._ends_batch(lane, first + count, now_ns) for lane, first, count in payload.lanes if count)

@@ -136,10 +136,10 @@ class Intake:
             self._lanes.clients[parcel.client].lost[reason] += 1
 
     def _deliver(self, replica: int, parcel: Envelope | Parcel, due_ns: int) -> int | None:
-        """Handle `parcel` on its arrival at `replica`: a consensus message, a transaction, a batch or a batch request.
+        """Handle the arrival of the message `parcel` at `replica`.
 
-        Returns the time at which the replica's CPU has finished checking it, which is the earliest time to relay it.
-        Returns None if it is lost.
+        The message is a consensus message, a transaction, a batch or a request for a batch. Returns the time at which
+        the replica has checked the message and may relay it, or None if the message is lost.
         """
         if isinstance(parcel, Envelope):
             return self._hosts[replica].deliver(parcel, due_ns)

@@ -61,11 +61,8 @@ class Lane:
         return bisect_right(self._end_bytes, self._end_bytes[first] + max_bytes) - 1
 
     def entered_by(self, now_ns: int) -> int:
-        """Return the number of transactions that entered the mempool by `now_ns`.
-
-        This can be fewer than all recorded transactions. A replica with a busy CPU records each one in advance, with
-        the future time at which the CPU will have hashed it.
-        """
+        """Return the number of transactions that entered the mempool by `now_ns`."""
+        # Entry times can lie in the future: a busy CPU records a transaction with the time it will have hashed it.
         return bisect_right(self.entered_ns, now_ns)
 
     def bytes_of(self, first: int, end: int) -> int:
@@ -181,10 +178,10 @@ class Lanes(Observer):
         return lane.bytes_of(min(end_of(self._final[replica], number), len(lane)), len(lane))
 
     def unshared(self, replica: int, shared: Counter[int], now_ns: int) -> Iterator[tuple[int, int, int]]:
-        """Yield the transactions that `replica` took in by `now_ns` and has not yet sent to its peers.
+        """Yield the ranges of transactions that `replica` took in by `now_ns` and has not yet sent to its peers.
 
-        Each item is (lane, first, end): indices `first` to `end - 1` of one transaction queue (lane). `shared` gives
-        the number of transactions already sent from each lane.
+        Each item is (queue number, first index, index after the last). `shared` maps each of the replica's transaction
+        queues to the number of transactions already sent.
         """
         for number in self._lanes_at[replica]:
             end = self.lanes[number].entered_by(now_ns)
@@ -202,10 +199,9 @@ class Lanes(Observer):
             self._final[replica] = block.payload
 
     def known(self, replica: int, lane: int) -> KnownRanges:
-        """Return the index ranges of the transactions that `replica` has received from a peer's transaction queue.
+        """Return the index ranges of the transactions that `replica` has received from a peer's queue number `lane`.
 
-        `lane` is the number of that queue. A transaction counts as received if it came in a batch from a peer, or in a
-        block that `replica` has committed.
+        Transactions in blocks that `replica` has committed also count as received.
         """
         known = self._known[replica].get(lane)
         if known is None:

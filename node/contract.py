@@ -105,11 +105,10 @@ class Contract:
         return ProtocolError(f"protocol {self._name}, replica {me}, {handler} at {time} s: {fault}")
 
     def place(self, called: Sequence[FrameSummary], verb: str) -> str:
-        """Format the location of a failure in the protocol's source file, as " (file:line, in function)".
+        """Format where a protocol failed, for an error message: " (mine.py:12, in on_timer)".
 
-        `called` is the call stack, innermost frame last. Returns "" if no frame is in the protocol's file. If the
-        innermost frame is in another file, its location is added after the words `verb`, as in " (mine.py:12, in
-        on_timer; raised at helper.py:3)".
+        `called` is the call stack, innermost frame last. Returns "" if no frame is in the protocol's file. `verb`
+        introduces a deeper location in another file, as in "raised at helper.py:3".
         """
         own = next((frame for frame in reversed(called) if frame.filename == self._file), None)
         if own is None:

@@ -84,9 +84,9 @@ class Cpu(msgspec.Struct, frozen=True, kw_only=True):
     def _aggregates_ns(self, envelope: Envelope, unseen: Set[bytes]) -> int:
         """Return the CPU time to verify the signatures in `envelope` when each certificate is one aggregate signature.
 
-        `unseen` holds the signatures that are not in the cache. A certificate is charged in full if it contains any of
-        them. Those outside certificates are charged one by one.
+        `unseen` holds the signatures that are not in the cache of verified signatures.
         """
+        # A certificate with any unseen signature is charged in full. Other unseen signatures are charged one by one.
         cost_ns, alone = 0, set(unseen)
         for signatures in {signatures for _, signatures in envelope.aggregates}:
             if not unseen.isdisjoint(signatures):
@@ -220,8 +220,9 @@ class Processor:
         return SIGNATURE_CACHE_SIZE + 1 - self._new
 
     def _remember(self, verified: int) -> None:
-        """Count `verified` new signatures in the cache, and evict its older half if the newer half is full."""
+        """Add `verified` to the count of newly cached signatures, and evict old signatures if the cache is full."""
         self._new += verified
+        # The cache has two halves. When the newer half is full, the older half is evicted.
         if self._new > SIGNATURE_CACHE_SIZE:
             self._seen, self._seen_before, self._new = set(), self._seen, 0
 

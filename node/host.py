@@ -158,11 +158,8 @@ class Host:
                 self._clock.at(end_ns, self._boot)
 
     def power_on(self, at_ns: int = 0) -> None:
-        """Schedule the replica's first start at `at_ns`.
-
-        Nothing is scheduled if `at_ns` is 0 and the replica begins the run crashed. Its scheduled restart starts it
-        instead.
-        """
+        """Schedule the replica's first start at `at_ns`."""
+        # A replica that begins the run crashed is not started at time 0: its scheduled restart starts it.
         if at_ns or not any(begin_ns == 0 for begin_ns, _ in self._windows_down):
             self._clock.at(at_ns, self._boot)
 
@@ -174,9 +171,8 @@ class Host:
     def blame(self, event: Event, fault: str, frames: Sequence[FrameSummary] = (), verb: str = "") -> ProtocolError:
         """Build the `ProtocolError` for a failure of the replica while it handled `event`.
 
-        `fault` says what went wrong. The error also names the failing line of the protocol, found in the traceback
-        `frames`. If the traceback ends in another file, that location is added after the words `verb`, such as "raised
-        at".
+        `fault` says what went wrong, and the traceback `frames` says where. `verb` is a phrase such as "raised at" that
+        introduces a location outside the protocol's file.
         """
         ours = max((number for number, frame in enumerate(frames, 1) if frame.filename == __file__), default=0)
         where = self.contract.place(frames[ours:], verb)
@@ -394,9 +390,9 @@ class Host:
         self.contract.checked.add(kind)
 
     def _seal(self, message: Message, to: ReplicaId | None = None, second_copy: bool = False) -> Envelope:
-        """Sign a message and wrap it in an envelope. A signature that a Byzantine replica has already set is kept.
+        """Sign `message`, unless a Byzantine replica has already signed it, and wrap it in an envelope.
 
-        A block's proposal time is recorded here, before signing.
+        If the message proposes a block, the proposal is recorded in the trace before signing.
         """
         block = message.proposes()
         if block is not None:

@@ -171,8 +171,10 @@ class PartitionedMempool(Mempool):
 
 
 class FullBlocks(Mempool):
-    """A `Mempool` that fills every block to an exact size. Transactions are made when they are proposed, so they have
-    no arrival times. The last one in a block may be shorter than the others."""
+    """A mempool that generates transactions on demand, to fill every block to an exact size.
+
+    The transactions have no arrival times. The last transaction in a block may be shorter than the others.
+    """
 
     def __init__(self, transaction_bytes: int, block_bytes: int, per_replica: bool) -> None:
         """Create the pool. Set `per_replica` if all replicas propose at once, each its own transactions."""

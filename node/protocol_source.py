@@ -126,14 +126,14 @@ def loaded_source(module: str) -> Source | None:
 
 
 def find_other_version(module: str, folder: Path) -> tuple[Path, Path] | None:
-    """Detect whether this process has already loaded `module` from different code than the code in `folder`.
+    """Check whether this process has already loaded a version of `module` other than the one in `folder`.
 
-    Returns (file in `folder`, loaded file) if so, and otherwise None. Files normally count as different if their paths
-    differ. If either version was saved with a run's results, their contents are compared instead.
+    Returns the two conflicting files as (file in `folder`, loaded file), or None if there is no conflict.
     """
     wanted, loaded = module_file(folder, module), _SOURCES.get(module)
     if wanted is None or loaded is None or module not in loaded.files:
         return None
+    # Compare paths, unless either version was saved with the results of a run: then compare contents.
     if not is_kept(folder) and not is_kept(loaded.root):
         found = loaded.files[module][0]
         return None if os.path.realpath(wanted) == os.path.realpath(found) else (wanted, found)

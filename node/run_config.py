@@ -137,11 +137,10 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         tally: MakeTally = Tally,
         ballots: MakeBallots = brought_one_by_one,
     ) -> Callable[[], StateMachine]:
-        """Return a function that creates replica `me`. The replica's host calls it at every start and restart.
+        """Return a function that creates replica `me`, with any Byzantine behaviour that the scenario assigns to it.
 
-        The replica gets any Byzantine behaviours that the scenario assigns to it. `misbehaviours` counts, for each
-        fault of the scenario, how often they deviate from the protocol. `tally` and `ballots` create the replica's vote
-        collectors.
+        The function is called at every start and restart. `misbehaviours` collects the number of protocol violations
+        for each fault in the scenario. `tally` and `ballots` create the replica's vote collectors.
         """
         parameters = msgspec.convert(self.parameters, protocol.Parameters)
         mine = [each for each in self.adversaries if me in each.replicas]

@@ -102,9 +102,9 @@ class _Watchdog(threading.Thread):
             self.join()
 
     def run(self) -> None:
-        """Poll the hosts until stopped, and interrupt any handler that has been running for `_TICKS` polls.
+        """Poll the hosts until stopped, and interrupt any protocol handler that exceeds its time limit.
 
-        If the handler still runs `_GRACE_TICKS` polls later, call the `last_resort` callback.
+        If the handler still runs after a grace period, call the `last_resort` callback.
         """
         tick_s = max(self._patience_s / _TICKS, _SHORTEST_TICK_S)
         seen: tuple[Host, Event] | None = None

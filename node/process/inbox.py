@@ -36,8 +36,8 @@ class ReceivedFrame(NamedTuple):
 class Inbox:
     """A queue that holds received frames (signed messages) until shortly before they are due for delivery.
 
-    Frames are passed to the callback `accept` in order of arrival. A frame waits no longer than until `VERIFY_AHEAD_NS`
-    before its due time. The callback `due_ns(frame, body)` returns that due time for this node.
+    The callback `due_ns` gives a frame's delivery time at this node. The callback `accept` receives the frames in order
+    of arrival, each at least `VERIFY_AHEAD_NS` before its delivery time if possible.
     """
 
     def __init__(

@@ -63,10 +63,10 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
         )
 
     def boot_ns(self, passed_ns: int) -> int | None:
-        """Return the time at which this node should start its replica. `passed_ns` is the current time of the run.
+        """Return the earliest time at or after `passed_ns` at which this node may start its replica.
 
-        Normally that is now, or 0 if the run has not begun. During a scheduled downtime it is the end of the downtime,
-        or None if the downtime never ends.
+        A replica cannot start before time 0 or during a scheduled downtime. Returns None if the replica is down for
+        good.
         """
         begin_ns = max(0, passed_ns)
         for down_ns, up_ns in self.windows_down:

@@ -64,9 +64,10 @@ class Lateness:
     def at(self, share: float, missing: int = 0) -> float:
         """Return a quantile of the delivery lateness in µs; for example, `share` = 0.99 gives the 99th percentile.
 
-        The result is the ⌈share·m⌉-th smallest of the m values, or 0 if there are none. `missing` is the number of
-        messages that were never delivered; each counts as an infinite value.
+        `missing` is the number of messages that were never delivered; they count as infinitely late. Returns 0 if there
+        are no messages at all.
         """
+        # The quantile is the ⌈share·m⌉-th smallest of the m values.
         wanted = max(1, math.ceil(share * (self.count + missing) - 1e-9))
         seen = 0
         for lateness_us in sorted(self._buckets):

@@ -192,15 +192,15 @@ class ReliableStream:
         self._resend(sender, False, next_to_me if known else 1, greeting.boot_ns)
 
     def _request(self, sender: int, peer: _Peer) -> None:
-        """Ask `sender` to resend its broadcast and its unicast messages, each from the first one that is missing.
+        """Ask the node `sender` to resend the messages that this node has missed.
 
-        Both kinds are requested because an outage usually affects both. Does nothing within `REQUEST_TIMEOUT_NS` of the
-        previous request.
+        Does nothing if `sender` was already asked within the last `REQUEST_TIMEOUT_NS`.
         """
         now_ns = self._now_ns()
         if peer.requested_ns and now_ns - peer.requested_ns < REQUEST_TIMEOUT_NS:
             return
         peer.requested_ns = now_ns
+        # Request both broadcasts and unicasts, because an outage usually affects both.
         for to_all in (True, False):
             request = ResendRequest(to_all, peer.expected(to_all), self.boot_ns)
             self._publish(sender, self._sign(sender, request))
@@ -208,8 +208,8 @@ class ReliableStream:
     def _resend(self, to: int, to_all: bool, sequence: int, boot_ns: int) -> None:
         """Resend to the node `to` the messages that it missed, from the number `sequence` on.
 
-        Broadcasts are resent if `to_all` is True, and otherwise unicasts. The receiver's replica started at `boot_ns`
-        and needs no earlier messages, so resending begins with the first message that is due at or after that time.
+        `to_all` selects broadcasts (True) or unicasts (False). `boot_ns` is the time at which the receiver's replica
+        started.
         """
         stream = ALL if to_all else to
         sent_count = self._sent_count[stream]
@@ -217,6 +217,7 @@ class ReliableStream:
             return
         place = _receiver_index(to, self._me, stream)
         missed = [sent for sent in self._buffer if sent.to == stream and sent.sequence >= sequence]
+        # The receiver needs no messages from before its start: begin with the first one due at or after `boot_ns`.
         first = next((index for index, sent in enumerate(missed) if sent.due_ns[place] >= boot_ns), len(missed))
         missed = missed[first:]
         resumed = missed[0].sequence if missed else sent_count + 1

@@ -58,10 +58,9 @@ class ReplicaProgress(Observer):
 
 
 class NodeBus:
-    """Sends a replica's messages through the broker, each with the delivery times that the network model computes.
+    """Sends a replica's messages through the MQTT broker, each labelled with its modelled delivery times.
 
-    Messages are queued until `flush`. That method first makes the replica's persisted state durable, because the
-    messages depend on it.
+    Messages are queued until `flush`, so that the replica's state can be saved before they leave.
     """
 
     def __init__(

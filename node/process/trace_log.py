@@ -33,18 +33,15 @@ class TraceRecord(msgspec.Struct, frozen=True, array_like=True):
 
 
 class SentRecord(TraceRecord, Generic[SomeMessage], frozen=True, array_like=True, tag=0):
-    """The record of a replica sending a message (`Observer.sent`).
-
-    `to` is None for a broadcast. `second_copy` is True if the sender is the second instance of a Byzantine replica that
-    runs twice. `size_bytes` is the size of the message with its envelope. Logs of Quorbit 0.1 lack that size, so it is
-    computed from the message when they are replayed.
-    """
+    """The record of a replica sending a message (`Observer.sent`). `to` is the receiver, or None for a broadcast."""
 
     taken_ns: int
     to: ReplicaId | None
     due_ns: tuple[int, ...]
     message: SomeMessage
+    # True if the sender is the second instance of a Byzantine replica that runs twice.
     second_copy: bool = False
+    # The size of the message with its envelope. Logs of Quorbit 0.1 lack it, so `replay` computes it for them.
     size_bytes: int | None = None
 
     def replay(self, trace: Trace, replica: ReplicaId) -> None:

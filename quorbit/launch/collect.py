@@ -86,8 +86,8 @@ class ReportAssembler:
 def with_stops(records: Sequence[TraceRecord], stops_ns: Iterable[int]) -> list[TraceRecord]:
     """Return a node's trace `records` with a `StoppedRecord` inserted for each time that the node died.
 
-    `stops_ns` lists the times at which the node was found dead. A restart without such a time gets a stop too, dated at
-    the previous record, or at time 0 if there is none.
+    `stops_ns` lists the times at which the node was found dead. A death that nobody noticed is inferred from the
+    restart that follows it.
     """
     unplaced = sorted(stops_ns, reverse=True)
     whole: list[TraceRecord] = []
@@ -101,6 +101,7 @@ def with_stops(records: Sequence[TraceRecord], stops_ns: Iterable[int]) -> list[
             while unplaced and unplaced[-1] <= record.now_ns:
                 stop(unplaced.pop())
                 dead = True
+            # Nobody noticed this death: date it at the previous record, or at time 0 if there is none.
             if not dead:
                 stop(whole[-1].now_ns if whole else 0)
         whole.append(record)
@@ -121,8 +122,7 @@ class Undelivered(NamedTuple):
 def undelivered(traces: Mapping[ReplicaId, Sequence[TraceRecord]], end_ns: int) -> Undelivered:
     """Count the messages that were due by `end_ns` but that their receivers did not report as delivered.
 
-    The result has two counts: messages that were due while their receiver was down, and messages that are missing. The
-    second count starts at each receiver's last restart, because a crash can lose the records of earlier deliveries.
+    Messages that were due while their receiver was down are counted separately from those that went missing.
     """
     directions = Directions(len(traces))
     due_ns: dict[int, list[int]] = {replica: [] for replica in traces}
@@ -138,6 +138,7 @@ def undelivered(traces: Mapping[ReplicaId, Sequence[TraceRecord]], end_ns: int) 
         began_ns = 0
         for stopped_ns, began_ns in _windows_down(records, end_ns):
             down += int(((stopped_ns <= dues) & (dues < began_ns)).sum())
+        # Count from the last restart only, because a crash can lose the records of earlier deliveries.
         delivered = sum(
             len(record.lateness_us) for record in _records_since_restart(records) if isinstance(record, DeliveredRecord)
         )

@@ -280,13 +280,10 @@ class _Run:
     async def _until_all(
         self, done: Callable[[int], bool], what: str, timeout_s: float, *, interruptible: bool = True
     ) -> bool:
-        """Wait until `done(replica)` is true for every node, and return True.
+        """Wait until `done(replica)` is true for every node. Returns True, or False if Ctrl-C ended the wait.
 
-        Raises `LaunchError` after `timeout_s`. `what` completes the error message, as in "nodes 1, 2 did not get
-        ready".
-
-        With `interruptible`, Ctrl-C ends the wait and False is returned. In that mode, nodes that the user starts
-        manually have no timeout.
+        Ctrl-C has that effect only if `interruptible` is set. Raises `LaunchError` after `timeout_s`. `what` names the
+        awaited action in the error message, such as "get ready".
         """
         deadline_s, told = time.monotonic() + timeout_s, False
         while late := [i for i in range(self._n) if not done(i)]:
@@ -301,6 +298,7 @@ class _Run:
                     raise LaunchError(f"{sentence}; the log of the first ends:\n{log}")
                 if not interruptible:
                     raise LaunchError(f"nodes {names} did not {what}: there is nothing to report without them")
+                # Nodes that the user starts manually have no timeout while the wait is interruptible.
                 self._options.tell(f"waiting for nodes {names}, which are started by hand; Ctrl-C ends it")
                 told = True
             await asyncio.sleep(0.05)

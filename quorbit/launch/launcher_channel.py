@@ -182,9 +182,9 @@ class LauncherChannel:
     def _answer_last_will(self) -> None:
         """Republish the run status, to show the nodes that the launcher is still alive.
 
-        Call this when the launcher's MQTT last will appears: the message that announces its disconnection. Any client
-        can trigger this call, so the replies are rate-limited.
+        This answers an MQTT last-will message, which claims that the launcher has disconnected.
         """
+        # Any client of the broker can trigger this call, so the replies are rate-limited.
         if time.monotonic() - self._will_answered_s > WILL_REPLY_INTERVAL_S:
             self._will_answered_s = time.monotonic()
             self._publish_status()

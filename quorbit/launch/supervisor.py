@@ -27,8 +27,8 @@ class NodeFailedError(Exception):
 class NodeSupervisor:
     """Keeps one node's process alive until the node has finished.
 
-    A dead process is restarted at once, even during a planned crash. The new process reads the planned downtime from
-    its configuration and waits until that is over.
+    A dead process is restarted at once. If the scenario plans a downtime, the new process waits for its end before
+    starting the replica.
     """
 
     def __init__(
