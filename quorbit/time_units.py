@@ -51,14 +51,14 @@ def unit_of(time_ms: float) -> TimeUnit:
 
 
 def column_unit(typical_ms: Iterable[float], longest_ms: float = 0.0) -> TimeUnit:
-    """Choose one readable time unit for a table column.
+    """Choose one readable time unit for a table column that holds the times `typical_ms`.
 
-    The unit suits the geometric mean of the smallest and the largest value in `typical_ms`. A larger unit is chosen if
-    any of those values, or `longest_ms`, would have more than six digits.
+    The unit is also large enough to write the column's longest time, `longest_ms`, with at most six digits.
     """
     there = [time_ms for time_ms in typical_ms if 0 < time_ms < math.inf]
     if not there:
         return MILLISECONDS
+    # Suit the geometric mean of the extremes, but take a larger unit if a value would have more than six digits.
     least, most = unit_of(math.sqrt(min(there) * max(there))), max(*there, longest_ms) / MAX_IN_COLUMN
     return next((unit for _, unit in UNITS if unit >= least and unit.ms > most), UNITS[-1][1])
 

@@ -51,17 +51,17 @@ Fields = dict[str, tuple[object, object]]
 
 
 def key_fields(declared: Mapping[str, Iterable[Key]], choice: str = "") -> Fields:
-    """Build pydantic field definitions for a scenario table whose keys depend on a choice, such as the kind of fault.
+    """Build the pydantic field definitions for the keys of a scenario table.
 
-    `choice` names the key that makes the choice, such as "kind". `declared` maps each value of that key, such as
-    "crash", to the keys that go with it. If several values share a key, the field's description lists the meaning for
-    each value.
+    `declared` lists the keys by the option that they belong to, for example {"crash": [...], "outage": [...]}. `choice`
+    names the scenario key that selects the option, such as "kind". It is quoted in the fields' descriptions.
     """
     found: dict[str, Key] = {}
     meanings: dict[str, list[str]] = {}
     for name, keys in declared.items():
         for key in keys:
             found.setdefault(key.name, key)
+            # If several choices share a key, its description lists the meaning for each choice.
             meanings.setdefault(key.name, []).append(f'{choice} = "{name}": {key.meaning}' if choice else key.meaning)
     return {name: _field_definition(key, " ".join(meanings[name])) for name, key in found.items()}
 

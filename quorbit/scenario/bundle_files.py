@@ -25,10 +25,10 @@ class Portable(NamedTuple):
 
     @classmethod
     def of(cls, scenario: Scenario, taken: Collection[str] = ()) -> Portable:
-        """Bundle a scenario with its data files. Data files are renamed to avoid the names in `taken`. Raises OSError.
+        """Bundle a scenario with its data files. Raises OSError.
 
-        This method imports no module. It therefore includes a user's protocol only if the protocol is already loaded or
-        was saved with a run.
+        A data file is renamed if its name is in `taken`. The source of a user's protocol is included only if the
+        protocol is already imported or was saved with a run.
         """
         files: dict[str, bytes] = {}
         names: dict[Path, str] = {}
@@ -38,6 +38,7 @@ class Portable(NamedTuple):
                 name = f"_{name}"
             names[file] = name
             files[name] = file.read_bytes()
+        # No module is imported here, so a protocol that is neither loaded nor saved with a run is not found.
         if (protocol := _protocol_files(scenario)) is not None:
             root, contents = protocol
             names[root] = PROTOCOL_FOLDER
@@ -79,10 +80,10 @@ def _protocol_files(scenario: Scenario) -> tuple[Path, dict[str, bytes]] | None:
 
 
 def _as_package(name: str) -> dict[str, bytes]:
-    """Return {path: content} of the package metadata that is saved with a run beside the source of the protocol `name`.
+    """Build the metadata files that make a saved copy of the protocol `name` look like an installed Python package.
 
-    The metadata marks that source as a saved copy. It also lets Python find the protocol by its entry point when the
-    original package is not installed.
+    Return {path: content}. The files mark the protocol's source as a saved copy, and let Python find the protocol
+    without the original package.
     """
     files = {f"{KEPT}/METADATA": b"Metadata-Version: 2.1\nName: quorbit-kept\nVersion: 0\n"}
     path = entry_point_of(name)

@@ -125,9 +125,9 @@ def _check_window(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mista
 
 
 def _check_condition(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
-    """Check a fault that an orbital condition (`during`) triggers.
+    """Check a fault's `during` key, which ties the fault to an orbital condition such as an eclipse.
 
-    The fault needs satellites to affect, and must not have keys that belong to another condition.
+    With `during`, the scenario must have satellites. The fault must not set keys of a condition that it does not use.
     """
     owners = {key.name: name for name, kind in CONDITIONS.items() for key in keys_of(kind)}
     if fault.during is None:
@@ -153,10 +153,10 @@ def _check_condition(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mi
 
 
 def _check_random_crashes(fault: Fault, path: KeyPath) -> Iterator[Mistake]:
-    """Check a fault's keys for random crashes.
+    """Check the keys that make a fault crash replicas at random times: `crashes_per_day` and `reboot_s`.
 
-    `reboot_s` is allowed only together with `crashes_per_day`. That key in turn requires kind = "crash", and allows no
-    `during` condition except "belt" (a radiation belt).
+    - `reboot_s` requires `crashes_per_day`.
+    - `crashes_per_day` requires kind = "crash". The key `during` must be absent or "belt" (a radiation belt).
     """
     if fault.crashes_per_day is None:
         if fault.reboot_s is not None:

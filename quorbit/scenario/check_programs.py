@@ -37,7 +37,10 @@ def _check_members(places: Places, program: Program, path: KeyPath) -> Iterator[
 
 
 def _check_events(program: Program, path: KeyPath) -> Iterator[Mistake]:
-    """Check that the formulas of log events use only the pattern's named groups, `start` and `printed`."""
+    """Check that the formulas in a program's log events use only known variables.
+
+    The known variables are `start`, `printed`, and the named groups of the event's regular expression.
+    """
     for place, event in enumerate(program.event):
         known = [*re.compile(event.pattern).groupindex, "start", "printed"]
         for key, text in (("key", event.key), ("time_s", event.time_s)):

@@ -64,9 +64,10 @@ def try_load_protocol(tables: Mapping[str, object], folder: Path) -> type[Replic
 
 
 def load_scenario_protocol(scenario: Scenario) -> type[Replica]:
-    """Load and return a scenario's protocol class, using the scenario's `protocol_folder`. Raises ScenarioError.
+    """Load and return a scenario's protocol class. Raises ScenarioError.
 
-    Call this in each process before any lookup by name alone, because such a lookup does not know the folder.
+    A user's protocol may be in the scenario's `protocol_folder`. Functions that take only a protocol's name do not
+    search that folder, so each process must call this function before them.
     """
     try:
         return protocol_of(scenario.consensus.protocol, scenario.consensus.protocol_folder)

@@ -40,11 +40,11 @@ def suggest_city(name: str) -> str:
 
 
 def expand_cities(tables: dict[str, object], folder: Path) -> Iterator[Mistake]:
-    """Fill in ground stations from the built-in table of cities, changing a scenario's raw `tables` in place.
+    """Give coordinates to the ground stations that a scenario names only by city. Yield a mistake for each unknown
+    city.
 
-    Each city listed in `ground_stations` becomes a station, and a station without coordinates gets those of its city.
-    Yield a mistake for each unknown city. Such a station gets the coordinates 0, 0, so that later checks do not report
-    it again.
+    `tables` is the parsed scenario file, and is changed in place. Each city in its `ground_stations` list becomes a
+    `[[ground_station]]` table.
     """
     stations = tables.get("ground_station", [])
     if not isinstance(stations, list | tuple):
@@ -66,6 +66,7 @@ def expand_cities(tables: dict[str, object], folder: Path) -> Iterator[Mistake]:
             if (city := find_city(name)) is None:
                 text = f"needs latitude_deg and longitude_deg, as it is none of the {len(cities())} known cities"
                 yield Mistake(path, text + suggest_city(name), name)
+            # An unknown city gets the coordinates 0, 0, so that later checks do not report it again.
             station = {**(city or {"latitude_deg": 0.0, "longitude_deg": 0.0}), **station}
         expanded.append(station)
     if expanded:

@@ -95,11 +95,10 @@ _PRESETS: Final[Mapping[str, Mapping[str, Mapping[str, float]]]] = {
 
 
 def fill_in_compute(tables: dict[str, object], facts: ProtocolFacts | None) -> None:
-    """Fill in the missing keys of `[compute]` from its `preset` and its method of verifying signatures.
+    """Fill in the missing keys of a scenario's `[compute]` table, such as the CPU time to verify a signature.
 
-    `facts` describes the protocol, and is None if the protocol is unknown. If the protocol aggregates signatures,
-    `verification` defaults to "aggregate". With a preset, the value "published" is replaced by the method that the
-    protocol declares in `facts.published_verification`.
+    The defaults depend on the table's `preset` and `verification` keys, and on how the protocol verifies signatures.
+    `facts` describes the protocol, and is None if the protocol is unknown.
     """
     aggregates = facts is not None and facts.aggregates
     compute = tables.setdefault("compute", {}) if aggregates else tables.get("compute")
@@ -107,6 +106,7 @@ def fill_in_compute(tables: dict[str, object], facts: ProtocolFacts | None) -> N
         return
     if aggregates:
         compute.setdefault("verification", "aggregate")
+    # With a preset, "published" stands for the verification method that the protocol declares.
     if compute.get("verification") == "published" and "preset" in compute:
         compute["verification"] = "single" if facts is None else facts.published_verification
     preset, verification = compute.get("preset"), compute.get("verification", "single")

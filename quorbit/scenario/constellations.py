@@ -87,23 +87,23 @@ CONSTELLATION_TITLES: Final = {
 
 
 def expand_constellation(tables: dict[str, object], name: object, lines: Mapping[KeyPath, int]) -> dict[KeyPath, int]:
-    """Write the `[[shell]]` tables of a built-in constellation, such as "kuiper", into a scenario's raw `tables`.
+    """Write the `[[shell]]` tables of the built-in constellation `name`, such as "kuiper", into the parsed scenario
+    `tables`.
 
-    The shells that the scenario file already has are treated in one of two ways:
+    If the scenario file has a `constellation` key, the file's own shells modify or extend the built-in shells.
+    Otherwise the built-in shells replace the file's shells.
 
-    - If the file has a `constellation` key, they modify or extend the built-in shells.
-    - If `name` comes only from an override, they are replaced, and the built-in shells take over their names.
-
-    An unknown `name` is left for validation to report. `lines` maps key paths to line numbers in the file. Return a
-    copy of `lines` that is updated for the new shells.
+    `lines` maps each scenario key to its line number in the file. Return a copy of `lines` that fits the new shells.
     """
     written = tables.get("shell", [])
     if not isinstance(name, str) or name not in CONSTELLATIONS or not _is_array_of_tables(written):
+        # Leave an unknown name or malformed shells for validation to report.
         tables["constellation"] = name
         return dict(lines)
     assert isinstance(written, list)
     shells = CONSTELLATIONS[name].shell_tables()
     if tables.pop("constellation", None) is None:
+        # The name comes only from an override. The built-in shells replace those of the file and take their names.
         shells = _renamed(shells, [shell.get("name", f"s{index + 1}") for index, shell in enumerate(written)])
         written = []
     moved = {index: _merge_shell(shells, shell, index) for index, shell in enumerate(written)}
@@ -135,10 +135,11 @@ def _is_array_of_tables(value: object) -> bool:
 
 
 def _merge_shell(shells: list[ShellTable], written: ShellTable, position: int) -> int:
-    """Merge one `[[shell]]` table of the user, `written`, into the list `shells`. Return its index in that list.
+    """Merge the user's `[[shell]]` table `written` into the list `shells`, and return the table's index in that list.
 
-    If `written` has the name of a listed shell, it updates that shell. If it has no name and defines its orbits
-    incompletely, it updates `shells[position]`. Otherwise it is appended as a new shell.
+    - A table with the name of a listed shell updates that shell.
+    - An unnamed table that does not fully define its orbits updates `shells[position]`.
+    - Any other table is appended.
     """
     names = [shell.get("name") for shell in shells]
     if "name" in written:

@@ -141,10 +141,10 @@ def check_orbits(shell: Walker, path: KeyPath) -> Iterator[Mistake]:
 
 
 def check_strides(shell: Walker, path: KeyPath) -> Iterator[Mistake]:
-    """Check a shell's stride keys. A stride is the distance between linked satellites, in satellites, planes or
-    altitudes.
+    """Check that a shell sets stride keys only with isl = "strides", and that the strides fit the shell's size.
 
-    The keys are allowed only with isl = "strides", and their values must fit the shell's size.
+    A stride says how far apart linked satellites are. For example, a cross-plane stride of 2 links orbital planes 0 and
+    2.
     """
     if shell.isl != STRIDES:
         for key in ("in_plane_stride", "cross_plane_strides", "altitude_strides"):

@@ -104,9 +104,10 @@ MAX_LABELS: Final = 15_000
 class DelayMatrix:
     """One-way delays between locations, read from a file.
 
-    `delay_ns` is a matrix indexed by source and target, with `UNREACHABLE` for no link. Its diagonal is 0 unless the
-    file gives it. `jitter_ns` holds the mean random extra delay of each pair, or 0 if the file gives no spread. Labels
-    are in file order; if `labelled` is false, they are numbers from 0.
+    - `labels` names the locations in file order. If the file has no names, `labelled` is false and the labels count
+      from 0.
+    - `delay_ns[source, target]` is the delay, or `UNREACHABLE` for no link. The diagonal defaults to 0.
+    - `jitter_ns[source, target]` is the mean random extra delay, or 0 if the file gives none.
     """
 
     labels: tuple[str, ...]
@@ -363,25 +364,29 @@ def _parse_in_range(
 
 @cached_by_file
 def read_delays(path: Path) -> DelayMatrix:
-    """Read a delay table in ms, in either of two layouts.
+    """Read a file of delays in ms between locations, and return the one-way delays.
 
-    One row per pair: the columns are source and target (or from and to), and one_way_ms or rtt_ms, which is halved.
-    These are means; one_way_p50_ms and rtt_p50_ms are medians. A spread column such as rtt_std_ms or rtt_p90_ms adds
-    random jitter. Only the first value of an at_s column is used, with a warning. WonderNetwork's pings are read as
-    round-trip times and averaged.
+    The file can be a matrix of one-way delays, with or without labels. A top left cell such as "RTT (ms)" marks the
+    numbers as round-trip times instead. A blank cell means no link. The two directions of a pair may differ.
 
-    Matrix: one-way delays, with or without labels. A corner label such as "RTT (ms)" makes them round-trip times, as in
-    `read_rtts`. A missing or blank pair has no link. Asymmetry is kept.
+    The file can also have one row per pair of locations, with these columns:
+
+    - source and target (or from and to);
+    - the mean delay (one_way_ms or rtt_ms) or the median delay (one_way_p50_ms or rtt_p50_ms);
+    - optionally a spread, such as rtt_std_ms or rtt_p90_ms, which adds random jitter;
+    - optionally a time, at_s. Only the rows of the first time are used, with a warning.
+
+    Ping files from WonderNetwork are accepted too. Their round-trip times are averaged for each pair.
     """
     return _read_matrix(path, round_trips=False)
 
 
 @cached_by_file
 def read_rtts(path: Path) -> DelayMatrix:
-    """Read a file of round-trip times, and return them halved as one-way delays.
+    """Read a file of round-trip times between locations, and return them halved as one-way delays.
 
-    The file is a matrix, or has one row per pair as in `read_delays`. A pair given in one direction applies to both,
-    and a location may lack its row or its column.
+    The file is a matrix, or has one row per pair of locations. A time given for only one direction applies to both. A
+    matrix may therefore omit a location's row or column.
     """
     return _read_matrix(path, round_trips=True)
 

@@ -26,8 +26,8 @@ _BLANK_DIAGONAL: Final = frozenset({"-", "--", "\u2013", "\u2014", "x", "n/a", "
 def parse_delay_matrix(table: TableFile, round_trips: bool) -> TabledDelays:
     """Parse a matrix of delays between locations, and return one-way delays. Raises TableError.
 
-    With `round_trips`, the numbers are round-trip times and are halved. A label such as "RTT (ms)" in the top left cell
-    overrides that argument. Only in a matrix of round-trip times may a location lack its row or its column.
+    Round-trip times are halved. The top left cell can say whether the numbers are round-trip times, as in "RTT (ms)".
+    If it does not, `round_trips` decides.
     """
     titles, rows = _strip_titles_and_remarks(table, list(table.rows()))
     if len(rows) < 2:
@@ -50,17 +50,17 @@ def parse_delay_matrix(table: TableFile, round_trips: bool) -> TabledDelays:
         )
     missing = [label for label in columns if label not in labels]
     pairs = dict(_parse_cells(table, columns, rows, round_trips, unit))
+    # Only in a matrix of round-trip times may a location lack its row or its column.
     if missing and not round_trips:
         raise TableError(table.file, rows[-1][0], f'needs a row for the column "{missing[0]}"')
     return TabledDelays(list(dict.fromkeys((*columns, *labels))), pairs, labelled, round_trips)
 
 
 def _kind_and_unit(table: TableFile, corner: tuple[int, str], titles: list[Row], round_trips: bool) -> tuple[bool, str]:
-    """Decide how to read a delay matrix's numbers. Return (whether they are round-trip times, their unit).
+    """Return (whether a delay matrix holds round-trip times, the unit of its numbers).
 
-    `corner` is the line number and text of the top left cell, such as "RTT (ms)". That text overrides the defaults,
-    which are `round_trips` and the unit ms. If a title or the layout suggests another reading, a warning is added to
-    `table`.
+    Both are read from the top left cell, such as "RTT (ms)". `corner` is that cell's line number and text. The defaults
+    are `round_trips` and ms. If the file's titles or layout contradict the result, add a warning to `table`.
     """
     line, label = corner
     stated_kind, stated_unit = _parse_kind_and_unit(label)
@@ -139,11 +139,8 @@ def _strip_titles_and_remarks(table: TableFile, rows: list[Row]) -> tuple[list[R
 
 
 def _is_title(table: TableFile, cells: Sequence[str], below: Sequence[str], width: int) -> bool:
-    """Return True if the row `cells` is a title above a matrix's column labels.
-
-    A row with a single filled cell is a title. So is a partly empty row if the next row, `below`, looks like the column
-    labels because it holds only text.
-    """
+    """Return True if the row `cells` looks like a title above a matrix's column labels. `below` is the next row."""
+    # A title is a row with a single filled cell, or a partly empty row above a row of text (the column labels).
     one = sum(map(bool, cells)) < 2 < width
     return one or (not all(cells[1:]) and all(below[1:]) and _is_all_text(table, below[1:]))
 

@@ -126,14 +126,14 @@ def _duplicate_pair_error(table: TableFile, line: int, pair: tuple[str, str]) ->
 
 
 def _merge_spellings(table: TableFile, found: dict[tuple[str, str], _Measured], repeated: bool) -> TabledDelays:
-    """Combine the measurements in `found` into one mean delay for each pair of locations.
+    """Average the measurements in `found` into one delay for each pair of locations.
 
-    Spellings such as "New York" and "new-york" count as one location. However, if the table gives a nonzero delay
-    between two such spellings, no spellings are merged. Unless `repeated` is true, a pair that occurs twice raises
-    TableError.
+    Spellings such as "New York" and "new-york" normally count as one location. If `repeated` is false, a pair that
+    occurs twice raises TableError.
     """
     names = list(dict.fromkeys(chain((source for source, _ in found), (target for _, target in found))))
     spelled = first_spellings(names)
+    # A nonzero delay between two spellings shows that they are different locations. Then merge no spellings at all.
     if any(one != other and spelled[one] == spelled[other] and each.least_ns for (one, other), each in found.items()):
         spelled = {name: name for name in names}
     united: dict[tuple[str, str], _Measured] = {}
@@ -169,10 +169,10 @@ def _typo_warnings(table: TableFile, places: list[str], united: Mapping[tuple[st
 class _DelayColumns:
     """The positions and meaning of the delay columns in a table with one row per pair of locations.
 
-    A delay is modelled as a minimum plus exponentially distributed jitter. Jitter with the mean m has the median m ln 2
-    and the p-quantile -m ln(1 - p).
+    A delay is modelled as a minimum plus exponentially distributed jitter.
     """
 
+    # Exponential jitter with the mean m has the median m ln 2 and the p-quantile -m ln(1 - p).
     names: tuple[str, ...]
     centre: int
     above_least: float
@@ -185,10 +185,9 @@ class _DelayColumns:
     """Factor from the table's milliseconds to nanoseconds of one-way delay; round-trip times are halved by it."""
 
     def delay(self, table: TableFile, line: int, cells: Sequence[str]) -> tuple[int, int]:
-        """Return a row's minimum one-way delay and mean jitter in ns.
+        """Return (minimum one-way delay, mean jitter) in ns for one table row.
 
-        Both are derived from the row's mean or median delay and its spread. A very large spread would imply a negative
-        minimum, so the jitter is capped at the value that makes the minimum 0.
+        Both are derived from the row's mean or median delay and its spread, such as a standard deviation.
         """
         centre_ns = parse_delay_ns(table, line, cells[self.centre], self.scale)
         if self.spread is None or not cells[self.spread]:
@@ -199,6 +198,7 @@ class _DelayColumns:
                 text = f'percentile "{cells[self.spread]}" must not be less than the delay "{cells[self.centre]}"'
                 raise TableError(table.file, line, text)
             jitter_ns = (jitter_ns - centre_ns) / (self.percentile - self.above_least)
+        # A very large spread would imply a negative minimum delay. Cap the jitter so that the minimum is at least 0.
         jitter_ns = min(jitter_ns, centre_ns / self.above_least)
         return round(centre_ns - self.above_least * jitter_ns), round(jitter_ns)
 

@@ -41,9 +41,9 @@ MISSING = {
 class Reader:
     """Validates a scenario's tables and collects all mistakes.
 
-    `folder` is the base of relative paths. If `to_run` is true, the scenario needs a committee. If `stored` is true,
-    the scenario belongs to a finished run and is read leniently: values that are no longer valid are kept, and unknown
-    keys are dropped.
+    - `folder`: relative paths start here.
+    - `to_run`: require a committee of replicas, because the scenario will be run.
+    - `stored`: read the scenario of a finished run leniently. Invalid values are kept, and unknown keys are dropped.
     """
 
     folder: Path

@@ -142,13 +142,13 @@ def _build(
 def _apply_settings(
     tables: dict[str, object], overrides: Sequence[str | Setting], lines: Mapping[KeyPath, int]
 ) -> tuple[Mapping[KeyPath, int], dict[KeyPath, str], list[str]]:
-    """Apply `key=value` overrides to a scenario's raw `tables`, in place.
+    """Apply `key=value` overrides to the parsed scenario `tables`, in place.
 
-    Return (the updated map `lines` from keys to line numbers, the overridden keys, error messages). A named
-    constellation is expanded into shells first, and unnamed shells get names, so that overrides can refer to
-    `shell.s1`.
+    `lines` maps each scenario key to its line number in the file. Return (the updated `lines`, the override's text for
+    each overridden key, error messages).
     """
     settings = [Setting.read(each) if isinstance(each, str) else each for each in overrides]
+    # Expand a named constellation and name all shells first, so that overrides can refer to `shell.s1`.
     chosen = {key: value for key, value in tables.items() if key == "constellation"}
     first, problems = apply_overrides(chosen, [each for each in settings if each.key == "constellation"], _ARRAYS)
     if chosen:

@@ -67,11 +67,12 @@ def _to_toml_types(value: Any) -> object:
 def apply_overrides(
     tables: dict[str, object], overrides: Iterable[str | Setting], arrays: frozenset[str]
 ) -> tuple[dict[KeyPath, str], list[str]]:
-    """Write each `key=value` override into a scenario's raw `tables`.
+    """Write each `key=value` override into the parsed scenario `tables`.
 
-    Return a map from each overridden key path to the override's text, and an error message for each invalid override.
-    `arrays` names the top-level keys that are arrays of tables. Setting the index just past the end of such an array
-    appends a table.
+    `arrays` names the top-level keys that hold lists of tables, such as "shell". An override can extend such a list: if
+    there is one shell, `shell.1.planes=4` adds a second.
+
+    Return (the override's text for each overridden key, an error message for each invalid override).
     """
     placed: dict[KeyPath, str] = {}
     problems = []
@@ -129,9 +130,9 @@ def _resolve_key_part(holder: object, name: str, path: KeyPath) -> str | int:
 
 
 def _is_key(tables: list[object], name: str) -> bool:
-    """Return True if `name`, one part of a dotted key, is neither an index nor the name of one of `tables`.
+    """Return True if `name` is a key inside a table, rather than an index or a name that selects one of `tables`.
 
-    For example, "count" in `committee.count` is a key inside a table, but "0" in `committee.0.count` is not.
+    For example, "count" in `committee.count` is a key, but "0" in `committee.0.count` selects a table.
     """
     return not name.isdecimal() and _index_named(tables, name) < 0
 

@@ -95,12 +95,10 @@ def scenario_markdown() -> str:
 
 
 def _descriptions(tables: Sequence[JsonSchema]) -> Iterator[str]:
-    """Yield the description of each scenario table in `tables`, which are JSON Schemas.
-
-    If there are several, they are variants of `[[shell]]`. Each description then becomes a list item that begins with
-    the variant's `pattern`.
-    """
+    """Yield the description in each of the JSON Schemas `tables` as Markdown. Several descriptions form a
+    bullet list."""
     for table in tables:
+        # Several schemas are the variants of `[[shell]]`. Each becomes a list item that begins with its `pattern`.
         pattern = table["properties"].get("pattern", {}).get("const")
         yield f"- `{pattern}`: {table['description']}" if len(tables) > 1 else table["description"]
 

@@ -165,18 +165,17 @@ class World:
         return self.plan.endpoints[:5] if self.constellation is None else self.constellation.endpoints[:5]
 
     def outage_effect(self, number: int) -> int | None:
-        """Count the routes from senders to replicas that the outage `scenario.fault[number]` cuts or changes.
+        """Count the routes to replicas that the outage `scenario.fault[number]` cuts or changes.
 
-        The count is taken when the outage begins. If it is 0 then, later times are sampled until a route is affected.
-        In a store-and-forward network, count the interrupted contacts (periods in which a link exists) instead.
-
-        Return None if the outage targets only inter-satellite links that do not exist while it lasts.
+        In a store-and-forward network, count the interrupted contacts (periods in which a link exists) instead. Return
+        None if the outage targets only inter-satellite links that do not exist during the outage.
         """
         if not self.episodes[number]:  # the fault's condition never held
             return 0
         if (contacts := self.network.contacts) is not None:
             return contacts_cut(contacts(self.network.duration_ns), [outage_in(each) for each in self.episodes[number]])
         replicas = len(self.plan.endpoints)
+        # Count at the start of the outage. If no route is affected then, sample later times until one is.
         struck = self.whole_plan.struck(min(max(0, each.window.begin_ns) for each in self.episodes[number]))
         if struck is not None and (pairs := int(struck[:replicas].sum())):
             return pairs
@@ -232,14 +231,14 @@ def build_world(
     to_run: bool = True,
     warn: bool = True,
 ) -> World:
-    """Build the network of a scenario.
+    """Build a scenario's network: its satellites, links, replica placement and delays.
 
-    `begin` is called with the name of each stage, for progress reports. Satellites and links are reused from the world
-    `before` where they are the same. With `to_run=False`, the protocol is not loaded and only the network's memory is
-    checked. With `warn=False`, the search for missing or slow routes is skipped.
+    - `begin` is called with the name of each stage, for progress reports.
+    - `before` is an earlier world. Its satellites and links are reused if this scenario has the same ones.
+    - `to_run=False` skips loading the protocol, and checks only that the network fits in memory.
+    - `warn=False` skips the search for missing or slow routes.
 
-    Raises ScenarioError for mistakes that only the geometry reveals, and if this machine lacks the resources for the
-    run.
+    Raises ScenarioError if the geometry reveals a mistake in the scenario, or if this machine lacks the resources.
     """
     check_needs(scenario, to_run=to_run)
     begin("placing satellites")

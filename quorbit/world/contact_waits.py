@@ -39,9 +39,10 @@ def wait_horizon_ns(world: World) -> int:
 
 
 def always_linked(world: World, until_ns: int) -> bool:
-    """Return True if no message between replicas has to wait for a link before `until_ns`.
+    """Return True if the replicas use network links, and no message between replicas waits for a link before
+    `until_ns`.
 
-    As an exception, return False if all replicas share one endpoint and so use no links at all.
+    Replicas that all share one endpoint use no links, so the result is then False.
     """
     plan, n = contacts_until(world, until_ns), len(world.plan.endpoints)
     return len(set(plan.members[:n])) > 1 and longest_wait_ns(plan, n, until_ns) == 0

@@ -107,11 +107,10 @@ def _unit(world: World, fault: Fault) -> str:
 
 
 def count_unshared_crashes(crashes: Iterable[tuple[int, Window]], crashes_ns: Sequence[int]) -> Counter[int]:
-    """Count how many crashes of one replica added downtime. Return the counts by fault index.
+    """Count, for each fault index, the crashes that added to one replica's downtime.
 
-    A crash adds no downtime if other crashes keep the replica down for its whole time window. `crashes` lists the
-    scheduled crashes as (fault index, window). `crashes_ns` lists the times of the actual crashes; scheduled crashes
-    before the first of those are not counted.
+    A crash adds nothing if other crashes keep the replica down for the same period anyway. `crashes` lists the
+    scheduled crashes as (fault index, time window). `crashes_ns` lists the times at which the replica really crashed.
     """
     found = Counter[int]()
     first_ns, before_ns = min(crashes_ns, default=math.inf), -math.inf
@@ -124,6 +123,7 @@ def count_unshared_crashes(crashes: Iterable[tuple[int, Window]], crashes_ns: Se
             if other.begin_ns > covered_ns:
                 break
             covered_ns, following = max(covered_ns, _end_ns(other)), following + 1
+        # Scheduled crashes before the first actual crash are not counted.
         if covered_ns < _end_ns(window) and first_ns <= window.begin_ns:
             found[number] += 1
         before_ns = max(before_ns, _end_ns(window))

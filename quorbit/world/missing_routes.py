@@ -81,7 +81,7 @@ def _largest_connected_group(reachable: BoolArray) -> int:
 def isl_limit_warning(
     scenario: Scenario, topology: Topology, members: Sequence[str], outages: Sequence[Outage]
 ) -> Iterator[str]:
-    """Yield a warning if relaxing a limit on inter-satellite links would connect more of the endpoints in `members`.
+    """Yield a warning if a limit on inter-satellite links leaves some of the endpoints in `members` disconnected.
 
     The limits are a link's maximum range and its minimum altitude above the Earth. If `members` is empty, warn only if
     a limit prevents all inter-satellite links.

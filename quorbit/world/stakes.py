@@ -59,8 +59,10 @@ def format_stake(votes: int, committee: Committee) -> str:
 
 
 def replicas_within(votes: int, committee: Committee) -> int:
-    """Return the largest k such that the k replicas with the most stake have a total voting power of at most
-    `votes`."""
+    """Count how many replicas fit within a total voting power of `votes`, taking the largest stakes first.
+
+    For example, with stakes 5, 3 and 1, two replicas fit within 8 votes.
+    """
     if committee.stakes is None:
         return votes
     return bisect_right([*accumulate(sorted(committee.stakes, reverse=True))], votes)
