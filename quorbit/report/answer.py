@@ -112,9 +112,9 @@ def _describe_run(result: Result) -> Answer:
 def describe_propagation(result: Result) -> str:
     """Return a sentence that says how long a block takes to reach all replicas.
 
-    Returns "" if the run's summary already covers propagation or reports no timing. Also returns "" if at most half of
-    the blocks reached all replicas.
+    Returns "" if the sentence would be redundant or misleading, for example if most blocks never reached all replicas.
     """
+    # The summary of a longest-chain run already covers propagation. That of a failed run reports no timing.
     consensus, received_ms = result.consensus, result.propagation.t100_ms
     silent = result.safety.first_violation is not None or result.invalid or consensus.finality_ms is None
     if silent or consensus.reversals is not None or received_ms is None or len(result.replicas) == 1:
@@ -215,9 +215,9 @@ def _describe_blocks(result: Result, finality_ms: Summary) -> Answer:
 def _compare_with_bound(result: Result) -> str:
     """Return a clause that compares a run's finality with its lower bound, such as ", 12 % above the lower bound".
 
-    If finality is below a valid bound, the clause flags the error. Returns "" if the bound is missing or zero, or if
-    finality is below a bound that does not apply.
+    If the run failed its lower-bound check, the clause says so. Returns "" if no meaningful comparison is possible.
     """
+    # No comparison is possible if the bound is missing or zero, or if finality is below a bound that does not apply.
     bound, finality_ms = result.bound, result.consensus.finality_ms
     if bound.ok is False and bound.finality_ms is not None and finality_ms is not None:
         if finality_ms.p50 < bound.finality_ms:

@@ -122,11 +122,11 @@ def _without_transport(scenario: Scenario) -> Scenario:
 
 
 def _share_saved(result: Result, free: Scenario) -> float:
-    """Measure how much of a run's delay is due to one cause, such as CPU time, as a fraction from 0 to 1.
+    """Return the fraction of a run's avoidable delay that is due to one cause, such as CPU time.
 
-    `free` is the run's scenario with that cause removed. Its first blocks are simulated and compared with those of
-    `result`. Only the part of finality above the lower bound counts as delay.
+    Avoidable delay is the finality time minus its lower bound. `free` is the run's scenario with that cause removed.
     """
+    # The first blocks of `free` are simulated and compared with the first blocks of `result`.
     made = 0
 
     def count(progress: Progress) -> None:
@@ -149,7 +149,7 @@ def _share_saved(result: Result, free: Scenario) -> float:
 
 
 def _share_of_queues(result: Result) -> float:
-    """Return queueing delay ÷ (queueing + transmission delay), or 0 if the links have no queues."""
+    """Return queueing's share of the time that messages spent queued or being transmitted; 0 if none were queued."""
     delays = result.network.delays_ms
     if delays is None or not delays.queueing:
         return 0.0

@@ -115,11 +115,11 @@ def same_run(stored: Result, repeated: Result) -> bool:
 
 
 def _rows_before(table: Table, time: str, end_ns: int) -> Table:
-    """Cut a result table off at `end_ns`, so that runs of different lengths can be compared.
+    """Return the rows of `table` whose column `time` is before `end_ns`, for comparing runs of different lengths.
 
-    `time` names the column that is compared with `end_ns`. Only that column and the identifying columns are kept,
-    because events after `end_ns` may change the other columns.
+    The result has only the time column and the columns that identify a row.
     """
+    # The other columns are dropped because events after `end_ns` may change them.
     from pyarrow import compute
 
     fixed = {"proposed_ns": ["block"], "held_ns": ["row", "replica"], "committed_ns": ["row", "replica"]}[time]

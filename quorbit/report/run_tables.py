@@ -155,10 +155,10 @@ def describe_pending(result: Result) -> str:
 
 
 def _with_scope(rows: Mapping[str, Summary | None], reference: Summary | None) -> Iterator[tuple[str, Summary]]:
-    """Yield the (label, statistics) pairs in `rows`, marking the statistics that are based on unusually few blocks.
+    """Yield the (label, statistics) pairs in `rows`, adding a note such as "(12 blocks only)" to some labels.
 
-    Such a label gets a note like "(12 blocks only)". `reference` supplies the expected number of blocks. Entries that
-    are None are skipped.
+    A label gets the note if its statistics cover notably fewer blocks than `reference` does. Missing statistics (None)
+    are skipped.
     """
     expected = 0 if reference is None else reference.count
     for label, values in rows.items():

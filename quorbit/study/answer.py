@@ -71,7 +71,7 @@ class _Writer:
         return self.design.label(variant, factors)
 
     def _doubt(self, name: str) -> str:
-        """Return the summary of the first caveat that biases a variant's value, or "" if there is none."""
+        """Return a short reason to distrust the value of the variant `name`, or "" if there is none."""
         biased = (each for each in self.caveats if each.marked and each.kind not in ("unfilled", "failed"))
         return next((each.summary for each in biased if name in each.variants), "")
 
@@ -92,11 +92,9 @@ class _Writer:
     # Trends
 
     def _describe_trends(self) -> Iterator[str]:
-        """Yield sentences that say how the metric changes along the x-axis, for each curve of the study.
-
-        Points with a caveat are left out if possible. If too few points would remain, all are used and the sentence
-        mentions the caveat.
-        """
+        """Yield sentences that say how a study's metric changes along the x-axis, curve by curve."""
+        # Points with a caveat are left out. If no curve would keep two points, all points are used and the sentence
+        # mentions the caveat.
         design = self.design
         curves = [found for group in design.groups() if (found := [one for one in group if self.estimates[one].count])]
         sound = [found for curve in curves if len(found := [one for one in curve if not self._doubt(one)]) > 1]

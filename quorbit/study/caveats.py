@@ -52,10 +52,8 @@ class Caveats:
 
 
 def find_caveats(metric: Metric, runs: Runs, design: Design) -> Caveats:
-    """Find the reasons why a study's values of `metric` may mislead, such as stalled runs or a partitioned network.
-
-    If several reasons explain why a variant's latency covers only part of a run, only the most specific is reported.
-    """
+    """Find the reasons why a study's values of `metric` may mislead, such as stalled runs or a partitioned network."""
+    # If several reasons explain why a variant's latency covers only part of a run, only the most specific is reported.
     valid = {name: [row for row in rows if row.ok] for name, rows in runs.items()}
     stopped = dict(_find_stopped(valid)) if metric.among else {}
     unranked = {name: f"stopped after {_format_time(after_s)}" for name, after_s in stopped.items()}
@@ -90,10 +88,9 @@ class _Progress:
 
 
 def _measure_progress(rows: Sequence[Row], key: str, among: OutOf) -> _Progress | None:
-    """Measure what fraction of a variant's blocks or transactions finished, over the runs in `rows`.
+    """Measure what fraction of blocks or transactions finished in the runs `rows`, and what fraction had time to.
 
-    The result also gives the fraction that started early enough to finish. `key` is the metric that counts finished
-    items, and `among.key` is the metric that counts all items. Returns None if nothing finished in any run.
+    `key` names the count of finished items, and `among.key` the count of all items. Returns None if nothing finished.
     """
     rows = [row for row in rows if row.numbers.get(among.key) and row.numbers.get(key)]
     if not rows:
@@ -105,10 +102,10 @@ def _measure_progress(rows: Sequence[Row], key: str, among: OutOf) -> _Progress 
 
 
 def _count_due(numbers: Numbers, key: str, among: OutOf) -> float:
-    """Estimate how many of a run's blocks or transactions were submitted early enough to finish before the run ended.
+    """Estimate how many of a run's blocks or transactions started early enough to finish before the run ended.
 
-    `numbers` holds the run's metrics. `key` is the metric that counts finished items, and `among.key` is the metric
-    that counts all items.
+    `numbers` holds the run's metrics by name. `key` names the count of finished items, and `among.key` the count of all
+    items.
     """
     if among.things == "transactions":  # a transaction waits for a block, then for its finality
         pace_ms = numbers.get("consensus.block_interval_ms.mean", 0.0) + numbers.get("consensus.finality_ms.p50", 0.0)
@@ -154,10 +151,9 @@ def _find_stopped(runs: Runs) -> Iterator[tuple[str, float]]:
 
 
 def _has_stopped(row: Row, furthest: float) -> bool:
-    """Return True if a run stopped finalising blocks long before its end, while another variant kept going.
+    """Return True if the run `row` stopped finalising blocks early, while another run of the study kept going.
 
-    `furthest` says when the last block of any variant became final, as a fraction of the run's duration. Longest-chain
-    runs always give False.
+    `furthest` is the time of the study's latest final block, as a fraction of a run's duration.
     """
     # Another variant must have finalised a block in the second half of this run's final stall.
     silence = 1 - _last_final_share(row)

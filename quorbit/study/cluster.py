@@ -43,10 +43,10 @@ def check_scheduler(address: str) -> None:
 def on_cluster(groups: Sequence[Sequence[Job]], file: Path, address: str) -> Iterator[None]:
     """Run groups of jobs on a Dask cluster, append each job's result to `file`, and yield after each group.
 
-    `address` is the scheduler's address, such as tcp://host:8786. If a worker dies, Dask reruns its groups. If a group
-    kills several workers, the jobs of that group are retried one by one. A job that still kills its workers is recorded
+    `address` is the scheduler's address, such as tcp://host:8786. A job that repeatedly crashes its worker is recorded
     as an error.
     """
+    # If a worker dies, Dask reruns its groups. If a group kills several workers, its jobs are retried one by one.
     with Client(address) as client:
         groups_of: dict[object, Sequence[Job]] = {}
 

@@ -165,10 +165,10 @@ class Design(msgspec.Struct, frozen=True):
         return f"{self.capitalise(f'{subject}: {clause}' if subject else clause)}."
 
     def crossed(self, heading: str, variants: Mapping[str, tuple[str, str]]) -> Design:
-        """Return a copy of the design with one more varied setting, whose title is `heading`.
+        """Return a copy of this study design with one more varied setting, titled `heading`.
 
-        `variants` lists the variants of the new design. Each entry has the form {new name: (name of the original
-        variant, value of the new setting)}.
+        `variants` maps each new variant's name to the variant that it extends and its value of the new setting, as in
+        {"pbft in orbit": ("pbft", "orbit")}.
         """
         factor = Factor.of_names(heading, (level for _, level in variants.values()))
         texts = [level.text for level in factor.levels]

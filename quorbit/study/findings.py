@@ -92,11 +92,9 @@ class Measure(msgspec.Struct, frozen=True, kw_only=True):
         return [caveat for caveat in self.caveats if caveat.marked and variant in caveat.variants]
 
     def display(self, name: str) -> tuple[str, DisplayUnit]:
-        """Return the heading and the display unit for this metric's table column, which is called `name`.
-
-        A column with the default name gets a convenient unit, such as seconds for long times. A column that the user
-        named keeps the stored unit, because the name may mention that unit. Fractions are always shown in percent.
-        """
+        """Return the heading and the display unit for this metric's table column, which is called `name`."""
+        # A column with the default name gets a convenient unit, such as seconds for long times. A column that the user
+        # named keeps the stored unit, because the name may mention that unit. Fractions are always shown in percent.
         label = Metric(self.metric).label
         unit = DisplayUnit.of(label.unit, [point.mean for point in self.variants if point.mean is not None])
         if name == self.label:

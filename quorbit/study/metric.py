@@ -79,10 +79,10 @@ class Metric:
 
     @property
     def among(self) -> tuple[tuple[str, OutOf], ...]:
-        """The counts needed to check whether this metric ignores many unfinished blocks or transactions.
+        """The result keys that tell how many blocks or transactions this metric covers, and out of how many.
 
-        A latency, for example, covers only the items that became final. Each entry is a pair: the result key that
-        counts the finished items, and an `OutOf` that names the count of all items.
+        A latency, for example, covers only the items that became final. Each entry is a pair: the key of the number
+        covered, and an `OutOf` with the key of the total.
         """
         own = f"{self.key.rpartition('.')[0]}.count"
         return tuple((each.got or own, each) for each in self._definition.among)

@@ -108,10 +108,10 @@ class Experiment:
         return row.numbers.get(self.published.statistic or self.study.metric, math.nan) if row.ok else math.nan
 
     def summarise(self, rows: Sequence[Row]) -> tuple[Estimate, list[float | None]]:
-        """Return the value that Quorbit measured in this experiment, and its deviations from a published table.
+        """Return the mean value that Quorbit measured, and a list of its percentage errors against the publication.
 
-        `rows` has the runs' results in the order of `list_jobs`. The measured value is their mean. The deviations are
-        in percent, one per table cell. That list is empty if the publication gives only a single number.
+        `rows` has the runs' results in the order of `list_jobs`. The list has one error per cell of the published
+        table, and is empty if only a single number was published.
         """
         # The mean over repetitions of a positive metric is geometric, as in every study. Other means are arithmetic.
         values = np.array([self.read_value(row) for row in rows])

@@ -34,11 +34,12 @@ def tabulate_runs(rows: Sequence[Row], jobs: Sequence[Job], design: Design) -> p
 
 
 def tabulate_factors(design: Design, variants: Sequence[str]) -> dict[str, pa.Array]:
-    """Return table columns that describe the given variants, with one column for each setting that the study varies.
+    """Return a table column for each setting that a study varies, with that setting's value in each of `variants`.
 
-    Values keep their type, except that lists, tables and columns of mixed types are TOML text. A value is null if the
-    variant does not set that key. A set of named variants gives a column of their names.
+    A value is null if the variant does not use the setting.
     """
+    # Values keep their type, except that lists, tables and columns of mixed types become TOML text. A set of named
+    # variants gives a column of their names.
     columns = {}
     keys = dict.fromkeys(key for values in design.values.values() for key in values)
     for index, factor in enumerate(design.factors):

@@ -36,10 +36,10 @@ is added."""
 
 
 def check_saturable(scenarios: Sequence[Scenario], design: Design, x: str) -> None:
-    """Raise ScenarioError or ValueError if a study's settings conflict with `--saturate`.
+    """Raise ScenarioError or ValueError if a study cannot be run with `--saturate`, the search for maximum throughput.
 
-    That option chooses the load itself and puts throughput on the x-axis. For example, the scenarios must have no
-    clients.
+    The search controls the load, so the study must not vary the load or have clients. The x-axis `x` must be empty or
+    the throughput.
     """
     if x not in ("", THROUGHPUT):
         raise ValueError(f"x = {x}: a saturation study has the throughput on its x axis; leave x out")
@@ -56,10 +56,10 @@ def check_saturable(scenarios: Sequence[Scenario], design: Design, x: str) -> No
 
 
 def cross_with_loads(sweep: Sweep, old: Design, knees: Mapping[str, Knee]) -> tuple[Sweep, Design]:
-    """Extend a study so that each variant runs at several loads. Returns the new sweep and design.
+    """Extend a study so that each variant runs at several loads around its maximum sustainable load.
 
-    `knees` holds each variant's maximum sustainable load. That maximum is multiplied by each number in `LOADS` to give
-    the loads.
+    `knees` holds that maximum for each variant, and `old` is the study's current design. Returns the new sweep and
+    design.
     """
     label = Label("Load", PERCENT)
     levels = [Level(label.value(share), f"{label.value(share)} of the knee", share) for share in LOADS]
@@ -137,7 +137,8 @@ def add_knees(findings: Findings, knees: Mapping[str, Knee], rows: Sequence[Row]
 
 
 def is_draining(row: Row) -> bool:
-    """Return True if a run's throughput after the warm-up exceeds its offered load by more than noise explains."""
+    """Return True if a run was still clearing a backlog: its throughput clearly exceeds its offered load."""
+    # Throughput is measured after the warm-up. The excess must be more than random noise explains.
     offered = row.numbers.get("workload.submitted_per_s")
     if not offered:
         return False

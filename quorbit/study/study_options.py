@@ -71,11 +71,8 @@ class MergedStudy:
         return variants_of(self.study.vary, self.study.named_variants)
 
     def scenario_of(self, variant: Variant) -> Scenario:
-        """Load a variant's scenario, applying both the variant's own values and the settings that all variants share.
-
-        If both set the same key, the variant's value wins. If the variant replaces a whole table or list, shared
-        settings for the other keys inside it still apply.
-        """
+        """Load a variant's scenario. The variant's own values override the settings that all variants share."""
+        # If the variant replaces a whole table or list, shared settings for the other keys inside it still apply.
         varied = [_key(key, self._tables) for key, _ in variant.values]
         before, after = list[Setting](), list[Setting]()
         for setting in self.settings:
@@ -135,9 +132,10 @@ def _has(value: object, key: Key) -> bool:
 def _drawn_as(key: Key, *, varied: bool) -> str | None:
     """Return the name of the random input that overwrites the scenario key `key` in each repetition, or None.
 
-    For example, `consensus.first_leader` is overwritten by the input "leader". `varied` says whether the study varies
-    `key`. This matters only for the key `seed`: a fixed seed is not overwritten, but used to draw the repetitions.
+    For example, `consensus.first_leader` is overwritten by the input "leader". `varied` is True if the study varies
+    `key`.
     """
+    # A seed that is not varied is not overwritten: it is used to draw the repetitions.
     match key:
         case ("consensus", "first_leader"):
             return "leader"

@@ -143,10 +143,9 @@ def _format_values(findings: Findings, name: str, measure: Measure) -> tuple[str
 
 
 def _format_details(findings: Findings) -> dict[str, dict[str, Cell]]:
-    """Return the extra columns for a table that shows only one metric, as {heading: {variant name: cell}}.
+    """Return extra columns, such as the block interval and messages per block, for a study table with only one metric.
 
-    The columns give the block interval, and the messages and bytes per block. They are preceded by the theoretical
-    prediction if the x-axis is numeric, and by the ratio to the best variant if it is not. Empty columns are omitted.
+    The result has the form {heading: {variant name: cell}}. Empty columns are omitted.
     """
     columns = {}
     if findings.design.axis.numeric:

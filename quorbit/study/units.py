@@ -50,7 +50,8 @@ class DisplayUnit(NamedTuple):
 def rescale_label(label: Label, values: Sequence[float]) -> tuple[Label, float]:
     """Switch a label to a larger time unit, such as from ms to s, if all `values` are round numbers in that unit.
 
-    Returns the label, and the number by which to divide the values.
+    Returns the label and the divisor that converts `values` to the label's unit. The divisor is 1 if the unit is
+    unchanged.
     """
     unit = DisplayUnit.of(label.unit, values) if label.unit in _MS_PER else DisplayUnit(1.0, label.unit)
     if unit.size > 1 and all(round(value / unit.size, 1) == value / unit.size for value in values):

@@ -97,10 +97,11 @@ def _faults(result: Result) -> Iterator[Slice]:
 
 
 def _tracks(process: int, thread: int, name: str, slices: Iterable[Slice]) -> Iterator[TraceEvent]:
-    """Yield the trace events that draw `slices` (time intervals) in one process of the trace viewer.
+    """Yield the trace events that draw the time intervals `slices` on rows labelled `name` in the trace viewer.
 
-    Slices on one thread must not overlap, so each slice goes to the first free thread numbered `thread` or higher.
+    `process` and `thread` identify the first row. Intervals that overlap are spread over additional rows.
     """
+    # The format calls a row a thread, and forbids overlaps within one. Each slice takes the first free thread.
     free_ns: list[int] = []
     for each in sorted(slices, key=lambda each: (each.begin_ns, each.end_ns)):
         lane = next((lane for lane, until_ns in enumerate(free_ns) if until_ns <= each.begin_ns), len(free_ns))

@@ -93,11 +93,12 @@ def _slowest_mbit(ns_per_byte: np.ndarray[tuple[int, ...], np.dtype[np.float64]]
 
 
 def cometbft(plan: DelayMap, at_s: float, until_s: float) -> str:
-    """Return the one-way delays at `at_s` as a CSV table for CometBFT's end-to-end tests, with a zone per endpoint.
+    """Return the one-way delays at `at_s` as a CSV table for CometBFT's end-to-end tests.
 
-    Their runner reads integer milliseconds and takes 0 as no delay, so delays between zones are at least 1 ms. Raises
-    ValueError if a pair has no route, which the table cannot express.
+    Raises ValueError if any two endpoints have no route between them.
     """
+    # Each endpoint becomes one of CometBFT's zones. The test runner reads integer milliseconds and takes 0 as no delay,
+    # so delays between zones are at least 1 ms. The table cannot express a missing route.
     snapshot = plan.at(round(at_s * 1e9))
     if not snapshot.reachable.all():
         source, target = np.argwhere(~snapshot.reachable)[0].tolist()

@@ -56,12 +56,12 @@ def _counted_replicas(result: Result, proposed_ns: IntArray) -> BoolArray:
 
 
 def times_to_reach_shares(times_ms: FloatArray, base: BoolArray, shares: FloatArray) -> FloatArray:
-    """Return the time that each block took to reach each given fraction (`shares`) of the replicas.
+    """Return how long each block took to reach given fractions of the replicas, such as `shares` = [0.5, 0.9].
 
-    `times_ms` and the mask `base` have a row per block and a column per replica. Only replicas selected by `base`
-    count. If m replicas count, the time for a share is the ⌈share·m⌉-th smallest. The result has a row per block and a
-    column per share.
+    `times_ms` holds arrival times, with a row per block and a column per replica. Entries are ignored where the mask
+    `base` is False. The result has a row per block and a column per fraction.
     """
+    # If m replicas count for a block, the time for a share is the ⌈share·m⌉-th smallest.
     ascending = np.sort(np.where(base, times_ms, np.inf), axis=1)
     rank = np.ceil(shares * base.sum(axis=1, keepdims=True) - 1e-9).astype(np.int64)
     return np.take_along_axis(ascending, np.maximum(rank, 1) - 1, axis=1)

@@ -66,10 +66,10 @@ def event_timeline(result: EmulationResult, event: str, width_in: float = FULL_I
 
 
 def event_durations(result: EmulationResult, event: str) -> tuple[FloatArray, FloatArray]:
-    """Return two arrays with a row for each key (such as a block) for which programs logged `event`.
+    """Return the start times (s) and latencies (ms) of the log event `event`, with a row per subject, such as a block.
 
-    The first array has the time in seconds at which the key was first logged. The second has three columns: the latency
-    in ms from then until the first, the median and the last node logged `event`.
+    A subject starts when any program first logs it. The latencies have three columns: the time until the first, the
+    median and the last node logged `event`.
     """
     rows = sorted(later_rows(rows_in(result.log_events))[event], key=lambda row: (row.key, row.after_ns))
     at_s, took_ms = [], []

@@ -141,9 +141,9 @@ def carried_by_few(result: Result) -> bool:
 def _busiest(result: Result, directed: Mapping[tuple[str, str], float]) -> set[tuple[str, str]]:
     """Return the busiest 10 % of the directed inter-satellite links, as pairs of endpoints.
 
-    `directed` maps each link that was used to its traffic. The 10 % normally refers to all links, including idle ones.
-    If at most 10 % of the links were used at all, it refers to the used links only.
+    `directed` maps each link that was used to its traffic.
     """
+    # The 10 % refers to all links, including idle ones. If at most 10 % were used at all, it refers to the used ones.
     # Idle links are not stored, so the size of the top 10 % is unknown here. The result does record their share of the
     # bytes, so links are taken, busiest first, until that share is reached.
     order = sorted(directed, key=lambda pair: (-directed[pair], pair))

@@ -167,14 +167,12 @@ def propagation_curves(result: Result) -> dict[str, FloatArray]:
 
 
 def propagation_delay_curves(result: Result) -> dict[str, FloatArray]:
-    """Return the lower-bound curves of the block propagation figure, one per replica location, such as orbit or ground.
+    """Return curves of the fastest possible block propagation, keyed by replica location, such as orbit or ground.
 
-    A curve shows how fast blocks would spread if they were delayed only by signal travel time and by waiting for a
-    link. Each row holds a fraction of the replicas, then the 5th, 50th and 95th percentile of the time in ms to reach
-    that fraction. Only a sample of the blocks is used.
-
-    Returns {} if the run has no satellites, or too many replicas or satellites.
+    Each row of a curve holds a fraction of the replicas, then the 5th, 50th and 95th percentile of the time in ms to
+    reach that fraction. Returns {} if the run has no satellites or is too large.
     """
+    # These lower bounds count only signal travel time and waiting for a link. They use a sample of the blocks.
     if not result.scenario.shell or len(result.replicas) > MAX_BOUND_REPLICAS or not can_recompute_routes(result):
         return {}
     some = evenly_spaced_indices(len(result.blocks), BOUND_SAMPLE_BLOCKS)
@@ -195,14 +193,12 @@ def _replicas_by_location(result: Result) -> dict[str, BoolArray]:
 
 
 def _percentiles_over_blocks(times_ms: FloatArray, base: BoolArray) -> FloatArray:
-    """Build a block propagation curve: how long blocks took to reach each fraction of the replicas.
+    """Return a curve of how long blocks took to reach each fraction of the replicas.
 
-    `times_ms` holds arrival times, with a row per block and a column per replica. The mask `base` selects the entries
-    that count.
-
-    Each row of the result holds a fraction, then the 5th, 50th and 95th percentile of the time to reach it. Blocks that
-    never reached the fraction are ignored. If that applies to more than half of the blocks, the row is omitted.
+    `times_ms` holds arrival times by block and replica, and the mask `base` selects the times to use. Each row of the
+    curve holds a fraction, then the 5th, 50th and 95th percentile of the time to reach that fraction.
     """
+    # Blocks that never reached a fraction are ignored. A fraction that most blocks never reached gets no row.
     steps = evenly_spaced_indices(int(base.sum(axis=1).max(initial=1)), MOST_STEPS)
     shares = (np.array(steps) + 1) / (steps[-1] + 1)
     reached = np.sort(times_to_reach_shares(times_ms, base, shares), axis=0)

@@ -108,11 +108,11 @@ def _find_recorded_block(result: Result, log: MessageLog, row: int) -> int:
 
 
 def lane_order(log: MessageLog, chosen: int) -> IntArray:
-    """Return each replica's vertical position in the message diagram. The first to receive block `chosen` is on top.
+    """Return each replica's row in the message diagram, ordered by when the replicas received block `chosen`.
 
-    The array has an entry for each of `log.replicas`. One extra entry at the end is for a proposer that is not in that
-    list, and is always 0 (the top).
+    The array is indexed like `log.replicas`, with one extra entry at the end. Row 0 is the top.
     """
+    # The extra entry is for a proposer that is not in `log.replicas`. It stays 0.
     place = np.zeros(len(log.replicas) + 1, dtype=np.int64)
     place[np.argsort(log.held_ms[chosen, :-1], kind="stable")] = np.arange(len(log.replicas))
     return place

@@ -81,9 +81,9 @@ def format_axis_ticks(axis: Axis, unit: TimeUnit | None = None) -> None:
 
 
 def limits_for_equal_values(low: float, high: float) -> tuple[float, float] | None:
-    """Return axis limits with a 5 % margin if `low` and `high` are almost, but not exactly, equal.
+    """Return wider axis limits for data whose range, `low` to `high`, is tiny but not zero.
 
-    Otherwise return None, because matplotlib's default limits are adequate.
+    Returns None for any other range, for which matplotlib's default limits are adequate.
     """
     return (0.95 * low, 1.05 * high) if 0 < high - low < EQUAL_TOLERANCE * high else None
 
@@ -95,11 +95,12 @@ def with_unit(axis: Axis, unit: TimeUnit, text: str) -> str:
 
 
 def set_time_range(axes: Axes, low: float, typical: float, high: float, unit: TimeUnit | None = None) -> float:
-    """Set the x-axis to cover `low` to `high`, on a logarithmic scale if `high` is far above `typical`.
+    """Set the x-axis to cover the times `low` to `high`, and return the approximate width of the axis in data units.
 
-    Returns the span of the axis in data units, for judging which time differences are visible. A logarithmic axis has
-    no uniform scale, so its span is computed from the scale at `low`.
+    The scale is logarithmic if `high` is far above the `typical` time.
     """
+    # Callers use the width to judge which time differences are visible. A logarithmic axis has no uniform scale, so its
+    # width is computed from the scale at `low`.
     format_axis_ticks(axes.xaxis, unit)
     if low > 0 and high > LOG_SCALE_RATIO * typical:
         room = (high / low) ** 0.04

@@ -130,11 +130,12 @@ def headline(result: EmulationResult) -> str:
 
 
 def answer_from_events(result: EmulationResult) -> str:
-    """Return a sentence that gives the latency of each kind of log event, from its 5th to its 95th percentile.
+    """Return a sentence on the latencies of an emulation's log events, such as "Commit after 40 to 90 ms".
 
-    Latency is measured from the first log event about the same subject, such as a block. Returns "" if the scenario
-    asks no question, if no latencies were measured, or if the run is invalid.
+    Each range runs from the 5th to the 95th percentile. Returns "" if the scenario's `question` is empty, the run is
+    invalid, or no latency was measured.
     """
+    # Latency is measured from the first log event about the same subject, such as a block.
     if not result.scenario.question or result.invalid:
         return ""
     later, text = later_rows(rows_in(result.log_events)), []

@@ -120,10 +120,10 @@ def _format_replicas(happenings: Sequence[ReplicaEvent]) -> str:
 
 
 def _describe_delivery(group: _Group, happenings: Sequence[ReplicaEvent], setup: Setup, votes_known: bool) -> str:
-    """Return a clause on the delivery of a log line's messages, such as ", without reaching replica 3", or "".
+    """Return a clause that says who missed the messages sent in `happenings`, such as ", without reaching replica 3".
 
-    `happenings` are the events that sent the messages. If the messages are broadcast votes and all votes were recorded
-    (`votes_known`), the clause instead says which replicas received a quorum.
+    For broadcast votes, the clause says who received a quorum, provided that all votes were recorded (`votes_known`).
+    Returns "" if there is nothing to report.
     """
     if group.hearer is not None:
         return ""

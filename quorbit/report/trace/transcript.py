@@ -104,11 +104,11 @@ class TwinTracker:
 
 
 def _continues_message(event: ReplicaEvent, envelope: Envelope, copy: int | None) -> bool:
-    """Return True if `envelope` sends the message already recorded in `event` to one more recipient.
+    """Return True if `envelope` only sends the message recorded in `event` to one more recipient.
 
-    This lets the log show one event when a Byzantine replica sends a message to each recipient separately. If the
-    sender runs as two instances (twins), `copy` says which one sent `envelope`, and must match the event.
+    `copy` identifies the sending instance if a Byzantine replica runs as two instances.
     """
+    # This lets the log show one event when a Byzantine replica sends a message to each recipient separately.
     if event.to is None or envelope.to is None or envelope.to in event.to or event.copy != copy:
         return False
     return event.what == envelope.message
@@ -151,11 +151,8 @@ class Transcript(Observer):
         return bool(changes) and changes[-1][2] == CRASHED
 
     def _keep(self, happening: ReplicaEvent) -> ReplicaEvent | None:
-        """Record an event and return its record. Returns None if the transcript's filter rejects the event.
-
-        A transcript that keeps only the latest events merges repeats: it increments the count in the existing record,
-        and returns that record.
-        """
+        """Record an event and return its record, or None if the transcript's filter rejects the event."""
+        # If only the latest events are kept, a repeat increments the count in the existing record, which is returned.
         if not self._wanted(happening):
             return None
         happening.last_ns = happening.at_ns

@@ -107,10 +107,10 @@ def _lineage(replayer: RunReplayer, blocks: Collection[str], until_ns: int) -> d
 
 
 def _decided_by(replayer: RunReplayer, until_ns: int) -> Callable[[int, int], int]:
-    """Return a function that limits the search for the descendants that triggered a block's commit.
+    """Return a function that gives the greatest height at which a descendant may have triggered a block's commit.
 
-    The function takes a block's row in `result.blocks` and the block's height. It returns the greatest height at which
-    a descendant may have triggered the commit. Commits after `until_ns` are ignored.
+    The function's arguments are the block's row in `result.blocks` and the block's height. Commits after `until_ns` are
+    ignored.
     """
     # A descendant can trigger a commit in two ways: committing a block also commits its ancestors, and chained
     # protocols commit a block once later blocks confirm it.
