@@ -163,10 +163,9 @@ class DelayMap(ABC):
         return self.changes_ns(until_ns)
 
     def choices_ns(self, until_ns: int) -> Collection[int]:
-        """Return the times in (0, `until_ns`] at which the network decides anew which nodes to link.
+        """Return the times in (0, `until_ns`] at which the network chooses anew which nodes to link.
 
-        A link can also appear or vanish between these decisions. `link_changes_ns` includes those times too, but is
-        slower.
+        Links that appear or vanish between these times are not covered. For those, use the slower `link_changes_ns`.
         """
         return self.changes_ns(until_ns)
 
@@ -176,10 +175,10 @@ class DelayMap(ABC):
         return self.at(now_ns)
 
     def struck(self, begin_ns: int) -> IntArray | None:
-        """For each receiver, count the senders whose route to it is broken or changed by an outage.
+        """For each receiver, count the senders whose route to that receiver is broken or changed by an outage.
 
-        `begin_ns` is the time at which the outage starts. Returns None if this delay map cannot compute the counts. The
-        caller must then find them by comparing the delays with and without the outage.
+        `begin_ns` is the start of the outage. Returns None if this delay map cannot count them; the caller must then
+        compare the delays with and without the outage.
         """
         return None
 
@@ -190,7 +189,7 @@ class DelayMap(ABC):
     def reuse_links(self, other: DelayMap, until_ns: int | None = None) -> None:
         """Save work by reusing the links already computed by `other`, a delay map of the same scenario.
 
-        If the two maps have the same outages only up to some time, pass that time as `until_ns`.
+        If the two maps have different outages, `until_ns` must be the time up to which their outages agree.
         """
         return
 
@@ -273,12 +272,13 @@ class MatrixDelays(DelayMap):
         accounted: bool = False,
         receivers: int | None = None,
     ) -> None:
-        """Build the map from the matrix `delay_ns[source, target]`, in which `UNREACHABLE` means no link.
+        """Build the delay map from a matrix of one-way delays.
 
-        The diagonal is taken as 0. `delay_ns` may be a function that builds the matrix, which lets `forget` free its
-        memory. `jitter_ns` is a matrix of the mean random delay added to each message. Set `accounted` to report
-        traffic per link. If `receivers` is given, only that many of the first endpoints receive, and the matrices have
-        that many columns.
+        - `delay_ns[source, target]` is `UNREACHABLE` where there is no link. The diagonal is taken as 0. Pass a
+          function that builds the matrix if `forget` should be able to free the memory.
+        - `jitter_ns[source, target]` is the mean random delay added to each message.
+        - `accounted` turns on traffic statistics per link.
+        - `receivers` is the number of matrix columns, if only the first endpoints can receive.
         """
         self.endpoints = tuple(endpoints)
         count = len(self.endpoints)

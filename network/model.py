@@ -110,10 +110,9 @@ class NetworkModel(ABC):
 
     @abstractmethod
     def channel_config(self, common: ChannelConfig, down: Iterable[Windows]) -> ChannelConfig:
-        """Return the settings from which a run computes the delays and losses of its messages.
+        """Return a copy of the loss and fault settings `common`, with this model's delay settings added.
 
-        They are a copy of `common`, which covers message loss and faults, with this model's delay settings added.
-        `down` lists each replica's periods of downtime.
+        `down` lists the periods in which each replica is down.
         """
 
     def timetable(self, source: int | slice) -> Timetable:
@@ -150,7 +149,8 @@ class NetworkModel(ABC):
 
     @property
     def draws(self) -> Draws | None:
-        """The distribution from which each message's delay is sampled; None if delays depend on sender and receiver."""
+        """The distribution from which all message delays are sampled, or None if this model has no such
+        distribution."""
         return None
 
     @property
@@ -343,11 +343,9 @@ class WaitForContacts(NetworkModel):
         return self.source
 
     def connectivity(self, at_ns: int) -> IntArray:
-        """Return the links that exist at any time in the 24 hours after `at_ns`.
-
-        All of them count as usable by a message sent at `at_ns`, in any order. The reason is that links are assumed to
-        recur, and a stored message can wait for the next occurrence.
-        """
+        """Return the links that a message sent at `at_ns` can wait for: all that exist within the next 24 hours."""
+        # The order in which the links appear does not matter: links are assumed to recur, and a stored message can wait
+        # for the next occurrence.
         return links_in_contact(self.source(at_ns + DAY_NS), self.outages, at_ns)
 
     def connectivity_changes_ns(self) -> set[int]:

@@ -67,10 +67,10 @@ def _words(name: str) -> list[str]:
 
 @dataclass(frozen=True)
 class Column:
-    """A table column that a reader expects. Header names match regardless of case, blanks, underscores and brackets.
+    """A column that is expected in a table file, with the header names and units under which it may appear.
 
-    If the column has `units`, a header name may end in any of them. The canonical `name` ends in the first unit, as in
-    `altitude_m`.
+    Header names match regardless of case, blanks, underscores and brackets. For example, the column `altitude_m`
+    matches "Altitude (km)" if km is one of its `units`. The suffix of `name` is the first of the `units`.
     """
 
     name: str
@@ -95,9 +95,9 @@ class Column:
 
     @cached_property
     def _ranks(self) -> dict[str, int]:
-        """The priority of each accepted header name; lower is better.
+        """Maps each header name that this column accepts to a priority; the lowest number wins.
 
-        The column's name and synonyms have 0, and its fallback names have 1, 2, and so on.
+        The column's own name and its synonyms have priority 0. Its fallback names have 1, 2, and so on.
         """
         ranks = {name_key(name): rank for rank, name in enumerate(self.fallbacks, start=1)}
         return ranks | {name_key(name): 0 for name in (self.stem, *self.also)}
@@ -182,10 +182,10 @@ class Header:
         return [name for name, column in self.columns.items() if column.needed and name not in self.matches]
 
     def with_units(self, cells: Sequence[str]) -> Header:
-        """Merge a row of units, such as `-,deg,deg,km`, into this header's column names, and return the new header.
+        """Return this header with a row of units, such as `-,deg,deg,km`, merged into its column names.
 
-        `cells` is the row directly below the header. This header is returned unchanged if that row holds anything but
-        units, or if a required column would no longer be recognised.
+        `cells` is the row directly below the header. If it is not a usable row of units, the header is returned
+        unchanged.
         """
         keys = [name_key(cell) for cell in cells[: len(self.names)]]
         is_unit = (key in _ALL_UNITS or not cell.strip("-[]() ") for key, cell in zip(keys, cells, strict=False))
@@ -196,6 +196,7 @@ class Header:
             for name, key, cell in zip_longest(self.names, keys, cells[: len(self.names)], fillvalue="")
         ]
         extended = Header.of(self.line, names, self.columns.values(), self.rows_above + 1)
+        # Ignore the units if they make a required column unrecognisable.
         return self if extended.missing else extended
 
     def only(self, names: Collection[str]) -> Header:

@@ -51,8 +51,11 @@ class TableError(ValueError):
 class TableFile:
     """A table file, read as rows of cells. Empty rows and comments (which begin with #) are skipped.
 
-    `number(cell)` parses a cell as a number, or raises ValueError. Callers add to the list `warnings` when they have to
-    guess a meaning. They record ignored columns in `unread`, which maps each column name to an optional hint.
+    Attributes for the code that interprets the table:
+
+    - `number(cell)` parses a cell as a number, or raises ValueError.
+    - `warnings` lists messages for the user. Add one whenever a meaning has to be guessed.
+    - `unread` maps the name of each ignored column to a hint for the user, which may be empty.
     """
 
     number: Callable[[str], float]
@@ -214,9 +217,11 @@ class TableFile:
             yield line, cells
 
     def _one_cell(self, header: Header, column: Column, matches: Sequence[Match], row: Row) -> str:
-        """Return the text of `row` for `column`, with the header's unit appended if that is not the default unit.
+        """Return the cell of `row` that holds the value of `column`. A number in a non-default unit gets that unit
+        appended.
 
-        Several of the table's columns (`matches`) may stand for `column`. Raises TableError if their values disagree.
+        `matches` are the positions at which the header names this column. Raises TableError if the cells at those
+        positions disagree.
         """
         line, cells = row
         filled = [

@@ -95,10 +95,9 @@ class RouteCounter(Traffic):
 
 
 class ContactCounter(RouteCounter):
-    """A traffic counter for store-and-forward networks.
+    """Reports the link loads, waiting times and dropped messages of a store-and-forward network.
 
-    It counts dropped messages itself. Link loads and waiting times come from the store-and-forward simulation,
-    `channel`.
+    Only the drops are counted here. The other figures are read from the object that simulates the network.
     """
 
     count = Traffic.count_drops

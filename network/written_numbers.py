@@ -78,10 +78,9 @@ def _is_decimal(mark: str, text: str, separator: str) -> bool:
 
 
 def _numbers(text: str, separator: str, mark: str) -> Iterator[str]:
-    """Yield the numbers in the table `text` that might use `mark` (a comma or a point) as their decimal mark.
+    """Yield the numbers in the table `text` that have `mark` (a comma or a point) before their last group of digits.
 
-    These are the numbers in which `mark` precedes the last group of digits. For example, a comma yields "59,91" from
-    the cell "59,91° N". `separator` divides the cells.
+    For example, if `mark` is a comma, the cell "59,91° N" yields "59,91". `separator` is the character between cells.
     """
 
     def written(signs: str) -> str:

@@ -53,15 +53,16 @@ class Compact(Forwarding):
         rng: random.Random,
         up: Callable[[int], bool] = lambda member: True,
     ) -> None:
-        """Add compact blocks to `transport`. A replica whose entry in `rules` is None sends and receives only full
-        blocks.
+        """Wrap `transport` so that blocks are sent in compact form, with references in place of their transactions.
 
-        `sizes` gives a message's compact size and the bytes omitted. `up(replica)` says whether a replica is running;
-        one that is down neither requests nor supplies missing transactions. Requests are not retried, because protocols
-        fetch missing blocks themselves.
+        - `sizes` gives a message's compact size and the number of bytes omitted.
+        - `rules` holds each replica's settings. None means that the replica sends and receives only full blocks.
+        - `up(replica)` says whether a replica is running.
         """
         self.spared_bytes = 0
         """Total bytes omitted from compact copies. Later requests and replies are not subtracted."""
+        # A replica that is down neither requests nor supplies missing transactions. Requests are not retried, because
+        # protocols fetch missing blocks themselves.
         self._up = up
         self._transport = transport
         self.sizes = sizes
@@ -129,10 +130,11 @@ class Compact(Forwarding):
     # Vectorised versions for batched mining
 
     def lack(self, source: IntArray, target: IntArray, left_out_bytes: IntArray, now_ns: IntArray) -> BoolArray:
-        """Decide at random, for many compact blocks at once, whether the receiver lacks some of the transactions.
+        """Decide at random, for each of many delivered compact blocks, whether the receiver lacks any of its
+        transactions.
 
-        Each argument, and the boolean result, has one entry per delivered block. The outcomes are the same as when the
-        blocks are delivered one by one.
+        All arguments and the result are arrays with one entry per delivery. Deciding the deliveries one by one gives
+        the same outcomes.
         """
         lacking: BoolArray = self._message_rng.draw_many(source, target, left_out_bytes, now_ns) < self._misses[target]
         return lacking
@@ -155,18 +157,15 @@ class Compact(Forwarding):
 
     @cached_property
     def _shares(self) -> FloatArray:
-        """The replicas' distinct `CompactRules.missing` lists, concatenated into one array for fast sampling.
+        """The fractions of a block's transaction bytes that a receiver may lack, as one array for fast sampling.
 
-        Each value is a fraction of a block's transaction bytes that a receiver of the compact block may lack.
+        The array concatenates the distinct `CompactRules.missing` lists of all replicas.
         """
         return np.concatenate([np.asarray(missing, np.float64) for missing in self._kinds])
 
     @cached_property
     def _shares_of(self) -> IntArray:
-        """An index into the array `_shares`: row i is the (offset, length) of the values that apply to replica i.
-
-        Those values are the fractions of a block's transaction bytes that the replica may lack.
-        """
+        """For each replica, the (offset, length) of its `CompactRules.missing` list within the flat array `_shares`."""
         counts = [len(missing) for missing in self._kinds]
         begins = np.cumsum([0, *counts]).tolist()
         place = {id(missing): (begins[kind], counts[kind]) for kind, missing in enumerate(self._kinds)}

@@ -174,11 +174,7 @@ class Multicast(Dissemination):
 
 
 class FloodedMessage:
-    """The state of one message while it is flooded through the network.
-
-    `seen` marks the network nodes that the message has reached. `enters_ns` maps each target replica to the sending
-    time plus any delay that a fault adds. A negative value there means that the message is dropped for that replica.
-    """
+    """The state of one flooded message: the nodes that it has reached, and the replicas that still await it."""
 
     __slots__ = ("enters_ns", "now_ns", "parcel", "seen", "size_bytes", "source")
 
@@ -193,7 +189,9 @@ class FloodedMessage:
         now_ns: int,
     ) -> None:
         self.source = source
+        # Marks the network nodes that the message has reached.
         self.seen = bytearray(nodes)
+        # For each target replica, the sending time plus any delay that a fault adds; negative if its copy is dropped.
         self.enters_ns = dict(zip(members.tolist(), enters_ns.tolist(), strict=True))
         self.size_bytes = size_bytes
         self.parcel = parcel
@@ -203,8 +201,8 @@ class FloodedMessage:
 class Flood(Dissemination):
     """Broadcasts by flooding: each node validates a new message, then forwards it over all its other links.
 
-    If random loss or a fault drops a replica's copy, the replica never gets the message, but its satellite still
-    forwards it. A satellite's traffic is attributed to the first replica on that satellite.
+    Random loss and faults affect only the delivery to a replica; the satellite that hosts the replica still forwards
+    the message. The statistics charge a satellite's traffic to the first replica that it hosts.
     """
 
     name = "flood"
@@ -279,11 +277,12 @@ class Flood(Dissemination):
     def _hand_over(self, wave: FloodedMessage, member: int, now_ns: int) -> None:
         """Schedule the delivery of the flooded message `wave` to the replica `member`.
 
-        Does nothing if that replica's copy was dropped or is already scheduled. Any injected extra delay is added here.
-        Delivery is always a separate event, so it never interrupts the sender's handler.
+        Does nothing if that replica's copy was dropped or is already scheduled.
         """
         enters_ns = wave.enters_ns.pop(member, Drop.LOSS)
         if enters_ns >= 0:
+            # Add any delay that a fault injects. Delivery is always a separate event, so that it never interrupts the
+            # sender's handler.
             self._clock.at(now_ns + enters_ns - wave.now_ns, self._receivers[member], wave.parcel)
 
 

@@ -114,7 +114,8 @@ def _regular_edges(count: int, degree: int, rng: random.Random) -> set[tuple[int
 
 
 def _has_free_pair(edges: set[tuple[int, int]], left: Iterable[int]) -> bool:
-    """Return True if some pair of the vertices in `left` has no edge yet. It examines the same pairs as networkx."""
+    """Return True if two of the vertices in `left` are not yet joined by one of the `edges`."""
+    # This examines the same pairs as networkx, so that both draw the same graphs.
     for one in left:
         lowest = one
         for other in left:
@@ -277,9 +278,9 @@ class Gossip(Dissemination):
     # Waits for the sleep of a peer's loop and for the flush of its connection
 
     def _send_after_waits(self, send: SendTo, me: int, rumour: Rumour, peers: Sequence[int], now_ns: int) -> None:
-        """Call `send` for each of `peers` after a random delay, which models the sender's sleep and flush intervals.
+        """Schedule the gossip message `rumour` to go from replica `me` to each of `peers`, each after a random delay.
 
-        Only the earliest send is scheduled here; each send then schedules the next.
+        `send` performs one transmission. The delays model a sender that sleeps and flushes its buffers at intervals.
         """
         sleep_ns, flush_ns, draw, have = self._rules.sleep_ns, self._rules.flush_ns, self._rng.random, rumour.have
         waiting = [
@@ -289,15 +290,16 @@ class Gossip(Dissemination):
         ]
         if waiting:
             waiting.sort(reverse=True)
+            # Only the earliest send is scheduled here; each send then schedules the next.
             self._clock.at(waiting[-1][0], self._on_wait_over, (send, me, rumour, waiting))
 
     def _on_wait_over(self, pending: tuple[SendTo, int, Rumour, list[tuple[int, int]]], now_ns: int) -> None:
-        """Gossip a message to the next peer, now that the random delay for that peer is over.
+        """Gossip a message to the peer whose random delay has just ended, and schedule the send to the next peer.
 
-        `pending` is (send function, sender, message, waiting peers). The send to the following peer is then scheduled.
-        If the sender is down, none of the waiting peers gets the message.
+        `pending` is (send function, sender, message, waiting peers).
         """
         send, me, rumour, waiting = pending
+        # If the sender is down, none of the waiting peers gets the message.
         if not self._up(me):
             return
         skips, have = self._rules.sleep_ns > 0, rumour.have

@@ -61,8 +61,7 @@ class TransportChannel(Channel):
     ) -> list[int]:
         """Send a copy of a message to each target, and return the arrival times, or `Drop` codes for lost copies.
 
-        `ideal_ns` are the arrival times from latency alone. Copies that fit in one packet leave one after another;
-        larger ones share the sender's link equally.
+        `ideal_ns` holds the time at which each copy would arrive if only latency delayed it.
         """
         own_ns_per_byte, ns_per_byte = self._rates.of(source, now_ns)
         between, small = self._paths.between, size_bytes <= self._segment_bytes
@@ -74,6 +73,7 @@ class TransportChannel(Channel):
         found = []
         for index, target in enumerate(targets):
             path = between(source, target, now_ns, ns_per_byte.item(target), ideal_ns[index] - now_ns)
+            # Copies that fit in one packet leave one after another; larger ones share the sender's link equally.
             if small:
                 found.append(self._send(source, target, size_bytes, now_ns, path, wait_ns + index * copy_ns))
             else:
@@ -93,10 +93,11 @@ class TransportChannel(Channel):
         *,
         lost: bool = False,
     ) -> int:
-        """Send one copy of a message over its connection. Return the arrival time, or a `Drop` code if it is lost.
+        """Send a message to one target over their connection. Return the arrival time, or a `Drop` code if it is lost.
 
-        The copy first waits `wait_ns` for the sender's link. `shared_ns_per_byte` is its transmission time per byte
-        while other copies share that link. `lost` means that its first packet is already known to be lost.
+        - `wait_ns` is how long the message first queues for the sender's link.
+        - `shared_ns_per_byte` is the transmission time per byte while copies for other targets share that link.
+        - `lost` forces the loss of the message's first packet.
         """
         connections = self._connections
         crashes = source in connections.crashes_ns or target in connections.crashes_ns

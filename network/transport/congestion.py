@@ -77,11 +77,8 @@ class Reno:
 
     @property
     def sparse_window(self) -> float:
-        """The congestion window to assume for a connection that has carried occasional one-packet messages.
-
-        The model does not update `window` for such messages. This class returns `window` unchanged; `Bbr` adds the
-        growth that they would have caused.
-        """
+        """The congestion window after a period of occasional one-packet messages. In Reno, they leave it unchanged."""
+        # The model does not update `window` for such messages. `Bbr` adds the growth that they would have caused.
         return self.window
 
     def pace(self, segments: int, round_trip_ns: float, waited: bool) -> tuple[int, float]:
@@ -101,8 +98,10 @@ class Reno:
             self._limited, self._peak, self._peak_until_ns = False, in_flight, flight.last_ack_ns
 
     def on_window_full(self, until_ns: float) -> None:
-        """Record that the congestion window is holding data back. The next data sent will be acknowledged at
-        `until_ns`."""
+        """Record that the sender has data to send but the congestion window is full.
+
+        `until_ns` is the time at which the next data to be sent will be acknowledged.
+        """
         self._limited, self._peak_until_ns = True, until_ns
 
     def on_ack(self, flight: Flight, round_trip_ns: float) -> None:
@@ -119,10 +118,10 @@ class Reno:
             self._avoid_congestion(flight, round_trip_ns)
 
     def on_loss(self, sent_ns: float, now_ns: float) -> None:
-        """Shrink the congestion window because a segment sent at `sent_ns` was lost.
+        """Shrink the congestion window for a lost segment, unless the window has already shrunk since the segment was
+        sent.
 
-        Does nothing if the window has already shrunk since `sent_ns`. Call this for losses that no acknowledgement
-        reports to `on_ack`, such as a drop at a full queue.
+        Call this only for losses that `on_ack` does not see, such as a drop at a full queue.
         """
         if sent_ns >= self._reduced_ns:
             self._reduce(now_ns)
@@ -191,13 +190,14 @@ class Cubic(Reno):
 
 
 class Bbr(Reno):
-    """BBR congestion control, version 1, as in Linux's tcp_bbr.c, but without PROBE_RTT and policer detection.
+    """BBR congestion control, version 1, which paces data at a rate derived from the measured bandwidth.
 
-    The sending rate is a gain times the best delivery rate of the last ten round trips. A sender that keeps running out
-    of data stays in the STARTUP state, with a gain of 2.885. Long messages and retransmissions move it to PROBE_BW,
-    with a gain of 1.
+    The model follows Linux's tcp_bbr.c, but omits the PROBE_RTT state and the detection of traffic policers.
     """
 
+    # The sending rate is a gain times the best delivery rate of the last ten round trips. A sender that keeps running
+    # out of data stays in the STARTUP state, with a gain of 2.885. Long messages and retransmissions move the sender
+    # to the PROBE_BW state, with a gain of 1.
     __slots__ = ("_full_rate", "_phase", "_prior_window", "_rates", "_round", "_round_ns", "_stalled_rounds")
 
     measures_rate = True
@@ -223,11 +223,11 @@ class Bbr(Reno):
 
     @property
     def sparse_window(self) -> float:
-        """The congestion window to assume for a connection that has carried occasional one-packet messages.
+        """The congestion window after a period of occasional one-packet messages.
 
-        The model does not update `window` for such messages, although real BBR grows it during its STARTUP state. In
-        that state, the result is therefore at least twice the initial window.
+        While BBR is in its STARTUP state, the result is at least twice the initial window.
         """
+        # The model does not update `window` for such messages, but real BBR grows it during its STARTUP state.
         return max(self.window, 2 * self.rules.initial_window) if self._phase is None else self.window
 
     def pace(self, segments: int, round_trip_ns: float, waited: bool) -> tuple[int, float]:

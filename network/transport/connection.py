@@ -154,14 +154,14 @@ class Connection:
         return self.delivered_ns
 
     def send_sparse(self, now_ns: float, path: Path) -> float | None:
-        """Send an occasional one-packet message, such as a vote, and return the time at which it leaves.
+        """Send an occasional one-packet message, such as a vote, without simulating congestion control or packet loss.
 
-        This is a shortcut that skips congestion control: a few packets per round trip never fill the congestion window.
-        Returns None, without sending, if the path is down or changes before the message would leave.
+        Returns the time at which the packet leaves. If the path is down, or changes before that time, nothing is sent
+        and the result is None.
 
-        The caller must have ruled out random loss of the packet. `now_ns` must be at least `self.sparse_from_ns`, the
-        earliest time at which the shortcut may be used again.
+        Call this only for a packet that is not lost at random, and only if `now_ns >= self.sparse_from_ns`.
         """
+        # Congestion control can be skipped because a few packets per round trip never fill the congestion window.
         # `SparseRow.send` is the array form of this method.
         rules, round_trip_ns, sent_ns = self.rules, path.round_trip_ns, self.sent_ns
         if sent_ns == LONG_AGO_NS:
@@ -229,9 +229,10 @@ class Connection:
         return self._flights[0] if full else None
 
     def step(self) -> Flight | None:
-        """Send the next group of segments of the current message, at the time `clock_ns`, and return that group.
+        """Send the next group of segments of the current message, and return that group.
 
-        If the window is full or the path is down, advance `clock_ns` to the end of the wait and return None instead.
+        Returns None if the sender must wait because the window is full or the path is down. The connection's own time,
+        `self.clock_ns`, then advances to the end of the wait.
         """
         control, rules, start_ns = self.control, self.rules, self.clock_ns
         if control.measures_rate:
@@ -399,13 +400,15 @@ class Connection:
             self.control.on_timeout(at_ns)
 
     def _timers_ns(self, size_bytes: int, last_ns: float) -> tuple[float, float, float]:
-        """Return the sender's three retransmission timers after an outage has lost `size_bytes` of data.
+        """Return three durations that determine when the sender retransmits `size_bytes` of data lost in an outage.
 
-        - The time from the loss until the loss probe, a packet sent to provoke an acknowledgement.
-        - The time from the loss until the first retransmission timeout.
-        - The time from that timeout until the next attempt.
+        1. From the loss until the sender probes for an acknowledgement.
 
-        `last_ns` is how long after the loss the sender keeps sending new messages, which can postpone the timeout.
+        2. From the loss until the first retransmission timeout.
+
+        3. From that timeout until the next attempt.
+
+        `last_ns` is the time from the loss until the sender's last new message. New messages can postpone the timeout.
         """
         # New messages are assumed to leave at regular intervals. Each restarts the probe timer (RFC 9002, 6.2.1;
         # Linux, tcp_schedule_loss_probe and tcp_send_loss_probe).
@@ -440,11 +443,9 @@ class Connection:
 
 
 def timer_slack_ns(pause_ns: float) -> float:
-    """Return how late, on average, a Linux kernel timer fires when it is set for `pause_ns`.
-
-    The result is half a slot of the kernel's timer wheel. Each level of the wheel has 64 slots, eight times as long as
-    those of the level below (kernel/time/timer.c).
-    """
+    """Return how late, on average, a Linux kernel timer fires when it is set for `pause_ns`."""
+    # The result is half a slot of the kernel's timer wheel. Each level of the wheel has 64 slots, eight times as long
+    # as those of the level below (kernel/time/timer.c).
     slot_ns = TICK_NS
     while pause_ns >= 63 * slot_ns:
         slot_ns *= 8

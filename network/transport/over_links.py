@@ -184,8 +184,8 @@ class LinkTransport(Forwarding):
     def _begin(self, stream: _Stream, message: _Message) -> None:
         """Start sending `message` on the connection `stream`.
 
-        A small message that need not wait for the congestion window is scheduled for sending right here. The caller
-        must send any other message with `Connection.step`.
+        If the message is small and can bypass congestion control, this call schedules all of it. Otherwise, the caller
+        must go on to send it with `Connection.step`.
         """
         connection, path, lost = stream.connection, message.path, False
         sparse = message.size_bytes <= connection.rules.segment_bytes and message.handed_ns >= connection.sparse_from_ns
@@ -299,12 +299,11 @@ class LinkTransport(Forwarding):
     # Messages that are given up
 
     def _is_reset(self, stream: _Stream, now_ns: int) -> bool:
-        """Return True if either end of the connection `stream` has crashed, and in that case drop its unsent messages.
-
-        A partly sent message counts as unsent. Under TCP, all messages after a dropped one are dropped too.
-        """
+        """Return True if either end of the connection `stream` has crashed, and in that case drop its unsent
+        messages."""
         if now_ns < stream.reset_ns:
             return False
+        # A partly sent message counts as unsent. Under TCP, all messages after a dropped one are dropped too.
         behind_gap = False
         for message in list(stream.undelivered):
             if message.at_sender or behind_gap:

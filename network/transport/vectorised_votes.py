@@ -15,9 +15,10 @@ from quorbit.network.transport.rules import TransportRules
 
 
 class SparseRow:
-    """The state of all connections from one sender for one class of messages, as an array with one row per target.
+    """The state of one sender's connections, kept in an array so that a one-packet message can go to many targets at
+    once.
 
-    A row holds the four fields of a `Connection` that are needed to send occasional one-packet messages.
+    Each target has one array row, with four fields of its `Connection`. Each class of messages has its own instance.
     """
 
     def __init__(self, rules: TransportRules, members: int) -> None:
@@ -48,11 +49,11 @@ class SparseRow:
         round_trip_ns: FloatArray,
         until_ns: float,
     ) -> FloatArray:
-        """Send a one-packet message to several targets, and return an array of arrival times.
+        """Send a one-packet message to the `targets` selected by the boolean mask `chosen`, and return the arrival
+        times.
 
-        The boolean mask `chosen` selects which of the `targets` to send to; only their arrival times are meaningful. No
-        message may leave at `until_ns` or later. If one would, it is not sent, and its entry in `chosen` is set to
-        False.
+        A target is skipped if its packet could not leave before `until_ns`, and its entry in `chosen` is set to False.
+        Ignore the arrival times wherever `chosen` is False.
         """
         rules, fields = self._rules, self._fields.take(targets, axis=0)
         sent_ns, delivered_ns, sparse_from_ns, idle_timeouts = fields.T

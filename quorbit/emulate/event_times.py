@@ -131,11 +131,10 @@ def event_rows(logged: Iterable[LoggedEvent], until_ns: int) -> list[EventRow]:
 def _expand_up_to_events(
     logged: Sequence[LoggedEvent], first: dict[str | float, tuple[int, int]], happened: Happened
 ) -> None:
-    """Add the events that cumulative log events imply. For example, "final up to block 7" also makes block 6 final.
+    """Expand each cumulative log event, such as "final up to block 7", into one event per block.
 
-    `logged` holds the cumulative events, and the implied events are added to `happened`. `first` maps each block number
-    to the host and time at which the block was first logged. An event does not cover a block that was first logged
-    after the event.
+    The cumulative events are read from `logged`, and the per-block events are added to `happened`. `first` maps each
+    block number to the (host, time) of its first appearance in any log.
     """
     keys = sorted(key for key in first if not isinstance(key, str))
     left: dict[tuple[str, int], list[float]] = defaultdict(keys.copy)
@@ -145,6 +144,7 @@ def _expand_up_to_events(
             continue
         ahead = left[each.event, each.member]
         reached = bisect_right(ahead, each.key)
+        # An event does not cover a block that was first logged after the event.
         begun = [key for key in ahead[:reached] if first[key][1] <= each.at_ns]
         for key in begun:
             happened.setdefault((each.event, key, each.member), each.at_ns)
@@ -156,20 +156,18 @@ def _text(key: str | float) -> str:
 
 
 def later_rows(rows: Sequence[EventRow]) -> dict[str, list[EventRow]]:
-    """Return the log rows that measure a delay, grouped by event name.
+    """Return the log rows that show how long a block (or other logged item) took to spread, grouped by event name.
 
-    A delay is the time since a row's key, such as a block hash, was first logged. Two kinds of row are omitted:
-
-    - The very first row of each key, which only starts the measurement.
-    - A row from the host that logged the key first, if another host logged the same event for that key.
-
-    Other rows are kept even if their delay is zero, which is common with coarse timestamps.
+    Delays are measured from an item's first appearance in any log. Rows that only mark that origin are left out.
     """
     firsts = {row.key: row for row in reversed(rows)}
     elsewhere = {(row.event, row.key) for row in rows if row.member != row.first_member}
     found: dict[str, list[EventRow]] = {}
     for row in rows:
         own = found.setdefault(row.event, [])
+        # Omit the very first row of each key, which only starts the measurement. Also omit a row from the host that
+        # logged the key first, if another host logged the same event for that key. Keep other rows even if their delay
+        # is zero, which is common with coarse timestamps.
         if row is not firsts[row.key] and (row.member != row.first_member or (row.event, row.key) not in elsewhere):
             own.append(row)
     return found
@@ -209,8 +207,8 @@ def unmatched_events(logged: Sequence[LoggedEvent], rows: Sequence[EventRow]) ->
 def event_ways(rows: Sequence[EventRow], plan: DelayMap) -> Iterator[EventWay]:
     """Yield the median delay of each kind of log event for each (source, target) pair of emulated hosts.
 
-    For an event about a block, the source is the host that first logged the block, and the target is the host that
-    logged the event. For comparison, each result also has the pair's network delay from the delay map `plan`.
+    For example, host A logs a new block first, and host B logs "received" for it 40 ms later. That is a delay of 40 ms
+    from source A to target B. Each result also gives the pair's network delay, read from `plan`.
     """
 
     def way(row: EventRow) -> tuple[str, int, int]:

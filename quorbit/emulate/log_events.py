@@ -80,10 +80,10 @@ class LogPattern:
         self._whole_seconds = "start" not in self._time_s.names  # a time computed from a slot is exact
 
     def matches(self, lines: Sequence[str], log: str, first: int) -> dict[int, re.Match[str]]:
-        """Search log lines with the regular expression, and return {index in `lines`: match}.
+        """Search log lines with this pattern's regular expression, and return {index in `lines`: match}.
 
-        After `PATTERN_LIMIT_S` of CPU time the search is abandoned, and later calls return no matches. `log` is the
-        file's name and `first` is the line number of `lines[0]`; both serve only to report where the search stopped.
+        A search that exceeds `PATTERN_LIMIT_S` of CPU time is abandoned, and all later searches find nothing. The
+        warning about that uses `log`, the file's name, and `first`, the line number of `lines[0]`.
         """
         found: dict[int, re.Match[str]] = {}
         if self.stopped_at:

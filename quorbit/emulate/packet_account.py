@@ -97,7 +97,7 @@ class PacketAccount:
     def judged_ns(self) -> float:
         """Return the 99th percentile of how late packets were delivered, which decides whether the run is valid.
 
-        The worst `TOLERATED_OUTLIERS` packets are always ignored, even if they are more than 1% of all packets.
+        A run with few packets uses a lower percentile, so that at least `TOLERATED_OUTLIERS` late packets are excused.
         """
         packets = self.total + self._missed
         return self._lateness_of(min(ceil(0.99 * packets), packets - TOLERATED_OUTLIERS))
