@@ -71,7 +71,8 @@ def everywhere_ms(world: World, replica: int, at_ns: int) -> float | None:
 
 
 def arrivals(plan: OrbitDelays, at_s: float) -> Iterator[Arrivals]:
-    """Yield the delays to all satellites at `at_s`, once for each endpoint of the delay map `plan`."""
+    """Yield an `Arrivals` for each endpoint in `plan`, with the delays from that endpoint to all satellites
+    at `at_s`."""
     constellation = plan.topology.constellation
     mesh, satellites_km = plan.mesh(round(at_s * SECOND_NS)), constellation.positions_itrs_km(at_s)
     ground_km = positions_itrs_km(plan.topology.stations)

@@ -38,15 +38,15 @@ class VotingGraph:
     quorum: int
 
     def largest_group(self, down: BoolArray) -> BoolArray:
-        """Return a mask of the connected group of nodes that has the most votes, after the nodes in the mask `down`
-        fail.
+        """Return a mask of the connected group of nodes that has the most votes.
 
-        Separate parts of the graph can also form one group. That happens if a single non-forwarding node is linked to
-        all of them, because that node could act as leader and collect their votes.
+        The nodes in the mask `down` have failed, and belong to no group.
         """
         from scipy.sparse import coo_array
         from scipy.sparse.csgraph import connected_components
 
+        # Separate parts of the graph also form one group if a single non-forwarding node is linked to all of them,
+        # because that node could act as leader and collect their votes.
         count = len(self.votes)
         links = self.links[~down[self.links].any(axis=1)]
         inner = links[self.relays[links].all(axis=1)]
@@ -74,14 +74,15 @@ class VotingGraph:
         return found & ~down
 
     def relevant_nodes(self) -> BoolArray:
-        """Return a mask of the nodes worth considering in a search for failures that would disconnect the quorum.
+        """Return a mask of the nodes whose failure could help to disconnect the quorum.
 
-        These are all nodes with any path to the connected group that has the most votes, even a path through
-        non-forwarding nodes. If that group is already short of a quorum, only the group itself is selected.
+        Nodes with no path to the group that has the most votes are left out.
         """
         from scipy.sparse import coo_array
         from scipy.sparse.csgraph import connected_components
 
+        # A path through non-forwarding nodes counts too. If the group is already short of a quorum, only the group
+        # itself is selected.
         count = len(self.votes)
         together = self.largest_group(np.zeros(count, dtype=np.bool_))
         if int(self.votes[together].sum()) < self.quorum:
@@ -151,10 +152,10 @@ def fewest_with_votes(held: IntArray, wanted: int) -> tuple[int, ...] | None:
 def smallest_cut(graph: VotingGraph, domain_of: IntArray, count: int) -> Cut | None:
     """Find the fewest failure domains whose joint failure leaves no connected quorum in `graph`.
 
-    There are `count` domains. `domain_of` gives each node's domain, or `NOWHERE` for a node that never fails. Each
-    candidate is verified by removing its nodes from the graph. Returns None if a quorum survives the failure of all
-    domains.
+    A domain is a group of nodes that fail together. `domain_of` assigns each node to one of `count` domains, or to
+    `NOWHERE` if the node never fails. Returns None if a quorum survives the failure of all domains.
     """
+    # Each candidate cut is verified by removing its nodes from the graph.
     graph, domain_of = graph.merged(domain_of)
     # Ignore nodes that are already disconnected.
     there = graph.relevant_nodes()
@@ -212,17 +213,16 @@ def _connectivity_bound(graph: VotingGraph, domain_of: IntArray) -> int:
 
 
 def _solve_cut_milp(graph: VotingGraph, domain_of: IntArray, count: int) -> tuple[tuple[int, ...] | None, int]:
-    """Search for the fewest failure domains whose failure leaves no connected quorum, by solving an integer programme.
+    """Use an integer programme to find a small cut: a set of failure domains whose loss disconnects the quorum.
 
-    `domain_of` assigns each node to one of `count` domains, which are groups of nodes that fail together. Returns the
-    best set of domains found (or None), and a lower bound on the size of such a set.
-
-    The caller must verify the set. The programme ignores that a non-forwarding node can collect votes from separate
-    parts of the graph, so more domains may have to fail.
+    `domain_of` assigns each node to one of `count` domains. Returns the best cut found (or None), and a lower bound on
+    the size of any cut. The programme is approximate, so the caller must verify the cut.
     """
     from scipy.optimize import Bounds, LinearConstraint, milp
     from scipy.sparse import coo_array
 
+    # The programme ignores that a non-forwarding node can collect votes from separate parts of the graph, so more
+    # domains may have to fail.
     # The surviving nodes must split into two sides, with no link between the sides and no quorum on either. Binary
     # variables say whether each domain fails, and whether each node is on each side. With only two sides, the model
     # misses a cut that removes no votes and leaves three parts with exactly a third of the votes each.

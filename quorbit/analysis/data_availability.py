@@ -43,8 +43,7 @@ class Coding:
 
     @property
     def samples(self) -> tuple[int, ...]:
-        """The numbers of columns that a client samples, for the report: each value of `SAMPLES`, capped at
-        `columns`."""
+        """The sample sizes that the report compares. A sample size is how many pieces of a block a client downloads."""
         return tuple(dict.fromkeys(min(samples, self.columns) for samples in SAMPLES))
 
     def tolerated_failures(self, held: IntArray, left: int) -> int:
@@ -137,14 +136,13 @@ def data_in_orbit(world: World, coding: Coding, at_s: float) -> dict[str, object
 
 
 def client_rows(world: World, coding: Coding, at_s: float) -> Iterator[dict[str, object]]:
-    """Yield a JSON row per ground station that says how fast the station can sample a block stored on satellites.
+    """Yield a JSON row per ground station with the time to download random pieces of a block stored on satellites.
 
-    The block is erasure-coded into pieces (columns), and the station downloads a few random ones. The downloads run in
-    parallel and share the station's downlink.
-
-    A row has the number of reachable columns and, for each sample size, the median download time in ms. The median is
-    None if at least half of all possible samples include an unreachable column.
+    A row has the number of reachable pieces (`columns`), and the median download time in ms for each sample size. A
+    median is None if at least half of the samples cannot be completed.
     """
+    # The downloads of a sample run in parallel and share the station's downlink. A sample cannot be completed if it
+    # includes an unreachable column.
     assert world.constellation is not None, "columns are kept by satellites"
     places = [
         world.constellation.endpoints[satellite] for satellite in column_holders(world.constellation, coding.columns)

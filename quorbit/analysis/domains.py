@@ -62,8 +62,8 @@ class Domains:
         return [name for domain in domains for name in self.targets[domain]]
 
     def of_nodes(self, plan: OrbitDelays) -> IntArray:
-        """Return the failure domain of each node in the routing graph of the delay map `plan`: satellites first, then
-        stations."""
+        """Return an array with the failure domain number of each satellite, followed by that of each station
+        in `plan`."""
         on_ground = islice(plan.node_names, len(self.satellites), None)
         stations = [self.stations.get(name.partition("/")[2], NOWHERE) for name in on_ground]
         return np.concatenate((self.satellites, np.array(stations, dtype=np.int64)))
@@ -223,11 +223,12 @@ def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatch
 
 
 def _votes(world: World, committee: Committee, at_s: float) -> IntArray:
-    """Return an array with each replica's voting weight at `at_s`: its stake, or 1 if the committee has no stakes.
+    """Return an array with each replica's voting weight at `at_s`.
 
-    A replica that a fault has stopped gets 0. In a store-and-forward network, short stops are ignored: the fault must
-    last for the whole time that messages can wait for a link.
+    The weight is the replica's stake, or 1 in a committee without stakes. A replica that a fault has stopped gets 0.
     """
+    # In a store-and-forward network, short stops are ignored: the fault must last for the whole time that messages can
+    # wait for a link.
     votes, at_ns = _stakes(committee), round(at_s * SECOND_NS)
     last_ns = max(at_ns, at_ns + world.network.connectivity_span_ns - 1)
     for episode in chain.from_iterable(_stops(world)):

@@ -36,12 +36,13 @@ def handover_rows(
     until_ns: int,
     each: Callable[[Sequence[int]], Iterable[int]] = iter,
 ) -> list[dict[str, float | None]]:
-    """Return the single row of handover statistics for `quorbit sky`, or no row if links are never reconfigured.
+    """Return statistics on how often ground stations switch satellites and new inter-satellite links are set up.
 
-    An acquisition is the setting up of a new inter-satellite link (ISL), and counts for the satellites at both ends.
-    `mean_hold_s` is the summed lifetime of all ISLs divided by the number of acquisitions. `each` wraps the loop over
-    reconfigurations, and may report progress.
+    The result is one JSON row for the time up to `until_ns`, or no row if links are never reconfigured. `each` wraps
+    the main loop to report progress.
     """
+    # An acquisition is the setting up of a new inter-satellite link (ISL), and counts for the satellites at both ends.
+    # `mean_hold_s` is the summed lifetime of all ISLs divided by the number of acquisitions.
     if topology is None or network.orbits is None:
         return []
     handover = network.orbits.handover.over(topology)

@@ -40,10 +40,10 @@ def unwatched(steps: Sequence[_Step], doing: str) -> Iterable[_Step]:
 
 
 def span_s(scenario: Scenario, at_s: Sequence[float]) -> float:
-    """Return for how many seconds from the start the survey counts link and route changes.
+    """Return the end, in seconds, of the period in which `quorbit sky` counts link and route changes.
 
-    This is the latest of the requested times `at_s`. If no time after 0 is requested, it is the scenario's duration,
-    capped at `LOOKED_AHEAD_S`.
+    The period ends at the latest time in `at_s`. If `at_s` has no time after 0, it ends with the scenario, but no later
+    than `LOOKED_AHEAD_S`.
     """
     return max(at_s, default=0.0) or min(scenario.duration_s, LOOKED_AHEAD_S)
 

@@ -68,10 +68,10 @@ def _select_names(ids: Sequence[str]) -> Sequence[str]:
 
 
 def _measure(experiment: "Experiment", workers: int | None) -> tuple["Estimate", list[float | None]]:
-    """Run a published experiment, reusing stored runs, and return a pair (estimate, errors).
+    """Simulate a published experiment, and return the measured mean (with its interval) and a list of errors.
 
-    The estimate is the measured mean with its interval. For an experiment that reproduces a table, the errors are those
-    of its cells, in percent. Prints a warning for each run that gave no value.
+    If the publication gives a table, the list has each cell's error in percent. Stored runs are reused. A warning is
+    printed for each run that gave no value.
     """
     rows = collect_rows(experiment.name, [[job] for job in experiment.list_jobs()], workers)
     warn(

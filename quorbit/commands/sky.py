@@ -204,7 +204,7 @@ def times_until(until_s: float) -> tuple[float, ...]:
 
 
 def _usual_plan(world: "World") -> "DelayMap":
-    """Return the delay map between the replicas or, without a committee, between the ground stations."""
+    """Return the map of delays between the replicas. If there are no replicas, use the ground stations instead."""
     return world.plan if world.plan.endpoints else world.plan_between(world.stations)
 
 

@@ -30,11 +30,9 @@ def show_domains(
 ) -> None:
     """Print how many failures the scenario's network survives at time `at_s`.
 
-    With `domains`, print how many failure domains must fail to stop the chain. A failure domain is a group that fails
-    together, such as an orbital plane. A command that demonstrates the stop is printed too; it extends `again`, the
-    command line that runs the scenario.
-
-    With `data`, an erasure code such as "64/128", print how many failures lose data stored with that code.
+    - `domains`: if true, print how many groups of nodes, such as orbital planes, must fail to stop the chain.
+    - `data`: an erasure code such as "64/128". If given, print how many planes can fail without losing data.
+    - `again`: the command line that runs the scenario, used to print a command that demonstrates the stop.
     """
     coding = _coding_of(data)
     found: dict[str, Any] = {}

@@ -32,7 +32,7 @@ begins. A gap is a time without any."""
 def sky_tables(found: Mapping[str, Any]) -> Group:
     """Format the overview of a network as terminal tables: general figures, shells, stations, links and routes.
 
-    `found` is the dictionary that `analysis.survey.survey` returns.
+    `found` is the dictionary that `analysis.network_statistics.survey` returns.
     """
     single = {key: found[key] for key in found if not _is_list(found[key]) and key != "contacts"}
     parts: list[RenderableType] = [_values_table("", single)]

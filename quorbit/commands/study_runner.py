@@ -181,9 +181,9 @@ def _store_study(folder: Path, study: "Findings", jobs: "Sequence[Job]", rows: "
 
 
 def _repetition_counts(study: "Study") -> Iterator[int]:
-    """Yield the growing totals of repetitions that a study may run, starting with `study.repeat`.
+    """Yield the total number of repetitions to reach in each stage of a study.
 
-    Larger totals follow only with `--until`, which repeats the runs until a given precision is reached.
+    The first stage has `study.repeat` repetitions. Further stages exist only if `--until` asks for a target precision.
     """
     yield study.repeat
     if study.until is not None:

@@ -326,11 +326,12 @@ def _repair(rng: random.Random, tables: Tables) -> World:
 
 
 def _repair_key(rng: random.Random, tables: Tables, path: KeyPath, *, late: bool) -> None:
-    """Change the scenario `tables` to repair the key at `path`, which validation has rejected.
+    """Fix the invalid key at `path` in the scenario `tables`, by removing the key or giving it a new value.
 
-    If `tables` sets the key, the key is removed. Otherwise the rejected value is inherited, for example from a preset,
-    and is overridden with a random value. With `late`, the key's default is preferred to a random value.
+    A new value is random. If `late` is true, the key's default is used instead where there is one.
     """
+    # A key that `tables` sets is removed. Otherwise the rejected value is inherited, for example from a preset, and
+    # must be overridden.
     if (path[0], path[-1]) == ("committee", "on"):
         # Keep the committee, since its size sets the fault bound. The cause is a lack of ground links.
         for shell in tables["shell"]:
@@ -350,7 +351,7 @@ def _repair_key(rng: random.Random, tables: Tables, path: KeyPath, *, late: bool
 
 
 def _broadcast_ms(world: World) -> float:
-    """Return 1.5 times the longest duration of a broadcast at time 0 without queueing, in ms."""
+    """Return a time in ms that suffices for any broadcast on the idle network at time 0, with a margin of 50 %."""
     start, network = world.plan.at(0), world.scenario.network
     slowest_ms = float(start.delay_ns.max(initial=0, where=start.reachable)) / 1e6
     return 1.5 * math.ceil(slowest_ms * delays_needed(network.dissemination, network.compact.enabled))

@@ -126,11 +126,9 @@ def draw(protocol: str, seed: int, number: int, in_orbit: float = 0.25) -> Table
 
 
 def draw_sleeper(protocol: str, seed: int, number: int) -> Tables:
-    """Draw a scenario that tests how a satellite catches up over slow links after a long crash.
-
-    The normal load is light: a block can be sent to all replicas over one link in half the delay bound Δ. An overloaded
-    link is therefore caused by the catching up.
-    """
+    """Draw a scenario that tests how a satellite catches up over slow links after a long crash."""
+    # The normal load is light: a block can be sent to all replicas over one link in half the delay bound Δ. An
+    # overloaded link is therefore caused by the catching up.
     facts, rng = load_protocol(protocol).facts, python_random(seed, f"fuzz/{protocol}/{number}/sleeper")
     n = max(facts.resilience + 1, facts.shape.chain + 2 if isinstance(facts.shape, Chained) else 0)
     place, delta_ms = _draw_shell(rng, n)
@@ -186,8 +184,8 @@ def draw_flapping(protocol: str, seed: int, number: int) -> Tables:
 def draw_for_campaign(protocol: str, seed: int, number: int) -> Tables:
     """Draw random scenario `number` of this `seed` for fuzzing `protocol`.
 
-    Most numbers give a general scenario. Some give a scenario that tests how a crashed replica catches up, except for
-    longest-chain protocols.
+    Most scenarios mix random faults. Some instead test how a crashed replica catches up. Longest-chain protocols get
+    only the mixed faults.
     """
     if not isinstance(load_protocol(protocol).facts.shape, Lottery):
         if number % SLEEPERS == 4:
@@ -347,11 +345,9 @@ def _draw_link_model(rng: random.Random) -> Tables:
 
 
 def _draw_faulty(rng: random.Random, facts: ProtocolFacts, n: int) -> list[int]:
-    """Draw the permanently faulty replicas of a committee of `n`, at most as many as the protocol tolerates.
-
-    The faulty replicas have consecutive numbers, so the honest ones do too. Chained protocols need several honest
-    leaders in a row to commit.
-    """
+    """Draw the permanently faulty replicas of a committee of `n`, at most as many as the protocol tolerates."""
+    # The faulty replicas have consecutive numbers, so the honest ones do too. This matters to chained protocols, which
+    # need several honest leaders in a row to commit.
     count = rng.randint(0, _tolerated_votes(Committee.of(n, resilience=facts.resilience), facts))
     first = rng.randrange(n)
     return sorted((first + i) % n for i in range(count))
@@ -390,11 +386,12 @@ def must_recover(tables: Tables, facts: ProtocolFacts, faulty: Collection[int]) 
 def _draw_fault_kinds(
     rng: random.Random, rng_for: Callable[[str], random.Random], lottery: bool
 ) -> Iterator[tuple[random.Random, type[FaultKind]]]:
-    """Choose the kinds of temporary fault for a scenario. Yield (random generator for the details, kind) pairs.
+    """Choose random kinds of temporary fault for a scenario, and yield a (random generator, kind) pair for each.
 
-    Most kinds share the generator `rng`. Some have their own, which `rng_for` returns for the kind's name. Set
-    `lottery` for a longest-chain protocol, to leave out the kinds that partition the network.
+    The caller draws the fault's details from that generator. Set `lottery` for a longest-chain protocol, to leave out
+    network partitions.
     """
+    # Most kinds share the generator `rng`. Some have their own, which `rng_for` returns for the kind's name.
     kinds = [kind for kind in FAULTS.values() if not (lottery and kind.divides)]
     # Crashes sort last. This order must stay, so that a seed keeps drawing the same scenarios.
     shared = sorted((kind for kind in kinds if kind.drawn == "with the others"), key=lambda kind: kind.harms)
@@ -448,8 +445,8 @@ def _draw_extra_behaviours(
 ) -> Iterator[Tables]:
     """Yield random faults that each give one more behaviour to a replica that is already Byzantine.
 
-    `faults` lists the scenario's faults so far, and `faulty` its faulty replicas. Only behaviours with the flag
-    `drawn_alone` are added. `rng_for` returns the random generator for a behaviour's name.
+    `faults` lists the scenario's faults so far, and `faulty` its faulty replicas. `rng_for` returns the random
+    generator for a behaviour's name.
     """
     for behaviour in (name for name, each in BEHAVIOURS.items() if each.drawn_alone):
         rng = rng_for(behaviour)
@@ -462,9 +459,10 @@ def _draw_extra_behaviours(
 def draw_parameters(rng: random.Random, protocol: type[Replica], delta_ms: float) -> Tables:
     """Draw random values for some of a protocol's parameters, and return them by name.
 
-    Only parameters that a built-in protocol also has are drawn, because the valid range of others is unknown. Durations
-    are at most a few Δ, so that no replica waits for longer than a view lasts.
+    Durations are drawn in proportion to the network's delay bound `delta_ms`.
     """
+    # Only parameters that a built-in protocol also has are drawn, because the valid range of others is unknown.
+    # Durations are at most a few Δ, so that no replica waits for longer than a view lasts.
     chosen = {}
     for field in msgspec.structs.fields(protocol.Parameters):
         if (field.name, repr(field.default)) not in _known_parameters():

@@ -153,12 +153,9 @@ def _make_trial(tables: Tables, result: Result, observed: RunFeatures) -> Trial:
 
 
 def _has_idle_fault(result: Result) -> bool:
-    """Return True if the run has a fault that should have had an effect but had none.
-
-    Faults that depend on orbits or on chance are ignored. So are faults of a kind that occurs more than once among the
-    rest.
-    """
+    """Return True if the run has a fault that should have had an effect but had none."""
     # A fault that depends on the orbit or on randomness may affect no replica.
     certain = [fault for fault in result.faults if FAULTS[fault.kind].certain and fault.struck_s is None]
+    # Only a fault that is the only one of its kind in `certain` is checked.
     alone = [fault for fault in certain if sum(fault.kind == other.kind for other in certain) == 1]
     return any(not fault.effect.count for fault in alone)

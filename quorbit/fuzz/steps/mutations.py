@@ -71,9 +71,9 @@ def fields_of(message: Message) -> list[tuple[Path, object, Any]]:
 def draw_changes(rng: random.Random, message: Message, cycle: int) -> list[tuple[str, str]]:
     """Draw one mutation for every field of `message`, as (field path, change) pairs such as ("view", "+1").
 
-    The order is random, but outer fields tend to come first. `cycle` is the number of views after which the same
-    replica leads again; some changes add it to a number.
+    Some mutations increase a number by `cycle`, the number of views after which the same replica leads again.
     """
+    # The order is random, but outer fields tend to come first.
     fields = sorted(fields_of(message), key=lambda each: rng.expovariate(1 / len(each[0])))
     return [_draw_change(rng, path, value, cycle) for path, _, value in fields]
 
@@ -118,12 +118,12 @@ def mutate(message: Message, field: str, change: str, known: Sequence[Message]) 
 
 
 def _other(key: object, old: Any, known: Sequence[Message], age: int) -> Any:
-    """Return a different value for a message field, borrowed from the same field in one of the `known` messages.
+    """Return a replacement for a message field's value `old`, taken from the same field of a message in `known`.
 
-    `key` identifies the field, and `old` is its current value. `age` selects among the values found: 0 is the newest.
-    For a hash field, the ids of all known blocks are candidates too. Raises `IndexError` if no different value is
-    found.
+    `key` identifies the field. `age` picks the replacement: 0 is the newest, 1 the one before. Raises `IndexError` if
+    there is no replacement.
     """
+    # For a hash field, the ids of all known blocks are candidates too.
     values: list[Any] = []
     for message in reversed(known):
         for _, its_key, value in fields_of(message):

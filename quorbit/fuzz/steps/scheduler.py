@@ -243,11 +243,11 @@ class Scheduler:
         return None
 
     def _release(self) -> None:
-        """Make the scheduler decide afresh which pending messages to hold back.
+        """Return queued and held-back messages to the list of newly sent ones, so that they are scheduled afresh.
 
-        Queued messages are treated as newly sent again. So are the latest held-back messages, unless this run is set to
-        lose them.
+        Some or all of the held-back messages may be dropped instead.
         """
+        # Only the latest held-back messages are kept, and none if this run is set to lose them.
         self._run.fresh[:0] = ([] if self._loses else self._held[-8 * self._run.n :]) + self._free.drain()
         self._held = []
 
@@ -322,9 +322,8 @@ class Queue:
     def __init__(self, rng: random.Random, classify: Callable[[Link], Hashable] = len, hurry: float = 0.3) -> None:
         """Create an empty queue, in which each class of messages gets a random priority.
 
-        `classify` maps a message's (sender, receiver, kind) to its class; by default there is only one class. Repeated
-        messages can be demoted to the end of the queue. When only those remain, the fuzzer fires a timer with
-        probability `hurry`.
+        - `classify` maps a message's (sender, receiver, kind) to its class. By default there is only one class.
+        - `hurry` is the probability of firing a timer next when only low-priority, repeated messages are queued.
         """
         self.ranks: defaultdict[Hashable, float] = defaultdict(rng.random)
         self._rng, self._classify, self._hurry = rng, classify, hurry
@@ -345,8 +344,8 @@ class Queue:
     def timer_probability(self, usual: float) -> float:
         """Return the probability that the fuzzer fires a timer next instead of delivering a message.
 
-        The result is normally `usual`. It is 1 if the queue is empty. It is the constructor's `hurry` if the queue
-        holds only repeated messages that were demoted to its end.
+        The result is `usual` while an ordinary message is queued, and 1 if the queue is empty. If only repeated
+        messages are left, the queue's `hurry` setting applies.
         """
         return 1 if not self._waiting else self._hurry if self._waiting[0][0] else usual
 
@@ -414,7 +413,7 @@ class Ambush(Scheduler):
     def _steer(self, absent: int | None, weight: int) -> None:
         """Prepare the next part of the attack: freeze the timers of replica `absent`, and redraw message priorities.
 
-        If this run also chooses the leaders, the Byzantine replica becomes `weight` times as likely to lead as an
+        In runs where the fuzzer picks the leaders, it will pick the Byzantine replica `weight` times as often as an
         honest one.
         """
         run, byzantine = self._run, self._run.script.byzantine
@@ -448,12 +447,12 @@ class Liar:
         """Probability that the echo of a vote names a block that does not exist."""
 
     def echo(self, delivery: Step, message: Message) -> Iterator[Step]:
-        """Yield a step in which the Byzantine replica repeats an honest replica's `message` under its own signature.
+        """Yield at most one step, in which the Byzantine replica re-sends an honest `message` under its own signature.
 
-        This gives votes and timeouts a second signer. `delivery` is the step that delivers the original, and the repeat
-        goes to the same receiver. Each receiver gets a given repeat only once. Proposals and block fetches are not
-        repeated.
+        `delivery` is the step that delivers the original message. The copy goes to the same receiver.
         """
+        # This gives votes and timeouts a second signer. Each receiver gets a given copy only once. Proposals and block
+        # fetches are not copied.
         if (
             delivery.sender in self._others
             and message.proposes() is None
@@ -484,10 +483,9 @@ class Liar:
             yield from (lie._replace(verb="corrupt" if lasting else "forge", replica=to) for to in receivers)
 
     def lie_last(self, victim: int | None) -> Iterator[Step]:
-        """Yield steps that send a few final forged messages, just before the test of recovery begins.
+        """Yield steps that send a few final forged messages, just before the fuzzer tests that the replicas recover.
 
-        The preferred receiver is the honest replica that has committed least. If no honest replica is behind, it is
-        `victim`.
+        The messages mainly target the honest replica with the shortest chain, or `victim` if no honest replica lags.
         """
         heights = self._run.progress.heights
         behind = min(self._rng.sample(self._others, len(self._others)), key=heights.__getitem__)
@@ -496,11 +494,11 @@ class Liar:
             yield from self.lie(behind if heights[behind] < max(heights) else victim)
 
     def _draw_lies(self) -> list[Step]:
-        """Draw one or several `forge` steps that mutate one known message.
-
-        Rare and common kinds of message are equally likely, and the Byzantine replica's own messages are preferred. An
-        honest replica's message may also be re-signed unchanged. Mutations that invalidate a signature are left out.
-        """
+        """Pick a message that the Byzantine replica has seen, and return steps that send mutated copies of that
+        message."""
+        # Rare and common kinds of message are equally likely, and the Byzantine replica's own messages are preferred.
+        # An honest replica's message may also be re-signed unchanged. Mutations that invalidate a signature are left
+        # out.
         run, rng = self._run, self._rng
         own = rng.random() < 0.75
         sources = [source for source in run.known if (source[0] not in self._others) == own] or [*run.known]

@@ -182,9 +182,9 @@ class TwinsWatch:
             self.outcome.features.add(LOCKS)
 
     def _compare_copies(self, place: tuple[str, int, int], block: BlockId) -> None:
-        """Record that the duplicated replica proposed or voted for `block` at `place`, a (phase, view, height) triple.
+        """Record a proposal or vote of the Byzantine replica for `block`, and detect equivocation.
 
-        If either of its two copies chose a different block there before, this counts as an equivocation.
+        `place` is the message's (phase, view, height). Two different blocks with the same `place` are an equivocation.
         """
         if self._of_copies.setdefault(place, block) != block:
             self.outcome.features.add(EQUIVOCATIONS)

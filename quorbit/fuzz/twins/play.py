@@ -255,11 +255,9 @@ class Play:
         self._execute(node, replica.start(dict(self.stores[node]), self.now_ns))
 
     def _deliver(self, machines: Machines, sender: ReplicaId, message: Message) -> None:
-        """Deliver `message` from `sender` to the receiving nodes, which `machines` groups by machine.
-
-        Each machine holds one node, except that the two copies of the duplicated replica share one. A machine handles
-        any messages that it sends to itself before the next machine gets `message`.
-        """
+        """Deliver `message` from `sender` to every node in `machines`, which has one tuple of nodes per machine."""
+        # Each machine holds one node, except that the two copies of the duplicated replica share one. A machine handles
+        # any messages that it sends to itself before the next machine gets `message`.
         receives, now_ns, own = self.receives, self.now_ns, self.own
         for machine in machines:
             for node in machine:
@@ -305,11 +303,12 @@ class Play:
                 self.timers[node].pop(effect.timer, None)
 
     def _hold_back_late(self, node: int, effects: Sequence[Effect]) -> Sequence[Effect]:
-        """Delay the messages of the duplicated replica in the round that the schedule marks as late.
+        """Hold back the messages in `effects` if the schedule delays them, and return the effects to execute now.
 
-        `effects` are the actions requested by `node`, one of that replica's two copies. Returns the effects to execute
-        now. Once a message of the late round is held back, later messages are held back too, which keeps their order.
+        `node` is the sender, one of the two copies of the Byzantine replica.
         """
+        # The schedule marks one round as late. Once a message of that round is held back, later messages are held back
+        # too, which keeps their order.
         sends = [effect for effect in effects if isinstance(effect, Broadcast | Send)]
         if not sends or not (self.held_back or any(self._round_of(node, each.message) == self.late for each in sends)):
             return effects
@@ -413,10 +412,10 @@ class Play:
         return number
 
     def _receivers(self, sending_node: int, to: int) -> Machines:
-        """Return the nodes that receive a message from `sending_node` to `to`, grouped by machine.
+        """Return the nodes, grouped by machine, that receive a message that `sending_node` addresses to `to`.
 
-        This is for messages that belong to no view. Such a message reaches a node only if the partition of that node's
-        current round allows it.
+        Use this only for messages without a view. For those, each receiver's current network partition decides whether
+        the message arrives.
         """
         everybody = self.hearing[0]
         meant = everybody.all[sending_node] if to == _TO_ALL else everybody.one[sending_node][to]

@@ -102,10 +102,8 @@ class Space:
         return tuple(self._digits(index, self.rounds))
 
     def spread(self) -> Iterator[Choices]:
-        """Yield every schedule once, in a fixed order that samples the whole space evenly even if stopped early.
-
-        Schedules come in families: batches that differ only in their last two rounds.
-        """
+        """Yield every schedule once, in a fixed order that samples the whole space evenly even if stopped early."""
+        # Schedules come in families: batches that differ only in their last two rounds.
         steps = [max(1, len(self.choices) // fan) for fan in FANS[-self.rounds :]]
         families = int(len(self.choices) ** (self.rounds - len(steps))) * math.prod(steps)
         # A stride of about 0.618 times the number of families keeps all rounds changing. It is made coprime to that

@@ -150,10 +150,10 @@ class Aim:
         return self._pad([self._draw_fault_free_round() for _ in range(rng.randint(0, 3))] + rounds)
 
     def attack_by_reign(self) -> Choices:
-        """Draw a schedule in which the duplicated replica leads long enough to build two competing chains.
+        """Draw a schedule in which the Byzantine replica leads long enough to build two competing chains.
 
-        The honest replicas extend one chain, and one of them commits it alone. The duplicated replica then leads again,
-        and can propose on the other chain.
+        One honest replica commits the first chain alone. The Byzantine replica then leads again, and can propose a
+        block on the second chain.
         """
         rng, twin = self._rng, self._space.twin
         late = rng.choice(self._honest)
@@ -197,13 +197,11 @@ class Aim:
     def attack_after_timeout(self) -> Choices:
         """Draw a schedule in which the Byzantine replica's proposal arrives just after the honest replicas time out.
 
-        One of two variants is chosen:
-
-        - All honest replicas restart between their timeout and the proposal. This tests that they persisted the
-          timeout.
-        - One replica restarts early, and is then the first to see a quorum of timeouts. It leads the next view before
-          the late proposal arrives.
+        One or all of the honest replicas also restart before the proposal arrives.
         """
+        # In the first variant, all honest replicas restart between their timeout and the proposal. This tests that they
+        # persisted the timeout. In the second, one replica restarts early, and is then the first to see a quorum of
+        # timeouts. It leads the next view before the late proposal arrives.
         rng, twin, honest = self._rng, self._space.twin, self._honest
         together = (self._everybody,)
         rounds = [self._draw_fault_free_round() for _ in range(rng.randint(0, 3))]
@@ -243,12 +241,10 @@ class Aim:
         )
 
     def attack_with_few(self) -> Choices:
-        """Draw a schedule that tests whether a leader with too little support can override a committed block.
-
-        The Byzantine replica runs as two copies. One copy and one honest replica miss a block. Another honest replica
-        alone learns that the block is final, and is cut off. The uninformed copy then leads, backed only by the
-        uninformed honest replica.
-        """
+        """Draw a schedule that tests whether a leader with too little support can override a committed block."""
+        # The Byzantine replica runs as two copies. One copy and one honest replica miss a block. Another honest replica
+        # alone learns that the block is final, and is cut off. The uninformed copy then leads, backed only by the
+        # uninformed honest replica.
         rng, twin = self._rng, self._space.twin
         copy, other = rng.sample((twin, self._space.committee.n), 2)
         late, missing = rng.sample(self._honest, 2)
@@ -290,12 +286,10 @@ class Aim:
         )
 
     def attack_after_silence(self) -> Choices:
-        """Draw a schedule in which the Byzantine replica leads after some views without a proposal.
-
-        - One honest replica commits alone and is cut off. Views that it leads now have no proposal.
-        - The others certify more blocks of the same chain, and then pass through such an empty view.
-        - The Byzantine replica leads. The others know the newest certificate, and have not voted since.
-        """
+        """Draw a schedule in which the Byzantine replica leads after some views without a proposal."""
+        # One honest replica commits alone and is cut off, so views that it leads have no proposal. The others certify
+        # more blocks of the same chain, and then pass through such an empty view. When the Byzantine replica leads, the
+        # others know the newest certificate, and have not voted since.
         rng = self._rng
         late = rng.choice(self._honest)
         others, apart = [node for node in self._honest if node != late], self._without(late)
