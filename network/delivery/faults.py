@@ -88,11 +88,13 @@ class FaultKind:
 
 
 class AffectedPairs:
-    """A compact boolean matrix [source, target] that is true where a fault affects messages from source to target.
+    """Records which messages a fault affects, as a compact boolean matrix indexed by [source, target].
 
-    Each row is a mask over the targets. To save memory, sources share rows. The sources in the mask `named`, which the
-    fault is aimed at, use the row `from_named`. All other sources use the row `from_others`.
+    The mask `named` selects the endpoints that the fault is aimed at. `from_named` is the mask of affected targets for
+    a message from one of those endpoints. `from_others` is that mask for any other sender.
     """
+
+    # Sources share rows to save memory.
 
     def __init__(self, named: BoolArray, from_named: BoolArray, from_others: BoolArray) -> None:
         self._named = named
@@ -220,7 +222,10 @@ class NetworkFault(FaultKind, ABC):
 
     @classmethod
     def made(cls, window: Window, touched: AffectedPairs | None, spec: FaultSpec, make_rng: RngFactory) -> NetworkFault:
-        """Construct the fault. Subclasses override this to read their own keys from `spec`."""
+        """Construct a fault that affects the endpoint pairs `touched` during `window`.
+
+        Subclasses override this method to read their own settings from `spec`.
+        """
         return cls(window, touched)
 
     @classmethod
@@ -243,9 +248,9 @@ class NetworkFault(FaultKind, ABC):
         return self._touched is not None and now_ns in self._window
 
     def unchanged_ns(self, now_ns: int) -> tuple[int, int]:
-        """Return the (begin, end) times of the interval around `now_ns` in which the fault does not change.
+        """Return the (begin, end) times of the period around `now_ns` in which the fault neither starts nor stops.
 
-        Precondition: `on(now_ns)` was just called.
+        Call the method `on` with the same `now_ns` immediately before this one.
         """
         begin_ns, end_ns = self._window.begin_ns, NEVER_NS if self._window.end_ns is None else self._window.end_ns
         if now_ns < begin_ns:
@@ -452,8 +457,8 @@ class Slow(NetworkFault):
     def draw(cls, rng: random.Random, delta_ms: float, in_time: bool) -> dict[str, float]:
         """Draw a random value of the setting `delay_ms`, for `quorbit fuzz`.
 
-        The value is at most `delta_ms`, the protocol's assumed delay bound, if `in_time` is true. Otherwise it is at
-        most four times that bound.
+        `delta_ms` is the delay bound that the protocol assumes. The value stays within that bound if `in_time` is true,
+        and within four times the bound otherwise.
         """
         return {"delay_ms": round(delta_ms * rng.uniform(0.2, 1.0 if in_time else 4.0), 1)}
 

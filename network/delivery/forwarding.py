@@ -71,16 +71,14 @@ class Forwarding(ABC):
         deaf: Sequence[bool],
         first_ns: list[int] | None,
     ) -> None:
-        """Send a gossip announcement to a few targets. Each target may hear it from several senders, but needs it only
-        once.
+        """Send a gossip announcement to a few targets.
 
-        An implementation may skip a redundant delivery, but must still count it as traffic. A delivery is redundant in
-        two cases:
+        A target needs only one copy, so an implementation may skip useless deliveries. Skipped deliveries must still
+        count as traffic. Two arguments show which deliveries are useless:
 
-        - `deaf[target]` is true: the target will ignore the announcement.
-        - The announcement would arrive no earlier than `first_ns[target]`, its earliest arrival at that target so far.
-
-        `first_ns` is updated in place, and may be None.
+        - `deaf`: for each endpoint, whether it will ignore the announcement
+        - `first_ns`: for each endpoint, the earliest arrival time of any copy sent so far; updated in place, and may be
+          None
         """
         self.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
 
@@ -198,12 +196,13 @@ class Direct(Forwarding):
         deaf: Sequence[bool],
         first_ns: list[int] | None,
     ) -> None:
-        """Send a gossip announcement to a few targets, skipping deliveries that would have no effect.
+        """Send a gossip announcement to a few targets, skipping useless deliveries but still counting them as traffic.
 
-        A delivery is skipped if `deaf[target]` says that the target will ignore it. It is also skipped if the target
-        already gets the announcement at least as early, at `first_ns[target]`. Skipped deliveries still count as
-        traffic. Announcements of `idle_below_bytes` or more are never skipped.
+        - `deaf`: for each endpoint, whether it will ignore the announcement
+        - `first_ns`: for each endpoint, the earliest arrival time of any copy sent so far; only an earlier copy is
+          delivered
         """
+        # Announcements of `idle_below_bytes` or more are never skipped.
         if size_bytes >= self._idle_below_bytes:
             self.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
             return
@@ -258,9 +257,8 @@ class HopByHop(Forwarding):
 
 
 def entered(enters_ns: IntArray) -> IntArray:
-    """Convert the times at which a message's copies enter their first link into the result of `Forwarding.carry`.
+    """Return the status of each copy of a message that was just sent: `UNDER_WAY`, or a `Drop` code.
 
-    Each time becomes `UNDER_WAY`, because the arrival time is not yet known. Negative entries are `Drop` codes, and are
-    kept.
+    `enters_ns` has the time at which each copy enters its first link, or a negative `Drop` code for a dropped copy.
     """
     return np.where(enters_ns >= 0, UNDER_WAY, enters_ns)

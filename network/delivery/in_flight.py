@@ -194,21 +194,21 @@ class MessageInFlight:
         return twin
 
     def still_coming(self, now_ns: int, complete_ns: int) -> Trail:
-        """Return the links that this message still occupies, as pairs (link, time at which its last packet leaves the
-        link).
+        """Return the links that the rest of this message is still crossing, as (link, finish time) pairs.
 
-        A long message can span several links at once. Its first packet reached the current node at `now_ns`, and its
-        last packet will get there at `complete_ns`.
+        A long message can span several links at once. `now_ns` is when its first packet reached the current node, and
+        `complete_ns` is when its last packet will.
         """
+        # A link's finish time is when the message's last packet leaves that link.
         still = tuple(part for part in self.trail if part[1] > now_ns)
         return still if self.link is None or complete_ns <= now_ns else (*still, (self.link, complete_ns))
 
     def broken_by(self, vanished: set[Link], now_ns: int) -> Link | None:
-        """Return the first link in `vanished` that this message's last packet has yet to cross, or None.
+        """Return a link that disappeared while this message was partway across it, or None.
 
-        `vanished` has the links that disappeared at `now_ns`. Only links that the first packet has already crossed are
-        checked.
+        `vanished` has the links that disappeared at `now_ns`.
         """
+        # The trail has only links that the first packet has already crossed. The first match is returned.
         return next((link for link, until_ns in self.trail if link in vanished and until_ns > now_ns), None)
 
     def bound_for(self) -> Sequence[int]:

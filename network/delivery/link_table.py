@@ -111,7 +111,8 @@ class LinkTable:
         return vanished
 
     def catch_up(self) -> None:
-        """Refresh the delay stored in each link. `change` postpones this work until a delay is needed."""
+        """Bring the delay stored in each link up to date."""
+        # `change` postpones this work until a delay is needed.
         self._update_delays()
         self.behind = False
 

@@ -39,10 +39,8 @@ class Meter:
         return both
 
     def send(self, member: int, size_bytes: int, now_ns: int) -> None:
-        """Count `size_bytes` as sent by the endpoint `member` at `now_ns`.
-
-        Calls may be out of time order, because a busy replica's local time runs ahead of the simulation clock.
-        """
+        """Count `size_bytes` as sent by the endpoint `member` at `now_ns`. Calls need not be in time order."""
+        # A busy replica's local time runs ahead of the simulation clock, so `now_ns` can go backwards.
         second = now_ns // SECOND_NS
         (self._seconds.get(second) or self._open(second))[member] += size_bytes
 

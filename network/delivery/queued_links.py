@@ -124,11 +124,9 @@ class Fabric:
         return [(enter_ns, targets[enters_ns == enter_ns]) for enter_ns in times_ns if enter_ns >= 0]
 
     def when(self, at_ns: int, action: Action[Cargo], parcel: Cargo) -> None:
-        """Call `action` with the payload `parcel` at the simulated time `at_ns`.
-
-        If the clock has already reached `at_ns`, the call happens at once. Otherwise it is scheduled. A future time
-        occurs when a busy replica sends, because that replica's local time runs ahead of the clock.
-        """
+        """Call `action` with the payload `parcel` at the simulated time `at_ns`, or at once if that time has been
+        reached."""
+        # `at_ns` is in the future when a busy replica sends, because its local time runs ahead of the clock.
         if at_ns <= self._clock.now_ns:
             action(parcel, at_ns)
         else:

@@ -217,10 +217,10 @@ class _Journey:
         return held_ns
 
     def _travel(self, phase: int, out: frozenset[Edge]) -> Drop | None:
-        """Move the message along its route until it arrives, or until an outage or fault begins or ends.
+        """Move the message along its route. Return the `Drop` reason if the message is lost, otherwise None.
 
-        `phase` is the index of the current period without such changes, and `out` has the links that are down in it.
-        Returns the `Drop` reason if the message is lost, otherwise None.
+        The message stops early if an outage or fault begins or ends. `phase` numbers the current period between such
+        events. `out` has the links that are currently down.
         """
         outages = self._channel.outages
         changes_ns = outages.end_ns(phase)

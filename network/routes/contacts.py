@@ -95,11 +95,10 @@ class ContactFinder:
 def _find_links_vectorised(
     topology: Topology, standing: IntArray, acquisition_ns: int, times_ns: IntArray
 ) -> tuple[_LinkSteps, _LinkSteps]:
-    """Find which links exist in each interval between consecutive `times_ns`, for all intervals at once.
+    """Return two tables of the links in each interval between consecutive `times_ns`: inter-satellite and ground links.
 
-    Returns two tables: the inter-satellite links and the ground links. `standing` lists the satellite pairs that are
-    linked whenever range and line of sight allow. Precondition: geometry alone decides the links; no satellite or
-    station chooses among candidates.
+    Use this fast method only if range and line of sight alone decide which links exist. `standing` lists the satellite
+    pairs that may be linked. `acquisition_ns` is the set-up time of a new inter-satellite link.
     """
     track_km = topology.constellation.tracks_itrs_km(times_ns / SECOND_NS)
     lasers, ground = [_no_steps()], [_no_steps()]
@@ -124,14 +123,13 @@ def _find_links_vectorised(
 def _linked_steps(
     pairs: IntArray, linked: BoolArray, length_km: FloatArray, times_ns: IntArray, wait_ns: IntArray
 ) -> _LinkSteps:
-    """Build the table of existing links from samples taken at `times_ns`.
+    """Build a table of which node `pairs` are linked in each interval between consecutive `times_ns`.
 
-    A time step runs from one sample to the next. The table gets a row for each of the node `pairs` in each step that
-    the pair begins linked.
-
-    - `linked`, `length_km`: flat arrays with all samples of the first pair, then all of the second, and so on
-    - `wait_ns`: each pair's set-up time before a new link is usable; links that exist at time 0 need none
+    - `linked`, `length_km`: whether each pair is linked at each time, and its distance; both are [pair, time] matrices,
+      flattened
+    - `wait_ns`: each pair's set-up time before a new link is usable
     """
+    # A pair counts as linked in an interval if it is linked at its start. Links at time 0 need no set-up.
     pair, step = np.nonzero(linked.reshape(len(pairs), -1)[:, :-1])
     place = pair * len(times_ns) + step
     first = np.diff(place, prepend=-2) > 1
@@ -142,8 +140,10 @@ def _linked_steps(
 
 
 class _ChosenLinks:
-    """Finds inter-satellite and ground links one reconfiguration at a time, for topologies that select among candidate
-    links."""
+    """Finds a network's links over time by simulating each link reconfiguration in turn.
+
+    This is needed when satellites or ground stations choose among several possible partners.
+    """
 
     def __init__(self, topology: Topology, choices: ReconfigurationSchedule, acquisition_ns: int) -> None:
         self._topology = topology
@@ -221,12 +221,12 @@ class ContactPlan(NamedTuple):
 
 
 def longest_wait_ns(plan: ContactPlan, members: int, until_ns: int) -> int | None:
-    """Return the worst-case delivery time in a store-and-forward network, over all messages sent before `until_ns`.
+    """Return the longest time that a message sent before `until_ns` can spend waiting for links to come up.
 
-    `plan` is the schedule of when each link is up. Only messages among its first `members` replicas or clients count.
-    Only the time spent waiting for links counts; propagation takes under a second and is ignored. Returns None if some
-    message cannot be delivered within the schedule.
+    `plan` is the schedule of when each link is up. Only messages among the first `members` replicas or clients count.
+    Returns None if some message can never be delivered within the schedule.
     """
+    # Propagation takes under a second and is ignored.
     # Work backwards from the last link change. A message reaches all currently connected nodes at once.
     there = np.unique(plan.members[:members])
     begins, ends = (sorted(plan.contacts, key=itemgetter(place)) for place in (BEGIN, END))

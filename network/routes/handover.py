@@ -84,14 +84,14 @@ class ReconfigurationCounts(NamedTuple):
 class Handover:
     """Chooses a satellite network's links at each reconfiguration, and tracks when new links become usable.
 
-    A new inter-satellite link carries no messages until its set-up (acquisition) time has passed. Links chosen at time
-    0 are usable at once. So is a permanent link within an orbital plane that comes back into range or sight. After an
-    outage, however, even a permanent link must be set up again.
-
-    Normally the choice of links depends only on the geometry and the outages. If terminals are limited or the link
-    policy keeps links, it also depends on the previous choice. A query then first computes the earlier choices that are
-    not cached.
+    A new inter-satellite link normally carries no messages until its set-up time, `acquisition_ns`, has passed.
     """
+
+    # Links chosen at time 0 need no set-up. Nor does a permanent link within an orbital plane that comes back into
+    # range or sight. After an outage, even a permanent link must be set up again.
+    # Normally the choice of links depends only on the geometry and the outages. If terminals are limited or the link
+    # policy keeps links, it also depends on the previous choice. A query then first computes the earlier choices that
+    # are not cached.
 
     def __init__(
         self,
@@ -227,11 +227,12 @@ class Handover:
         return carries_ns
 
     def _ready_ns_from_previous(self, before_ns: int, chosen_ns: int) -> IntArray | None:
-        """Return the time at which each inter-satellite link chosen at `chosen_ns` becomes usable, or None.
+        """Return the time at which each inter-satellite link chosen at `chosen_ns` becomes usable.
 
-        This is a shortcut that updates the cached times of the previous reconfiguration, at `before_ns`. None means
-        that the shortcut does not apply: those times are not cached, or an interrupted permanent link has come back.
+        This is a shortcut that reuses the result for the previous reconfiguration, at `before_ns`. Returns None if the
+        shortcut does not apply.
         """
+        # It does not apply if that result is not cached, or if an interrupted permanent link has come back.
         if self._followed is not None and before_ns < self._followed[1]:
             known_ns: IntArray | None = self._followed[0].carries_ns(before_ns)
         else:
@@ -249,8 +250,8 @@ class Handover:
         return carries_ns
 
     def lasers(self, chosen_ns: int) -> Lasers:
-        """Return the inter-satellite links chosen at `chosen_ns`. Earlier choices are computed first if this one
-        depends on them."""
+        """Return the inter-satellite links chosen at the reconfiguration at `chosen_ns`."""
+        # If this choice depends on earlier ones, compute the missing ones first.
         missing, at_ns = [], chosen_ns
         while (known := self._known(at_ns)) is None:
             missing.append(at_ns)
@@ -263,10 +264,9 @@ class Handover:
         return known
 
     def _known(self, at_ns: int) -> Lasers | None:
-        """Look up the inter-satellite links chosen at `at_ns`, and return None if this object must still compute them.
+        """Return the inter-satellite links chosen at `at_ns` from the cache, or None if they are not cached.
 
-        The links come from this object's cache, or from another `Handover` whose choices this object reuses (see
-        `follow`).
+        If this object was set to reuse the links of another `Handover` at that time, ask that one instead.
         """
         if self._followed is not None and at_ns < self._followed[1]:
             return self._followed[0].lasers(at_ns)

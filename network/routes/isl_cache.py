@@ -44,14 +44,15 @@ class Lasers:
 
 
 class IslCache:
-    """A cache of the inter-satellite links chosen at each reconfiguration, keyed by time.
+    """A cache of the inter-satellite links chosen at each reconfiguration, keyed by time, with a memory limit.
 
-    Entries are kept for good until a memory limit is reached. After that, new entries are kept only while they are
-    among the most recent few. Consecutive equal entries share one object, so a whole day usually fits.
-
-    Set `chain` if each choice of links depends on the previous one. The cache then keeps one entry per `CHECKPOINT_NS`
-    even beyond the limit, so that recomputing need not start from time 0.
+    Set `chain` if each choice of links depends on the previous one. The cache then keeps regular checkpoints even
+    beyond the limit, so that recomputing a choice need not start from time 0.
     """
+
+    # Entries are kept for good until the memory limit is reached. After that, new entries are kept only while they are
+    # among the most recent few. Consecutive equal entries share one object, so a whole day usually fits. There is one
+    # checkpoint per `CHECKPOINT_NS`.
 
     def __init__(self, *, chain: bool) -> None:
         self._latest: Cache[int, Lasers] = Cache(limit=CACHED_STEPS)

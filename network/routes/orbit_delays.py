@@ -241,9 +241,9 @@ class OrbitDelays(DelayMap):
         return interval
 
     def _delays_ns(self, interval: OrbitInterval, begin_ns: int, instant_ns: int) -> IntArray:
-        """Return the delay of each usable link at the time `instant_ns`.
+        """Return the delay at `instant_ns` of each usable link in `interval`.
 
-        `interval` holds the links of the surrounding period without link changes. That period starts at `begin_ns`.
+        `interval` holds the links that have been in use since `begin_ns`.
         """
         if instant_ns == begin_ns:
             return interval.delay_ns

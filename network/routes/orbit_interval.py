@@ -22,9 +22,10 @@ from quorbit.network.space.links import Links
 class OrbitRoutes:
     """The routes between a satellite network's endpoints during one period in which the links do not change.
 
-    The period's links and routes are fetched when needed, by calling `find`. They are not stored here, so that a cached
-    `OrbitRoutes` does not keep large arrays in memory.
+    The field `find` is a function that fetches the period's links and routes on demand.
     """
+
+    # They are not stored here, so that a cached `OrbitRoutes` does not keep large arrays in memory.
 
     endpoints: tuple[str, ...]
     names: Sequence[str]
@@ -113,7 +114,7 @@ class OrbitInterval:
     def jitter(self) -> Jitter | None:
         """The parameters of each route's random extra delay (jitter), or None if no link has jitter.
 
-        A route is described by its number of links with jitter, and the average of those links' mean jitter.
+        Each route has two parameters: how many of its links add jitter, and the mean jitter per such link.
         """
         if self.jitter_ns is None:
             return None

@@ -21,10 +21,10 @@ class Timetable(DelayMap):
     """The precomputed message delays of a whole run, from one sender or from all senders.
 
     `times_ns` lists the times at which delays change, ascending from 0. The arrays `delay_ns`, `hops`, `ns_per_byte`
-    and `jitter` have an entry for each of those times. For all senders, they are indexed by [time, sender, receiver].
-    For one sender, they are indexed by [time, receiver], and the method `at` reports that sender's delays for every
-    sender.
+    and `jitter` are indexed by [time, sender, receiver]. A timetable for one sender omits the sender axis.
     """
+
+    # In a timetable for one sender, `at` reports that sender's delays for every sender.
 
     endpoints: tuple[str, ...]
     times_ns: IntArray
@@ -59,11 +59,9 @@ class Timetable(DelayMap):
         )
 
     def with_returns(self, plan: DelayMap, source: int) -> Timetable:
-        """Return a copy of this timetable that also has the mean delays in the return direction, from everyone to
-        `source`.
+        """Return a copy of this timetable that also has the mean delay from every endpoint back to `source`.
 
-        Those delays are read from the delay map `plan`. Precondition: this timetable holds the delays of messages that
-        `source` sends.
+        `source` must be the sender that this timetable was built for. `plan` supplies the added delays.
         """
         back_ns = [plan.at(time_ns).mean_delay_ns[:, source] for time_ns in self._times_ns]
         return replace(self, returns=(source, np.rint(back_ns).astype(np.int64)))
@@ -109,10 +107,9 @@ class Timetable(DelayMap):
 
 
 def _stacked(jitters: Sequence[Jitter | None], source: int | slice) -> Jitter | None:
-    """Stack the parameters of the random extra delay (jitter) at several instants into arrays indexed by time.
+    """Combine `jitters`, the parameters of the random extra delay at successive times, into arrays indexed by time.
 
-    Only the rows of `source` are kept, which is one sender's index or a slice of senders. Returns None if no instant
-    has jitter.
+    `source` selects the senders to keep. Returns None if all entries of `jitters` are None.
     """
     known = [jitter for jitter in jitters if jitter is not None]
     if not known:

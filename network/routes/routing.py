@@ -80,10 +80,10 @@ class Graph:
 
     @cached_property
     def ranks(self) -> list[IntArray]:
-        """The edge indices, grouped so that no group has two edges from the same node.
+        """The edge indices, split into groups in which each node has at most one outgoing edge.
 
-        The first group holds every node's last outgoing edge, the second group every node's last but one, and so on.
-        Each group is sorted by start node.
+        Group 0 has every node's last edge, group 1 every node's second-to-last edge, and so on. Each group is sorted by
+        start node.
         """
         from_end = self.first_edge[self.tail + 1] - np.arange(len(self.tail))
         order = np.argsort(from_end, kind="stable")
@@ -223,9 +223,9 @@ class RouteTrees:
         return loads.astype(np.float64)
 
     def _levels(self) -> list[tuple[int, int]]:
-        """Return a (begin, end) index range for each distance to the target: 1 hop, 2 hops, and so on.
+        """Return (begin, end) index ranges that split the arrays `edge` and `following` by distance to the target.
 
-        Each range selects the entries of the arrays `edge` and `following` for the nodes at that distance.
+        The first range covers the nodes 1 hop from their target, the second those 2 hops away, and so on.
         """
         bounds: list[int] = self.level.tolist()
         return list(pairwise(bounds))[1:]
@@ -394,10 +394,11 @@ def _trace_paths(graph: Graph, cost: FloatArray, ends: IntArray, sources: IntArr
 
 
 def _number_new_states(codes: IntArray, state: IntArray, count: int) -> IntArray:
-    """Give each entry of `codes` that has no number yet the next free number, starting at `count`.
+    """Assign consecutive numbers, starting at `count`, to the `codes` that have no number yet. Return those codes, once
+    each.
 
-    A code stands for a (node, target) pair. Its number is stored in `state[code]`, which is `NOWHERE` until then.
-    Returns the newly numbered codes, without duplicates.
+    A code is an integer that identifies a (node, target) pair. `state` maps each code to its number, or to `NOWHERE` if
+    it has none, and is updated in place.
     """
     new: IntArray = codes[state[codes] == NOWHERE]
     number = np.arange(count, count + len(new))

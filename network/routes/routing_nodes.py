@@ -39,14 +39,15 @@ class RoutingNodes:
 
     Satellites are numbered first, then ground stations gs/NAME, then any separate fibre sites net/NAME.
 
-    An edge's delay is the minimum time to cross it: propagation plus `processing_ns`. A ground link adds the station's
-    access delay. An inter-satellite link adds `isl_wait_ns`, the queueing behind background traffic. Routes minimise
-    the sum of these delays, so no message is faster than its route's delay. Random jitter is added per message on
-    delivery (`delivery.channel.RouteJitter`, `delivery.queued_links`).
-
-    If link rates differ between satellites, `isl_wait_ns` has an entry per satellite, and a link uses the longer wait
-    of its two ends.
+    An edge's delay is its propagation time plus `processing_ns`. A ground link adds the station's access delay. An
+    inter-satellite link adds `isl_wait_ns`, the time spent queueing behind background traffic.
     """
+
+    # An edge's delay is the minimum time to cross it. Routes minimise the sum of these delays, so no message is faster
+    # than its route's delay. Random jitter is added per message on delivery (`delivery.channel.RouteJitter`,
+    # `delivery.queued_links`).
+    # If link rates differ between satellites, `isl_wait_ns` has an entry per satellite, and a link uses the longer wait
+    # of its two ends.
 
     def __init__(
         self,

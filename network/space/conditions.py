@@ -102,12 +102,11 @@ def windows(
 ) -> list[list[tuple[int, int]]]:
     """Return, for each satellite, the time windows [begin, end) in ns in which `condition`, such as eclipse, holds.
 
-    Only windows that overlap [`begin_ns`, `end_ns`) are returned. A window's end is clipped to `end_ns`. Its start is
-    not clipped, but is searched for only up to `looked_back_s` before `begin_ns`.
-
-    Times are rounded to milliseconds, so that floating-point differences do not move them. They are accurate to 5 ms
+    Only windows that overlap [`begin_ns`, `end_ns`) are returned, and they are cut off at `end_ns`. A window that is
+    already open at `begin_ns` is traced back to its start, by up to `looked_back_s` seconds. Times are accurate to 5 ms
     for eclipses, and to 1 s for radiation.
     """
+    # Times are rounded to milliseconds, so that floating-point differences do not move them.
     flying, indices = constellation.subset(satellites), np.arange(len(satellites))
     first, last = begin_ns // (SAMPLE_S * SECOND_NS) - 1, -(-end_ns // (SAMPLE_S * SECOND_NS)) + 1
     earliest = first - int(looked_back_s // SAMPLE_S)
@@ -131,11 +130,12 @@ def windows(
 
 
 def _find_sign_changes(excess: FloatArray) -> tuple[IntArray, FloatArray]:
-    """Find where each satellite's sampled values change sign. `excess` has a row per sample and a column per satellite.
+    """Find where each column of `excess` changes sign. Rows are samples over time, and columns are satellites.
 
-    Returns two arrays with an entry per change, sorted by satellite: the satellite's index and the interpolated sample
-    index. A positive first or last sample also counts as a change, so every positive stretch has a start and an end.
+    Returns two arrays with an entry per change, sorted by satellite: the satellite's index, and the change's position
+    as a fractional row number.
     """
+    # A positive first or last sample also counts as a change, so every positive stretch has a start and an end.
     held = excess > 0
     changes = np.diff(held, axis=0, prepend=False, append=False)
     satellite, after = np.nonzero(changes.T)

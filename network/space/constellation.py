@@ -231,18 +231,19 @@ class Constellation(Propagator):
 
 
 def _batch_models(models: Iterable[Satrec]) -> Iterator[SatrecArray]:
-    """Batch SGP4 models into arrays. An array copies its models, so each batch is freed before the next is built."""
+    """Yield the SGP4 `models` in batches of up to `BATCH_SIZE`, each as a `SatrecArray`."""
+    # An array copies its models, so each batch of originals can be freed.
     models = iter(models)
     while portion := list(islice(models, BATCH_SIZE)):
         yield SatrecArray(portion)
 
 
 def _at_epoch(shell: WalkerShell, start: Epoch) -> WalkerShell:
-    """Return a copy of the Walker `shell` with its time-dependent fields filled in for a run that begins at `start`.
+    """Return a copy of the Walker `shell`, completed with the values that depend on the run's `start` time.
 
-    These are `epoch`, the time at which the shell's angles apply, and `age_s`, the time from that epoch to `start`. An
-    ascending node that is given as a mean local time is converted to a right ascension.
+    The copy has `epoch`, the time at which the shell's angles apply, and `age_s`, the seconds from then to `start`.
     """
+    # An ascending node that is given as a mean local time is also converted to a right ascension.
     epoch = start if shell.epoch is None else Epoch(shell.epoch)
     shell = replace(shell, epoch=epoch.start, age_s=(start.start - epoch.start).total_seconds())
     if shell.node_local_time_h is None:

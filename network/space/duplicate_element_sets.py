@@ -48,13 +48,13 @@ def satellite_names(models: Sequence[Satrec]) -> tuple[str, ...]:
 
 
 def _assign_to_satellites(models: Sequence[Satrec]) -> IntArray:
-    """Tell apart the satellites behind element sets that share one catalogue number, and return each set's satellite
-    index.
+    """Work out which satellite each of the element sets in `models` describes, when all share one catalogue number.
 
-    Sets with the same international designator (launch ID) belong to one satellite. A set without a designator goes to
-    the satellite whose previous set best predicts its orbit. Sets with the same epoch and different orbits belong to
-    different satellites. Satellites are numbered in order of first appearance.
+    Returns a satellite index per element set. Satellites are numbered in order of first appearance.
     """
+    # Sets with the same international designator (launch ID) belong to one satellite. A set without a designator goes
+    # to the satellite whose previous set best predicts its orbit. Sets with the same epoch and different orbits belong
+    # to different satellites.
     # Sets are processed in epoch order.
     orbits = _orbits(models)
     _, designators = np.unique(["", *(model.intldesg.strip() for model in models)], return_inverse=True)

@@ -146,11 +146,12 @@ class GroundSegment:
         return found
 
     def least_height_km(self, station: int, radius_km: FloatArray) -> FloatArray:
-        """Return the height above the horizon plane of `station` that each satellite must at least reach to be visible.
+        """Return, for each satellite, a height below which `station` cannot see that satellite.
 
-        The heights are lower bounds: a satellite that is high enough may still be out of view. `radius_km` is each
-        satellite's distance from the Earth's centre.
+        Heights are measured above the station's horizon plane. `radius_km` is each satellite's distance from the
+        Earth's centre.
         """
+        # These are lower bounds: a satellite that is high enough may still be out of view.
         if self._policy.max_range_km is not None:
             return np.zeros(len(radius_km))
         # The horizontal plane of the ellipsoid is tilted by up to 0.2 degrees from that of a sphere.

@@ -129,12 +129,12 @@ def closest_approach_km(one_km: FloatArray, other_km: FloatArray) -> FloatArray:
 
 
 def permanent_pairs(constellation: Constellation, shell: int, policy: IslPolicy) -> IntArray:
-    """Return the satellite pairs whose partners never change under the link `policy`, as rows of two indices.
+    """Return the satellite pairs that the link `policy` fixes for the whole run, as rows of two indices.
 
-    `shell` is the shell's index in `constellation`. The policy `nearest` has no such pairs, and the policy `planes` has
-    them only within an orbital plane. Raises ValueError if the policy does not apply to the shell, or if the policy's
-    file of pairs has errors.
+    `shell` is the shell's index in `constellation`. Raises ValueError if the policy does not apply to the shell, or if
+    the policy reads its pairs from a file that has errors.
     """
+    # The policy `nearest` has no such pairs, and the policy `planes` has them only within an orbital plane.
     definition = constellation.shells[shell]
     if policy.kind == "pairs" and policy.pairs_file is not None:
         return read_pairs(policy.pairs_file, constellation, shell)
@@ -270,11 +270,12 @@ def pairs_in(pairs: IntArray, others: IntArray) -> BoolArray:
 
 
 def nearest_pairs(position_km: FloatArray, here: IntArray, there: IntArray, count: int, limits: IslLimits) -> IntArray:
-    """Pair each satellite in `here` with its `count` nearest satellites in `there`, among those that `limits` allow.
+    """Pair each satellite in `here` with its `count` nearest satellites in `there`, and return rows of two indices.
 
-    `here` and `there` are indices into `position_km`, and the result has a row of two indices per pair. Ties go to the
-    lower index. The k-d tree query doubles in size until each satellite has `count` partners or no candidates are left.
+    `here` and `there` are indices into `position_km`. Only pairs within the range and line-of-sight `limits` count.
+    Ties go to the lower index.
     """
+    # The k-d tree query doubles in size until each satellite has `count` partners or no candidates are left.
     here, there = (side[~np.isnan(position_km[side]).any(axis=1)] for side in (here, there))
     if not len(here) or not len(there):
         return NO_PAIRS

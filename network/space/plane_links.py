@@ -314,8 +314,8 @@ def _connected_components(pairs: IntArray, count: int) -> IntArray:
 def _nearest(asked: FloatArray, here: IntArray, points: FloatArray, there: IntArray, reach: float = inf) -> IntArray:
     """Pair each satellite in `here` with its nearest satellites in `there`, and return rows of two satellite indices.
 
-    Satellite i of `here` has the coordinates `asked[i]`, and satellite j of `there` has `points[j]`, where i and j are
-    satellite indices. Each satellite gets at most `CANDIDATES` partners, all within the distance `reach`.
+    `here` indexes the coordinate array `asked`, and `there` indexes the coordinate array `points`. Each satellite gets
+    at most `CANDIDATES` partners, all within the distance `reach`.
     """
     # Skip unavailable satellites, whose rows are NaN. Usually there are none.
     here, there = (

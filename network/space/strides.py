@@ -53,20 +53,18 @@ class Strides:
 
     @cached_property
     def role_count(self) -> int:
-        """The number of kinds of out-of-plane link that the satellites of a plane share out among themselves.
+        """The number of different roles that the shell's satellites have in linking to other orbital planes.
 
-        Each satellite serves one kind, called its role: one plane offset, one altitude offset, or links to other
-        shells. Consecutive satellites take the roles in turn.
+        There is one role per entry of `cross_plane_strides`, one per entry of `altitude_strides`, and one per two
+        shells in `links_to`.
         """
+        # Each satellite has one role. Consecutive satellites of a plane take the roles in turn.
         return len(self.cross_plane_strides) + len(self.altitude_strides) + (len(self.links_to) + 1) // 2
 
     @cached_property
     def slots_with_role(self) -> int:
-        """The number of satellites per plane that have links out of the plane.
-
-        It is the plane's size rounded down to a multiple of `role_count`, so that each kind of link gets equally many
-        satellites.
-        """
+        """The number of satellites in each orbital plane that have links to other planes."""
+        # Round down to a multiple of `role_count`, so that each kind of link gets equally many satellites.
         return self.shell.satellites_per_plane // self.role_count * self.role_count
 
     @cached_property
@@ -119,12 +117,12 @@ class Strides:
             yield self._link_planes(role, low * shell.planes + plane, (low + stride) * shell.planes + above, lag)
 
     def _link_planes(self, role: int, one: IntArray, other: IntArray, lag: FloatArray) -> IntArray:
-        """Link the orbital plane `one[i]` to the plane `other[i]` for every i, and return the linked satellite pairs.
+        """Return the satellite pairs that link each orbital plane in `one` to the corresponding plane in `other`.
 
-        Only the satellites at positions `role`, `role + role_count`, and so on in each plane take part. Each is paired
-        with the one in the other plane that flies most nearly alongside. `lag[i]` is the number of positions by which
-        `other[i]` trails `one[i]`.
+        `role` selects the satellites that take part: those at positions `role`, `role + role_count`, and so on in a
+        plane. `lag` says by how many positions each plane in `other` trails its partner plane.
         """
+        # Each satellite is paired with the one in the other plane that flies most nearly alongside.
         places = self.shell.satellites_per_plane
         index = np.arange(role, self.slots_with_role, self.role_count)
         moved = self.role_count * np.rint(lag / self.role_count).astype(np.int64)
@@ -171,9 +169,10 @@ class Strides:
 class GatewayLinks:
     """Chooses the links between two shells over time. Only satellites set aside for that purpose (gateways) take part.
 
-    A shell can also be paired with itself, which links its northbound satellites to its southbound ones. Without those
-    links, a message between the two groups would have to detour via the orbit's highest latitude.
+    If both shells are the same, the links join that shell's northbound satellites to its southbound ones.
     """
+
+    # Without those links, a message between the two groups would have to detour via the orbit's highest latitude.
 
     def __init__(self, one: Strides, other: Strides) -> None:
         self._sides = one, other

@@ -173,10 +173,11 @@ def mean_orbit(altitude_km: float, inclination_deg: float) -> Satrec:
 def kozai_mean_motion_rad_min(altitude_km: float, inclination_deg: float) -> float:
     """Return the mean motion to give SGP4 so that a circular orbit has the mean altitude `altitude_km`.
 
-    SGP4 takes the mean motion in Kozai's convention, and converts it to Brouwer's to get the semi-major axis. This
-    function inverts that conversion, which is `initl` in Vallado et al., "Revisiting Spacetrack Report #3" (AIAA
-    2006-6753). It iterates, and each round gains about three digits.
+    The result is in radians per minute, in Kozai's convention, which SGP4 expects.
     """
+    # SGP4 converts Kozai's mean motion to Brouwer's to get the semi-major axis. This function inverts that conversion,
+    # which is `initl` in Vallado et al., "Revisiting Spacetrack Report #3" (AIAA 2006-6753). It iterates, and each
+    # round gains about three digits.
     gravity = _circular(0.0, 0.0, 0.0, 0.0, 0.05)  # any orbit: it carries the constants of WGS72
     axis = (EARTH_EQUATORIAL_RADIUS_KM + altitude_km) / gravity.radiusearthkm
     brouwer = float(gravity.xke / axis**1.5)
