@@ -58,11 +58,9 @@ class _Missing:
     """The id of the block's parent; None until the block itself has arrived."""
 
     def heights(self) -> list[Height]:
-        """Return the distinct heights that this missing block is claimed to have.
-
-        Each peer that referred to the block claims a height. Each fetched child block implies one too, which may differ
-        from what the child's sender claimed earlier.
-        """
+        """Return the distinct heights that peers have claimed for this missing block, or that its child
+        blocks imply."""
+        # A fetched child may imply a different height from the one that its sender claimed earlier.
         return list(dict.fromkeys((*self.named_by.values(), *(Height(child.height - 1) for child in self.children))))
 
     def add(self, sender: ReplicaId, message: Message) -> None:
@@ -95,9 +93,9 @@ class _FetchState:
 def _choose_evictions(table: Mapping[BlockId, _Missing]) -> list[BlockId]:
     """Return the ids of the blocks to evict from `table`, a full table of blocks that cannot join the tree yet.
 
-    Blocks are evicted first if every peer that referred to them has also referred to many others. Ids that attackers
-    invent in bulk therefore go before a block that an honest replica needs, even if the attackers collude.
+    The choice targets blocks named only by peers that flood the table.
     """
+    # Ids that attackers invent in bulk go before a block that an honest replica needs, even if attackers collude.
     load = Counter(replica for each in table.values() for replica in each.named_by)
     # An entry's score is the lowest load among the peers that referred to it. High scores go first, then old entries.
     lightest = {name: min(load[replica] for replica in each.named_by) for name, each in table.items()}
@@ -170,8 +168,7 @@ class ChainReplica(Replica):
         """Insert `block` into the block tree, which must already contain its parent.
 
         Fetched descendants that were waiting for `block` are inserted too. Messages that were waiting for any of these
-        blocks are handled right after the current event, those for the highest block first. A replica that is catching
-        up thus jumps to the newest view, instead of voting in every view that it missed.
+        blocks are handled right after the current event.
         """
         pending, fetching = [block], self._fetching
         released: list[_Missing] = []
@@ -190,6 +187,7 @@ class ChainReplica(Replica):
                 released.append(awaited)
                 pending.extend(awaited.children)
             self.on_held(block)
+        # Highest block first: a lagging replica then jumps to the newest view instead of voting in every missed one.
         for awaited in reversed(released):
             for sender, message in awaited.messages:
                 self.handle_later(sender, message)
@@ -338,14 +336,15 @@ class ChainReplica(Replica):
         self.want(block.parent, Height(block.height - 1), sender).children.append(block)
 
     def _fetch_rest(self, sender: ReplicaId, answer: Ancestors, highest: _Missing) -> None:
-        """Continue a fetch after a partial `answer`: request the parent of its lowest block, if that is still missing.
+        """Continue a fetch after a partial `answer`: request the parent of the answer's lowest block, if still missing.
 
-        `highest` is the state of the fetch that was answered. The new request takes over its size limit and timeout.
+        `highest` is the record of the fetch that `sender` has just answered.
         """
         last = answer.blocks[-1]
         lowest = self._missing.get(last.parent)
         if lowest is None or lowest.request.in_flight or not highest.request.in_flight:
             return
+        # The new request takes over the size limit and timeout of the answered one.
         request = lowest.request = highest.request
         lowest.above = highest.above
         complete = len(answer.blocks) == BLOCKS_PER_ANSWER or last.height - 1 == highest.above

@@ -242,9 +242,9 @@ class ChainedReplica(ChainReplica):
             self._on_certified(newest)
 
     def _commit_chain(self, newest: Block, length: int) -> None:
-        """Commit the oldest of the last `length` blocks up to `newest`, if those blocks have consecutive views.
+        """Apply the commit rule: if `length` blocks in a row have consecutive views, commit the oldest of them.
 
-        `newest` must be certified. With `length` 3, for example, its grandparent is committed.
+        The row ends with `newest`, which must be certified. With `length` 3, the grandparent of `newest` is committed.
         """
         first = newest
         for _ in range(min(length - 1, newest.height)):

@@ -98,14 +98,13 @@ class Request:
     def answered(self, peer: ReplicaId, now_ns: int, size_bytes: int, *, complete: bool = False) -> bool:
         """Record that `peer` has answered with `size_bytes` of data, and make the next request due at once.
 
-        `complete` means that the peer had nothing more to send. The next request's size and timeout adapt to the
-        answer. Returns True, except in two cases in which the answer is ignored:
-
-        - No request is outstanding.
-        - `peer` was not asked, and its answer is incomplete and smaller than the requested size.
+        `complete` means that the peer had nothing more to send. Returns False if the answer was unsolicited and is
+        ignored.
         """
+        # An answer from a peer that was not asked counts only if it is full and a request is outstanding.
         full = complete or size_bytes >= self.max_bytes
         if peer in self._sent_ns:
+            # The next request's size and timeout adapt to the answer.
             self._adapt(peer, now_ns, size_bytes, full)
         elif full and self._sent_ns:
             # A peer that was not asked does not get the turn.
@@ -149,10 +148,11 @@ class Request:
 class AnswerQuota:
     """A limit on the bytes that a replica sends to each peer in answer to fetches.
 
-    Each peer has a leaky bucket of twice the size of all stored blocks; an honest peer needs each block only once. The
-    replica must add the size of every block that it stores to `held_bytes`.
+    The limit grows with the stored data, so the replica must add the size of every block that it stores to
+    `held_bytes`.
     """
 
+    # Each peer has a leaky bucket of twice `held_bytes`; an honest peer needs each block only once.
     __slots__ = ("_delta_ns", "_served", "held_bytes")
 
     def __init__(self, delta_ns: int) -> None:

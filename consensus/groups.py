@@ -43,12 +43,12 @@ GROUP_PREFIX = "group/"
 class Within(Message, Generic[Inner], frozen=True, array_like=True):
     """A wrapper for a message sent within a subgroup of the committee that runs its own protocol.
 
-    A protocol subclasses it to declare the subgroup's message types. Certificates in `message` use the subgroup's own
-    replica numbers. `signers` gives the global numbers of the same signers.
+    A protocol subclasses this wrapper to declare the subgroup's message types.
     """
 
     group: bytes
     message: Inner
+    # The global numbers of the signers of the certificates in `message`, which uses the subgroup's own numbers.
     signers: tuple[ReplicaId, ...] = ()
 
     @property

@@ -54,19 +54,18 @@ class Payload(msgspec.Struct, frozen=True, array_like=True):
 
 @dataclass(frozen=True, slots=True)
 class LanePayload:
-    """A block's transactions when they come from several queues, called lanes: `count` of them, `size_bytes` in total.
+    """A block's transactions when they come from several queues (lanes), because they enter at different replicas.
 
-    Lanes are used when transactions enter at different replicas. `lanes` has a (lane, first transaction, count) triple
-    for every lane that the chain has used so far, in ascending order, even if the count is 0. A child block can
-    therefore continue each lane where its parent ended. `first` is the number of transactions in earlier blocks.
-
-    This class is not a `Struct`: a union with `Payload` would then need a tag, which would change the encoding of
-    `Payload` and all digests.
+    The block has `count` transactions of `size_bytes` in total, and earlier blocks have `first` transactions. `lanes`
+    has a (lane, first transaction, count) triple for each lane.
     """
 
+    # Not a `Struct`: a union with `Payload` would then need a tag, which would change its encoding and all digests.
     first: int
     count: int
     size_bytes: int
+    # Every lane that the chain has used so far is listed, in ascending order, even if its count is 0. A child block can
+    # therefore continue each lane where its parent ended.
     lanes: tuple[Span, ...]
 
     @property
@@ -175,13 +174,11 @@ class Vote(Message, frozen=True, array_like=True, tag=True):
 
 
 def votes_in(message: Message) -> Iterator[CastVote]:
-    """Return the votes that `message` casts, normally by calling `message.votes()`.
-
-    Protocols written for Quorbit 0.2.0 may use the name `votes` for something else. Their messages cast a vote only if
-    they are instances of `Vote`.
-    """
+    """Return the votes that `message` casts. Unlike `message.votes()`, this also works for older protocols."""
     if type(message).votes in (Message.votes, Vote.votes):
         return message.votes()
+    # Protocols written for Quorbit 0.2.0 may use the name `votes` for something else. Their messages cast a vote only
+    # if they are instances of `Vote`.
     with suppress(TypeError):  # it cannot be called without arguments, or returns no collection
         cast: list[Any] = list(message.votes())
         if all(isinstance(each, tuple) and len(each) == 4 and isinstance(each[0], str) for each in cast):

@@ -28,9 +28,10 @@ def timeout_ns(seat: Seat, default_deltas: float) -> int:
 def epoch_ns(timeout_ns: int | None, delta_ns: int, default_deltas: float, parameters: BftParameters) -> int:
     """Return the epoch length in ns for a protocol with epochs of fixed duration, such as Streamlet.
 
-    The length is `timeout_ns`, or the scenario's block interval if that is longer. A `timeout_ns` of None stands for
-    `default_deltas` · Δ + 1 ns. The extra nanosecond lets a message that takes exactly Δ arrive in time.
+    The length is `timeout_ns`, by default about `default_deltas` times the delay bound `delta_ns`. It is never shorter
+    than the block interval in `parameters`.
     """
+    # The extra nanosecond lets a message that takes exactly Δ arrive in time.
     length_ns = round(default_deltas * delta_ns) + 1 if timeout_ns is None else timeout_ns
     return max(1, length_ns, round(parameters.block_interval_ms * 1e6))
 

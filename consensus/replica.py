@@ -291,13 +291,14 @@ class Replica(ABC):
 
     @classmethod
     def turn(cls, committee: Committee, view: int, height: int | None) -> int | None:
-        """Return the position of `view` in the sequence of leaders' turns, counted from 1.
+        """Return the number of the leader's turn to which `view` belongs, counted from 1.
 
-        Normally each turn is `facts.views_per_turn` views. In protocols such as PBFT, where one view can commit many
-        blocks, the result is view + height, with views counted from 0. Such protocols return None if `height` is None.
+        A turn is normally `facts.views_per_turn` views. Where one view can commit many blocks, as in PBFT, each block
+        `height` counts as a turn too. The result is then None if `height` is None.
         """
         if "height" not in cls.facts.one_vote_per:
             return cls.facts.turn_of(view)
+        # These protocols count views from 0.
         return None if height is None else view + height
 
     @classmethod

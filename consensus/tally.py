@@ -18,10 +18,10 @@ MAX_OPEN_SLOTS = 1024
 
 
 def may_open(places: Collection[Collection[ReplicaId]], sender: ReplicaId) -> bool:
-    """Return True if a vote from `sender` may start a new vote count, for example for a new view.
+    """Return True if `sender` is still allowed to cast the first vote on a new subject, such as a new view.
 
-    Each replica may start only a limited number of counts, so that a Byzantine replica cannot exhaust memory. `places`
-    lists the voters of each existing count in order of arrival; the first voter started that count.
+    The limit keeps a Byzantine replica from exhausting memory. `places` has one list of voters per existing subject, in
+    order of arrival.
     """
     return len(places) < MAX_OPEN_SLOTS or sum(next(iter(voters), None) == sender for voters in places) < MAX_OPEN_SLOTS
 

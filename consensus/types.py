@@ -47,16 +47,11 @@ class Committee:
     ) -> Committee:
         """Build the committee of `n` replicas for a protocol that needs n > `resilience`·f.
 
-        The quorum depends on `resilience`:
-
-        - 2: replicas may only crash, so f is 0 and the quorum is a majority.
-        - 3, or 5 with `two_rounds` of votes: ⌈(n+f+1)/2⌉. Any two such quorums share an honest replica, which 2f+1
-          guarantees only if n = 3f+1.
-        - 5 otherwise: n-f.
-
-        An explicit `quorum` overrides this, for repeating published experiments. With `by_stake` and unequal `weights`,
-        each replica has as many votes as its weight, and n above is their sum. If orbital `planes` are given, only the
-        first replica of each plane has votes.
+        - `resilience` 2 means that replicas may only crash, so f is 0.
+        - `quorum` overrides the computed quorum size, for repeating published experiments.
+        - `by_stake` gives each replica as many votes as its entry in `weights`, if the weights differ.
+        - `two_rounds` says that the protocol votes twice, which allows a smaller quorum at `resilience` 5.
+        - `planes` groups the replicas by orbital plane; only the first replica of each plane then has votes.
         """
         if n < 1:
             raise ValueError(f"a committee needs at least one replica, not {n}")
@@ -65,6 +60,8 @@ class Committee:
         stakes = tuple(map(int, weights)) if by_stake and weights and len(set(weights)) > 1 else None
         votes = sum(stakes) if stakes else n
         f = 0 if resilience == 2 else (votes - 1) // resilience
+        # With n votes in all, the quorum is ⌈(n+f+1)/2⌉, which is a majority if f is 0. Any two such quorums share an
+        # honest replica, which 2f+1 guarantees only if n = 3f+1. Resilience 5 with one round of votes needs n-f.
         safe = (votes + f) // 2 + 1 if resilience < 5 or two_rounds else votes - f
         return cls(n, f, safe if quorum is None else quorum, weights or (1.0,) * n, stakes, planes)
 
@@ -126,11 +123,12 @@ GOLDEN = 0x9E3779B97F4A7C15
 def round_robin(committee: Committee, view: View) -> ReplicaId:
     """Return the leader of `view`, rotating in order of replica number (PBFT, section 4: p = v mod n).
 
-    With unequal stakes, each replica leads a share of the views equal to its share of the votes. Multiples of the
-    golden ratio spread its turns as evenly as any rule can that knows only the view (Knuth, volume 3, section 6.4).
+    With unequal stakes, each replica instead leads a share of the views equal to its share of the stake.
     """
     if committee.stakes is None:
         return ReplicaId(view % committee.n)
+    # Multiples of the golden ratio spread a replica's turns as evenly as any rule can that knows only the view (Knuth,
+    # volume 3, section 6.4).
     ends = _cumulative_stakes(committee.stakes)
     return ReplicaId(bisect_right(ends, (view * GOLDEN % 2**64) * ends[-1] >> 64))
 

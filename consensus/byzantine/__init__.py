@@ -102,24 +102,25 @@ def wrap_in_adversaries(
 ) -> Callable[[Seat], StateMachine]:
     """Return a factory that builds a replica with `make` and wraps it in all `adversaries`, the first one innermost.
 
-    The outermost wrapper drops the replica's facts, the effects that only report events such as commits. With
-    `within_group` the facts are kept: the replica then runs a subgroup's protocol, and the enclosing replica needs
-    them.
+    A Byzantine replica's reports of events, such as commits, are normally dropped. Set `within_group` to keep them when
+    the replica runs the protocol of a subgroup of the committee.
     """
     for adversary in adversaries:
+        # The outermost wrapper drops the facts, except in a subgroup, where the enclosing replica needs them.
         outermost = adversary is adversaries[-1] and not within_group
         make = partial(_wrap, make, protocol, adversary, misbehaviours, outermost)
     return make
 
 
 def byzantine_member_factory(adversaries: Sequence[Adversary], misbehaviours: Counter[int]) -> MakeMember:
-    """Return a factory (`Seat.member`) that makes a Byzantine replica misbehave in subgroups of the committee too.
+    """Return a factory of Byzantine replicas for protocols that run in a subgroup of the committee.
 
-    The factory creates the replica's instance of a subgroup's protocol and wraps it in `adversaries`. The replica
-    numbers in `adversaries` are translated to those of the subgroup.
+    The factory creates an honest replica of the subgroup's protocol and wraps it in those `adversaries` that apply to
+    subgroups. It is used as `Seat.member`.
     """
 
     def member(protocol: type[Replica], seat: Seat, members: Sequence[ReplicaId]) -> StateMachine:
+        # Translate the replica numbers in `adversaries` to those of the subgroup.
         numbers = {replica: number for number, replica in enumerate(members)}
 
         def there(replicas: Sequence[int]) -> tuple[int, ...]:
@@ -152,10 +153,9 @@ def _wrap(
 def wrap_in_partitions(
     make: Callable[[Seat], StateMachine], rounds: Rounds, twin: ReplicaId
 ) -> Callable[[Seat], StateMachine]:
-    """Return a replica factory that builds honest replicas with `make` and places them in a partitioned network.
+    """Return a factory that builds honest replicas with `make` and places them in a partitioned network.
 
-    `rounds` gives the partition of each round of a Twins test, in which the replica `twin` runs as two copies. A
-    replica drops messages from the other side of the partition. Messages from `twin` always pass, because its two
-    copies filter what they send.
+    This serves Twins tests, in which the replica `twin` runs as two copies. `rounds` gives each round's partition.
     """
+    # Messages from across the partition are dropped. Those from `twin` pass: its copies filter what they send.
     return lambda seat: PartitionedReplica(make(seat), RoundTracker(rounds, seat.me), twin)

@@ -18,10 +18,7 @@ from quorbit.consensus.types import Committee, ReplicaId, View
 
 
 class WeakCertificates(Byzantine):
-    """An adversary that builds certificates from f+1 votes, and repeats a signer until they look like a quorum.
-
-    The wrapped replica uses a quorum of f+1 throughout the run; only the padding is limited to the fault's window.
-    """
+    """An adversary that builds certificates from f+1 votes, and repeats a signer until they look like a quorum."""
 
     name = "weak_certificate"
     does = "takes f+1 votes for a quorum, and repeats signers in a certificate until there are enough"
@@ -30,6 +27,7 @@ class WeakCertificates(Byzantine):
 
     def __init__(self, part: Part) -> None:
         committee = part.seat.committee
+        # This quorum holds throughout the run; only the repeating of signers is limited to the fault's window.
         weak = replace(committee, quorum=committee.f + 1)
         super().__init__(part._replace(seat=replace(part.seat, committee=weak)))
         self._committee = committee

@@ -150,14 +150,15 @@ class Fork(Byzantine):
         return self._certificates.get(below.id, newest)
 
     def _shortened(self, chain: Chain, below: Block) -> Chain:
-        """Forge a proof that `below` is the newest notarized block and that all later views in `chain` were skipped.
+        """Return a forged version of the proof `chain` that presents the older block `below` as the newest notarized
+        one.
 
-        One real skip certificate is repeated for all those views. If this adversary has none, `chain` is returned
-        unchanged.
+        Returns `chain` unchanged if this adversary lacks the certificates for the forgery.
         """
         proof = self._proof(below, chain.notarization)
         if proof is None or self._dummy is None:
             return chain
+        # Claim that all later views were skipped, by repeating one real skip certificate for each of them.
         return Chain(proof, (self._dummy,) * (chain.length - proof.view))
 
     def _below(self, block: Block) -> Block | None:

@@ -137,10 +137,9 @@ class Assembler(Byzantine):
         return self._recipients_by_kind[kind]
 
     def _sign_too(self, message: Message) -> Iterator[Effect]:
-        """Add this replica's signature on a peer's `message` to the collected ones, if a forged message could use it.
+        """Obtain this replica's own signature on a peer's `message`, for later use in forged messages.
 
-        Only the host can sign, and it signs every outgoing message. So the method yields a `Send` of the same message
-        from this replica to itself.
+        Nothing is yielded if the signature would be of no use.
         """
         if message.proposes() is None and self._heard.helps(message.statement()):
             own = rewritten(
@@ -148,6 +147,7 @@ class Assembler(Byzantine):
             )
             if own.statement() not in self._signed:
                 self._signed.put(own.statement(), True)
+                # Only the host can sign. It signs every outgoing message, so send the message to this replica.
                 yield Send(self.me, own)
 
     # Carrying out habits
@@ -229,12 +229,9 @@ class Assembler(Byzantine):
         return hint(**values)
 
     def _build_block(self, view: View, beside: dict[str, Any]) -> Block:
-        """Build a new block of `view` for a forged message, whose other fields are in `beside`.
-
-        If those fields hold a block's certificate, that block is the parent. Otherwise the parent is one of the four
-        latest blocks.
-        """
+        """Build a new block of `view` for a forged message. `beside` holds the other fields of that message."""
         seat, blocks = self._part.seat, self._heard.blocks
+        # Extend the block that a certificate in those fields names, or else one of the four latest blocks.
         named = [each.block for each in _certificates(beside) if hasattr(each, "block")]
         parent = blocks[named[0]] if named else self._choice_rng.choice([*blocks.values()][-4:])
         payload = seat.payloads(self.now_ns, seat.block_max_bytes, parent)

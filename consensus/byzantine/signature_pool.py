@@ -211,11 +211,10 @@ def _per_signer_fields(kind: type[Certificate]) -> tuple[str, ...]:
 
 
 def _certificate_template(kind: type[Certificate], statement: Message) -> tuple[Certificate, tuple[Any, ...]] | None:
-    """Return an empty certificate of type `kind` that signatures on the message `statement` can fill.
+    """Return an empty certificate of type `kind` in which to collect signatures on the message `statement`.
 
-    The result is a pair: the certificate without signers, and the extra values that it stores for a signer of
-    `statement`. A timeout certificate, for example, stores each signer's `high_view`. The result is None if `statement`
-    does not count towards such a certificate.
+    The result is a pair: the certificate, and the values to store beside such a signature (for a timeout, its
+    `high_view`). Returns None if signatures on `statement` cannot form a certificate of this type.
     """
     lists = _per_signer_fields(kind)
     said: dict[str, Any] = {name: getattr(statement, name, None) for name in fields(kind) if name not in lists}

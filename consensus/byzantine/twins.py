@@ -67,11 +67,11 @@ class Twins(Byzantine):
         return (copy == SECOND) == (self.active and to in self.victims)
 
     def overhears(self, copy: int, message: Message) -> bool:
-        """Return True if one of the replica's two copies receives a `message` from the other.
+        """Return True if a `message` sent by one copy of the duplicated replica also reaches the other copy.
 
-        `copy` (`FIRST` or `SECOND`) is the sender. It has broadcast the message or addressed it to its own replica
-        number.
+        `copy` is the sender: `FIRST` or `SECOND`.
         """
+        # Only asked for broadcasts, and for messages that a copy addresses to its own replica number.
         return False
 
     def note(self, copy: int, effect: Effect) -> None:

@@ -400,10 +400,8 @@ class Alpenglow(ChainReplica):
     # Definition 15: where a window may begin
 
     def _start_ready_windows(self, view: View) -> None:
-        """Let later leaders begin their turns if a new certificate in slot `view` gives them a block to build on.
-
-        A leader's turn, or window, is four consecutive slots.
-        """
+        """Start the turn of each later leader that has a block to build on, after a new certificate in slot `view`."""
+        # A leader's turn, or window, is four consecutive slots.
         first = View(window_start(view) + WINDOW)
         while fresh := [each for each in self._valid_parents(first) if each not in self._parents.get(first, ())]:
             self._parents.setdefault(first, []).extend(fresh)
@@ -745,8 +743,7 @@ class Alpenglow(ChainReplica):
     def _certify(self, sender: ReplicaId, slot: Slot, named: BlockRef, proof: FallbackCertificate | None) -> None:
         """Record that the block `named` in `slot` is certified, so that later leaders may build on it.
 
-        The block is fetched from `sender` if it is missing. Leaders' turns and fallback votes that were waiting for
-        this certificate then go ahead.
+        The block is fetched from `sender` if it is missing. Work that was waiting for the certificate resumes.
         """
         known = named in slot.certified
         slot.certified[named] = proof

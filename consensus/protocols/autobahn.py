@@ -93,11 +93,8 @@ _SLOT, _REPORT, _CONFIRM = "slot ", "report ", "confirm "
 
 
 def _stride(committee: Committee) -> int:
-    """Return how many view numbers are reserved for each consensus slot.
-
-    The count is one more than a multiple of the number of replicas. With round-robin leaders, each slot therefore
-    starts one leader further on than the slot before.
-    """
+    """Return how many view numbers are reserved for each consensus slot."""
+    # One more than a multiple of n, so that each slot starts one round-robin leader further on than the slot before.
     return committee.n * (2**20 // committee.n) + 1
 
 
@@ -166,15 +163,14 @@ class _Slot:
 
 
 def surviving(reports: Collection[GiveUp], committee: Committee) -> LaneCut | None:
-    """Return the proposal that a new leader must repeat, given a quorum's timeout `reports`, or None if there is none.
+    """Return the proposal that a new leader must repeat because it may already be decided, or None if there is none.
 
-    A proposal must be repeated if it may already be decided. The newest proposal with a reported certificate, or with
-    f+1 reported votes, is chosen. This covers both ways to decide:
-
-    - Slow path: a quorum confirmed the proposal, so an honest replica reports its certificate. Honest votes for other
-      proposals are from the same or older views.
-    - Fast path: all replicas voted for it, so f+1 honest replicas report that vote, and at most f report another.
+    `reports` are a quorum's timeout messages. The result is the newest proposal for which they show a certificate or
+    f+1 votes.
     """
+    # This covers both ways to decide. Slow path: a quorum confirmed the proposal, so an honest replica reports its
+    # certificate, and honest votes for other proposals are from the same or older views. Fast path: all replicas voted
+    # for it, so f+1 honest replicas report that vote, and at most f report another.
     survivor, newest = None, View(-1)
     votes: dict[BlockId, list[tuple[View, ReplicaId]]] = {}
     cuts = {each.voted.name: each.voted for each in reports if each.voted is not None}
@@ -273,8 +269,8 @@ class Autobahn(LaneReplica):
         """Return the position of `view` in the rotation of leaders.
 
         `view` encodes a consensus slot and a view within that slot. The position is their sum: slot 3, view 1 gives 4.
-        For a transaction batch, `view` is the batch's height and is returned unchanged.
         """
+        # For a transaction batch, `view` is the batch's height and is returned unchanged.
         slot, number = divmod(view, _stride(committee))
         return slot + number
 
@@ -356,23 +352,22 @@ class Autobahn(LaneReplica):
         return self._next.get(first, first)
 
     def _may_begin(self, slot: int) -> bool:
-        """Return True if `slot` is the next one to decide in its series, the slots that are `parallel_slots` apart.
+        """Return True if `slot` is the next one to decide in its series of slots.
 
-        Only one slot of a series is active at a time, which lets a series keep its persisted state under one key.
+        Slots run in `parallel_slots` interleaved series. With 4, for example, slots 1, 5, 9, ... form one series.
         """
+        # Only one slot of a series is active at a time, which lets a series keep its persisted state under one key.
         return slot == self._next_in_chain(slot)
 
     def _begin(self) -> None:
         """Start each consensus slot that is ready to run.
 
-        Slot s is ready when both of these hold:
-
-        - Slot s - `parallel_slots` is decided, or does not exist.
-        - A proposal is known for slot s - 1 or a later slot. A later one counts because a Byzantine leader need not
-          wait for earlier slots.
+        Slot s waits for a decision in slot s - `parallel_slots`, if that slot exists, and for a proposal in slot s - 1
+        or later.
         """
         firsts = range(1, min(self.parameters.parallel_slots, self._known.slot + 1) + 1)
         for slot in sorted(map(self._next_in_chain, firsts)):
+            # A proposal for a later slot counts too, because a Byzantine leader need not wait for earlier slots.
             if slot not in self._slots and slot <= self._known.slot + 1:
                 self._open(slot)
                 self._on_lane_growth()
@@ -422,13 +417,11 @@ class Autobahn(LaneReplica):
         return max(promise.given_up, promise.proposed_in) < promise.view == self._first_view(slot)
 
     def _propose(self) -> None:
-        """Propose every replica's latest batch, in each slot in which this replica owes a proposal as leader.
-
-        The slot after the latest known proposal waits until a quorum of replicas has sent new batches. Earlier slots do
-        not wait.
-        """
+        """Propose the latest transaction batch of every replica, in each slot that this replica leads and that is
+        ready."""
         tips = self._tips()
         moved = [lane for lane, tip in enumerate(tips) if tip.height > self._known.tips[lane].height]
+        # The slot after the latest known proposal waits until a quorum has sent new batches. Earlier slots do not.
         last = self._known.slot + 1 if self._covers(moved) else self._known.slot
         for slot, state in self._slots.items():
             if state.leads and slot <= last and self._owes_proposal(slot):
@@ -685,11 +678,12 @@ class Autobahn(LaneReplica):
         self._order()
 
     def _follow_chain(self, source: ReplicaId, proven: Proven) -> None:
-        """Update the slots to decide next after the decision `proven`, and fetch the decision that it builds on.
+        """Let the slot that waited for the decision `proven` run next, and fetch the earlier decision that `proven`
+        needs.
 
-        If `proven` decides slot s, then slot s + `parallel_slots` may run next. The decision of slot s -
-        `parallel_slots` is requested from the peer `source` if it is missing.
+        The earlier decision is requested from the peer `source`, and only if it is missing.
         """
+        # Deciding slot s lets slot s + `parallel_slots` run. The decision builds on that of s - `parallel_slots`.
         cut, apart = proven.cut, self.parameters.parallel_slots
         self._quota.held_bytes += _decision_bytes(proven)
         self._next[(cut.slot - 1) % apart + 1] = max(self._next_in_chain(cut.slot), cut.slot + apart)

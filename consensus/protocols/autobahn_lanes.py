@@ -63,8 +63,8 @@ class _Missing:
 class _SlowStart:
     """A growing limit on the size of a replica's batches, so that a backlog of transactions does not block a slow link.
 
-    As in TCP, the limit starts small after a restart or a timeout. It doubles until acknowledgements take Δ/4 longer
-    than the fastest one, and then grows slowly.
+    As in TCP, the limit starts small after a restart or a timeout. It doubles with each batch until acknowledgements
+    slow down, and then grows in small steps.
     """
 
     max_bytes: int = MIN_ANSWER_BYTES
@@ -336,9 +336,9 @@ class LaneReplica(Replica):
     def _is_last_available(self) -> bool:
         """Return True if this replica's last batch has f+1 acknowledgements, counted by voting weight.
 
-        At least one must come from another replica, unless there is no other. Otherwise a replica with a large stake
-        could make batches endlessly in zero time.
+        Unless this is the only replica, its own acknowledgement is never enough.
         """
+        # Otherwise a replica with a large stake could make batches endlessly in zero time.
         others = len(self._acknowledged) > 1 or self.committee.n == 1
         return others and self.committee.votes(self._acknowledged) > self.committee.f
 
@@ -482,15 +482,15 @@ class LaneReplica(Replica):
             self._on_lane_growth()
 
     def _fetch_rest(self, sender: ReplicaId, answer: Batches, claim: Claim, answered: _Missing) -> None:
-        """Continue fetching one replica's batches: after `answer`, request the highest gap below the delivered batch.
+        """Continue a fetch after `answer`: request the next lower batch that is missing from the same chain of batches.
 
-        `claim` identifies the delivered batch. `answered` is the state of the finished request, whose size limit and
-        timeout the new request takes over.
+        `claim` identifies the batch that was requested, and `answered` is the record of that request.
         """
         (lane, tip), missing = claim, self.lanes.missing
         gaps = [each for each in missing if each[0] == lane and each[1].height < tip.height and missing[each].available]
         lower = max(gaps, key=lambda each: each[1].height, default=None)
         if lower is not None and not missing[lower].request.in_flight:
+            # The new request takes over the size limit and timeout of the answered one.
             missing[lower] = answered
             answered.available = True
             size_bytes = answered.share * sum(map(block_bytes, answer.blocks))

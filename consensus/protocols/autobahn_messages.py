@@ -107,10 +107,10 @@ class FetchBatches(Message, frozen=True, array_like=True, tag=True):
 class Batches(Message, frozen=True, array_like=True, tag=True):
     """The answer to a `FetchBatches` request: consecutive batches of one replica, highest first.
 
-    The requester knows the hash of the highest batch, which authenticates the others. If available, the original signed
-    message (`Car`) of that batch is included, to prove who sent it.
+    `car`, if present, is the signed message that first carried the highest batch. It proves who made that batch.
     """
 
+    # The requester knows the hash of the highest batch, which authenticates the others.
     blocks: tuple[Block, ...]
     car: Car | None = None
 

@@ -52,11 +52,10 @@ class Jolteon(ChainedReplica):
     )
 
     def _safe(self, block: Block, justify: QuorumCertificate) -> bool:
-        """Always return True, because a proposal that breaks Jolteon's voting rule is rejected before this is called.
-
-        The rule requires a certificate of the previous view for the block's parent. Alternatively, it accepts a timeout
-        certificate of the previous view that reports nothing newer than the parent's certificate.
-        """
+        """Always return True, because a proposal that breaks Jolteon's voting rule is rejected before this is
+        called."""
+        # The rule requires a certificate of the previous view for the block's parent. Alternatively, it accepts a
+        # timeout certificate of the previous view that reports nothing newer than the parent's certificate.
         return True
 
     def _covers(self, high: QuorumCertificate, gave_up: TimeoutCertificate) -> bool:

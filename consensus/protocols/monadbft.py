@@ -95,11 +95,11 @@ class FreshProposal(Proposal, frozen=True, array_like=True, tag=True):
 
 
 class TipTimeoutVote(Message, frozen=True, array_like=True, tag=True):
-    """The signed part of a timeout message: the view that timed out, and the views of what the sender reports.
+    """The signed part of a timeout message: the `view` that timed out, and how far the sender had got.
 
-    The sender may report its tip, the last uncertified proposal that it voted for. `tip_view` is then the tip's view,
-    and `high_view` the view of the certificate that the tip builds on. Otherwise `tip_view` is 0, and `high_view` is
-    the view of the sender's highest certificate.
+    - `tip_view` is the view of the last uncertified proposal that the sender voted for, or 0 if it reports none.
+    - `high_view` is the view of the certificate that this proposal builds on. Without a proposal, it is the view of the
+      sender's highest certificate.
     """
 
     view: View
@@ -323,8 +323,8 @@ class MonadBft(ChainedReplica):
     def _safe(self, block: Block, justify: QuorumCertificate) -> bool:
         """Return True if this replica may vote for `block`.
 
-        A replica that has refused to endorse a block in this view may vote only for that block, or for another with the
-        same parent. Otherwise any block is allowed.
+        The only restriction applies after the replica has told the current leader that it lacks a requested block. It
+        may then vote only for the requested block or for a sibling of that block.
         """
         refused = self.refused
         return refused is None or self.refused_in < self.view or block == refused or block.parent == refused.parent
@@ -375,10 +375,9 @@ class MonadBft(ChainedReplica):
         return refusal.view == tip.block.view and refusal.block == tip.justify.block
 
     def _without_tip(self, tip: FreshProposal) -> bool:
-        """Return True if the proposal `tip` may introduce a new block because a timeout left no block to propose again.
+        """Return True if the proposal `tip` proves that the previous view timed out and left no block to propose again.
 
-        The proposal must carry the previous view's timeout certificate, which must report no uncertified block. The new
-        block must build on the highest certificate reported there.
+        The proposal must also build on the highest certificate that the timeouts reported.
         """
         gave_up = tip.timeout_certificate
         if gave_up is None or gave_up.view != tip.block.view - 1 or gave_up.tip is not None:

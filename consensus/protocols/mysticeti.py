@@ -306,11 +306,11 @@ class Committer:
                 yield status
 
     def supported(self, vertex: Vertex, number: int, author: ReplicaId) -> VertexId | None:
-        """Return the id of the vertex that `vertex` votes for, among those that `author` made in round `number`.
+        """Return the id of the vertex by `author` in round `number` that `vertex` votes for, or None if there is none.
 
-        A Byzantine author may have made several. The vote goes to the first one found by following the references of
-        `vertex`. Returns None if the references lead to none of them.
+        A vertex votes for an earlier one by referencing it, directly or indirectly.
         """
+        # A Byzantine author may have made several. The vote goes to the first one that the references lead to.
         known, key = self._support.setdefault(number, {}), (vertex.name.vertex, author)
         if key not in known:
             known[key] = self._find(vertex, number, author)
@@ -355,12 +355,12 @@ class Committer:
         return None
 
     def _decide_indirectly(self, later: Iterable[tuple[int, int, Status]], number: int, leader: ReplicaId) -> Status:
-        """Decide whether to commit or skip the vertex of `leader` in round `number`, when its own votes left that open.
+        """Use a later leader's committed vertex to decide on the vertex of `leader` in round `number`.
 
-        A later leader's vertex, the anchor, settles the question. `later` lists the later leaders and their status. The
-        anchor is the first that is not skipped and is at least `family.wave` rounds later. Returns the vertex to commit
-        or `SKIPPED`, or None if there is no anchor or the anchor is undecided.
+        This is the fallback when direct votes were inconclusive. `later` lists the later leaders with their status.
+        Returns the vertex to commit, `SKIPPED`, or None if no decision is possible yet.
         """
+        # The anchor decides: the first later leader that is not skipped and is at least `family.wave` rounds later.
         for anchor_round, _, anchor in later:
             if anchor_round < number + self.family.wave or anchor == SKIPPED:
                 continue
@@ -784,11 +784,8 @@ class Mysticeti(Replica):
             self._ask_at(min(times_ns))
 
     def _want_other_references(self, wanted: _Wanted) -> None:
-        """Schedule fetches for everything else that the vertices waiting for one missing vertex still lack.
-
-        `wanted` is the state of that missing vertex's fetch. The missing vertices are then fetched in parallel instead
-        of one after another.
-        """
+        """Schedule fetches for all missing references of the buffered vertices in `wanted.waiting`."""
+        # They all wait for one missing vertex. Fetch whatever else they lack in parallel, not one after another.
         for vertex in wanted.waiting:
             for each in vertex.references:
                 if each.vertex not in self.graph.held and each.vertex not in self._spare:
@@ -797,16 +794,13 @@ class Mysticeti(Replica):
     def _ask_for_rounds(self) -> Request | None:
         """Catch up by fetching whole rounds of vertices, if this replica is far behind.
 
-        The replica is far behind if f+1 authors, counted by voting weight, have sent vertices of much later rounds. A
-        request is sent only when it is due. It asks for each author's vertices between the last one in the graph and
-        the first buffered one.
-
         Returns the state of the fetch, or None if the replica is not far behind.
         """
         first: dict[ReplicaId, View] = {}
         for vertex in self._waiting.values():
             name = vertex.name
             first[name.author] = min(name.round, first.get(name.author, name.round))
+        # Far behind means that f+1 authors, counted by voting weight, have sent vertices of much later rounds.
         ahead = [author for author, number in first.items() if number > self._round + NEAR_ROUNDS]
         if self.committee.votes(ahead) <= self.committee.f:
             self._rounds_request = None
@@ -814,6 +808,7 @@ class Mysticeti(Replica):
         request = self._rounds_request = self._rounds_request or Request(self._seat, ahead[0], self.now_ns)
         for author in ahead:
             request.add_source(author)
+        # Ask for each author's vertices between the last one in the graph and the first buffered one.
         if request.due_ns <= self.now_ns:
             lowest, highest = max(0, self._round - ROUNDS_PER_ANSWER), max(first.values())
             last = {author: number for number in range(lowest, self.graph.top + 1) for author in self.graph.at(number)}

@@ -114,12 +114,13 @@ class StableCheckpoint(Message, frozen=True, array_like=True, tag=True):
 class NewView(Message, frozen=True, array_like=True, tag=True):
     """The message with which a new leader starts its view. It carries a quorum's view change requests (section 4.4).
 
-    Receivers compute the blocks to propose again (O in the paper) from those requests, so the blocks are not sent. A
-    replica that relays the message puts the leader's number in `begun_by` and the leader's signature in `begun`.
+    Receivers work out from those requests which blocks carry over into the new view.
     """
 
     view: View
+    # The blocks to propose again (O in the paper) follow from these requests, so they are not sent.
     changes: tuple[ViewChange, ...]
+    # A replica that relays the message puts the leader's number in `begun_by` and the leader's signature in `begun`.
     begun_by: ReplicaId | None = None
     begun: bytes = b""
 
@@ -392,9 +393,9 @@ class Pbft(ChainReplica):
     def _no_progress(self) -> None:
         """Ask for the next view, because no block was committed in time.
 
-        During a view change, the replica moves on only if a quorum has asked for the pending view or a later one. Until
-        then it repeats its request. Later views must count, or two groups could stay in different views for ever.
+        If this replica's previous request still lacks the support of a quorum, repeat that request instead.
         """
+        # Requests for later views must count too, or two groups could stay in different views for ever.
         given_up = [asker for asker, change in self._changes.items() if change.view >= self.view]
         if not self.changing or self.committee.votes(given_up) >= self.committee.quorum:
             self._ask_for(View(self.view + 1))
@@ -455,13 +456,13 @@ class Pbft(ChainReplica):
     def _on_new_view(self, sender: ReplicaId, message: NewView) -> None:
         """Validate the `NewView` message and enter its view.
 
-        The message must contain a quorum's view change requests, and be signed by the view's leader. Different quorums
-        may carry over different blocks, so only the leader may pick the quorum. Otherwise an attacker could show
-        replicas different quorums and keep the view from committing.
+        The message must contain a quorum's view change requests, and be signed by the view's leader.
         """
         stale = message.view < self.view or (message.view == self.view and not self.changing)
         if stale:
             return
+        # Different quorums may carry over different blocks, so only the leader may pick the quorum. Otherwise an
+        # attacker could show replicas different quorums and keep the view from committing.
         if self.leader(message.view) != (sender if message.begun_by is None else message.begun_by):
             self.reject(sender, Reason.WRONG_LEADER)
             return
@@ -550,11 +551,11 @@ class Pbft(ChainReplica):
     def _on_commit_certificate(self, sender: ReplicaId, proof: QuorumCertificate) -> None:
         """Commit the block for which `proof` holds a quorum's commit votes.
 
-        Normally the proof suffices. But if this replica is itself voting on that block in the proof's view, it finishes
-        the prepare phase first. A proof from a later view also moves this replica to that view.
+        If `proof` is from a later view, this replica also moves to that view.
         """
         self._proofs[proof.height] = proof
         if proof.view == self.view and not self.changing and self._accepted_id(proof.height) == proof.block:
+            # This replica is itself voting on the block in this view, so it finishes the prepare phase first.
             self._advance(proof.height)
         else:
             self._commit_by_proof(sender, proof)
@@ -620,12 +621,10 @@ class Pbft(ChainReplica):
 
 
 def surviving(changes: Iterable[ViewChange]) -> tuple[QuorumCertificate, list[Prepared]]:
-    """Work out from a quorum's view change requests which blocks a new view must keep (section 4.4).
+    """Work out from a quorum's view change requests, `changes`, which blocks a new view must keep (section 4.4).
 
-    Returns the newest commit certificate in `changes`, and the chain of prepared blocks above it. At each height, the
-    block prepared in the highest view is kept, provided that it extends the block below. The chain ends at the first
-    gap. No block above a gap can have committed, because replicas vote to commit a block only after preparing all
-    blocks below it.
+    Returns the newest commit certificate in `changes`, and the chain of prepared blocks above it. Where prepared blocks
+    compete for a height, the one from the highest view wins.
     """
     changes = list(changes)
     base = max((change.committed for change in changes), key=lambda certificate: certificate.height)
@@ -638,6 +637,8 @@ def surviving(changes: Iterable[ViewChange]) -> tuple[QuorumCertificate, list[Pr
             for prepared in change.prepared
             if prepared.header.height == height and prepared.header.parent == tip
         ]
+        # The chain ends at the first gap. No block above a gap can have committed, because replicas vote to commit a
+        # block only after preparing all blocks below it.
         if not candidates:
             return base, chain
         newest = max(candidates, key=lambda prepared: prepared.certificate.view)

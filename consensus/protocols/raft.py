@@ -370,11 +370,9 @@ class Raft(ChainReplica):
         self.emit(Broadcast(message), SetTimer(HEARTBEAT, self._timeout_ns // HEARTBEATS))
 
     def _on_acknowledged(self, sender: ReplicaId, vote: Vote) -> None:
-        """Count a follower's acknowledgement of a block, and commit the block once a majority has acknowledged it.
-
-        Raft allows this only for blocks of the leader's own term (section 5.4.2). Each term begins with a new block, so
-        only such blocks are acknowledged.
-        """
+        """Count a follower's acknowledgement of a block, and commit the block once a majority has acknowledged it."""
+        # Raft counts only blocks of the leader's own term (section 5.4.2). Each term begins with a new block, so only
+        # such blocks are acknowledged.
         if not self.leads or vote.view != self.view:
             return
         self._answered.add(sender)
