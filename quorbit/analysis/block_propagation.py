@@ -41,7 +41,7 @@ class Arrivals:
 
 
 def plan_from(world: World, names: Sequence[str]) -> OrbitDelays:
-    """Build the map of delays and routes through the satellites for the endpoints `names`.
+    """Return an object that computes the delays and satellite routes between the endpoints `names`.
 
     Raises ValueError if an endpoint is unknown or is not served by satellites.
     """
@@ -52,14 +52,6 @@ def plan_from(world: World, names: Sequence[str]) -> OrbitDelays:
 
 
 def everywhere_ms(world: World, replica: int, at_ns: int) -> float | None:
-    """Return the delay in ms from `replica` to the farthest satellite at `at_ns`, on an idle network.
-
-    Returns None in these cases:
-
-    - No satellite hosts a replica, or every satellite does.
-    - The network uses store-and-forward, in which messages wait for links.
-    - A satellite is unreachable.
-    """
     plan, constellation = world.network.orbits, world.constellation
     in_orbit = sum(place_of(endpoint) == ORBIT for endpoint in set(world.plan.endpoints))
     waits = world.network.contacts is not None

@@ -54,10 +54,10 @@ def _times_s(until_s: float, most: int) -> list[float]:
 
 
 def _count(flying: Propagator, members: IntArray, times_s: Sequence[float]) -> dict[str, list[tuple[int, int]]]:
-    """Count the satellites and the replicas that are in each orbital condition, at each of `times_s`.
+    """Count the satellites and replicas in each orbital condition, such as eclipse, at each of `times_s`.
 
-    `flying` computes the satellites' positions, and `members` has the satellite index of each replica. The result maps
-    a condition's name to a pair (satellites, replicas) per time.
+    `flying` computes the satellites' positions. `members` has the satellite index of each replica. Returns a list per
+    condition, with one (satellite count, replica count) pair per time.
     """
     satellites = np.arange(len(flying))
     counts: dict[str, list[tuple[int, int]]] = {name: [] for name in CONDITIONS}

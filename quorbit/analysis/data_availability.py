@@ -69,10 +69,10 @@ class Coding:
 
 
 def orbits_of(constellation: Constellation) -> tuple[IntArray, IntArray]:
-    """Number the orbital planes consecutively across all shells, and return two arrays.
+    """Return an array of all orbital planes, and an array that says which plane each satellite is in.
 
-    The first array has a row (shell index, plane index within the shell) for each plane. The second has each
-    satellite's plane number, or `NOWHERE` for a satellite that is in no plane.
+    Each plane is a row (shell index, plane index within the shell). Each satellite has its plane's row number, or
+    `NOWHERE` if the satellite is in no plane.
     """
     settled = constellation.plane_of != NO_PLANE
     orbits = np.column_stack((constellation.shell_of, constellation.plane_of))[settled]

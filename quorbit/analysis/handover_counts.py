@@ -14,10 +14,10 @@ MOST_UNSEEN: Final = 2000
 
 
 def turns_until(network: NetworkModel, until_ns: int) -> dict[int, ReconfigurationCounts] | None:
-    """Count the ground-station handovers and new inter-satellite links at each link reconfiguration up to `until_ns`.
+    """Return the numbers of ground-station handovers and new inter-satellite links, by time, up to `until_ns`.
 
-    The result is keyed by the time of the reconfiguration. Returns None if there are no satellites, or if more than
-    `MOST_UNSEEN` reconfigurations would still have to be computed.
+    There is one entry for each time at which the links are reconfigured. Returns None if there are no satellites, or if
+    counting would be too slow (more than `MOST_UNSEEN` reconfigurations to compute).
     """
     plan = network.orbits
     if plan is None or plan.handover.unseen(until_ns) > MOST_UNSEEN:

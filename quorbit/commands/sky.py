@@ -171,7 +171,7 @@ def _show_network(
 def _check_span(scenario: "Scenario", until_s: float, *, delays: bool) -> None:
     """Raise an error if computing the network from time 0 to `until_s` would be too much work.
 
-    The check counts the link reconfigurations in that period. If `delays` is set, it also counts the delay updates.
+    Set `delays` if the caller will compute the delays too, and not only which links exist.
     """
     from quorbit.world.resource_estimate import LIFT_LIMIT_HINT, LIMITS_VARIABLE, change_needs, require_resources
 

@@ -212,9 +212,9 @@ def _choose_executor(options: StudyRunOptions) -> "Execute":
 
 
 def _parallel_runs(options: StudyRunOptions, study: "Study") -> int:
-    """Estimate how many runs of a study execute in parallel.
+    """Estimate how many runs of a study execute in parallel: one per worker, but at most `study.repeat`.
 
-    Each repetition occupies one worker. A cluster is assumed to have a worker for every repetition.
+    A Dask cluster is assumed to have enough workers.
     """
     workers = study.repeat if options.scheduler is not None else options.workers or os.cpu_count() or 1
     return min(workers, study.repeat)

@@ -263,9 +263,9 @@ def _tolerated_votes(committee: Committee, facts: ProtocolFacts) -> int:
 
 
 def _draw_stakes(rng: random.Random, place: Tables, facts: ProtocolFacts, faulty: Sequence[int]) -> list[Tables]:
-    """Return the `committee` tables of the partial scenario `place`, sometimes with random stakes added.
+    """Return the `committee` section of the unfinished scenario `place`, sometimes with random stakes added.
 
-    No stakes are added that would put the `faulty` replicas over the fault bound, or make a single replica a quorum.
+    The stakes are discarded if the `faulty` replicas would exceed the fault bound, or if one replica would be a quorum.
     """
     groups: list[Tables] = place["committee"]
     if rng.random() >= STAKED:

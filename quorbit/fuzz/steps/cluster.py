@@ -200,10 +200,9 @@ class Node:
         return self._cluster.now_ns
 
     def at(self, due_ns: int, action: Callable[[Any, int], object], parcel: Any = None) -> None:
-        """Set a timer that is due at `due_ns`. Its callback `action` runs only when the fuzzer fires the timer.
+        """Set the timer `parcel`, due at `due_ns`. When the fuzzer fires the timer, `action` is called with that timer.
 
-        `parcel` is the timer object, which is passed to `action`. If `parcel` is None, `action` runs at once; the host
-        starts its replica that way.
+        If `parcel` is None, no timer is set and `action` runs at once. The host uses this to start its replica.
         """
         if parcel is None:
             action(None, due_ns)

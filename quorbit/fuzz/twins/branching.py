@@ -38,9 +38,10 @@ def play_all(arena: Arena, schedules: Iterable[Choices]) -> Iterator[Outcome]:
 
 
 def play_similar(arena: Arena, scripts: Sequence[Script]) -> Iterator[Outcome]:
-    """Simulate Twins schedules and yield their outcomes. With `arena.branching`, common prefixes run only once.
+    """Simulate Twins schedules and yield their outcomes.
 
-    Each of `scripts` is a pair: a schedule, and whether to continue until all honest replicas have recovered.
+    Each of `scripts` is a pair: a schedule, and a flag that asks to test recovery after the schedule. If
+    `arena.branching` is set, initial rounds that several schedules share are simulated only once.
     """
     if arena.branching:
         yield from _play_branches(arena, None, scripts)

@@ -175,9 +175,8 @@ class Play:
     def run(self, recover: bool = True) -> Outcome:
         """Simulate the schedule and return its outcome.
 
-        If `recover` is false, the simulation ends as soon as an honest replica is past the schedule's last round. If it
-        is true, the simulation continues until every honest replica has committed a new block after that round. A stall
-        ends it in either case.
+        The simulation runs until an honest replica has passed the schedule's last round. With `recover`, it continues
+        until every honest replica has committed a new block. It stops early if the replicas stall.
         """
         waiting = self.watch.waiting
         healed_ns = self.length * self.round_ns
