@@ -121,10 +121,10 @@ NO_BLOCKS = BlockBounds(_NONE, _NONE, _NONE, incident=())
 
 
 def compare(setup: Setup, metrics: BlockMetrics) -> tuple[BoundComparison, BlockBounds]:
-    """Compare a run's measured finality with its lower bound.
+    """Compare a run's measured finality with the lower bound that the network's delays impose.
 
-    Return the `bound` part of the result, and the bound of each final block. The second value is empty if the run has
-    no bound or its delays are random.
+    Return two values: the result's `bound` section, and a table with the lower bound of each final block. The table is
+    empty if the run has no lower bound, or if its message delays are random.
     """
     if isinstance(setup.facts.shape, Lottery):
         forks, stale = _predict_fork_rates(setup, metrics) or (None, None)

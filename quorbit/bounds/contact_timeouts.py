@@ -124,10 +124,10 @@ def _warn_if_too_short(world: World, timeout_ms: float | None) -> Iterator[str]:
 
 
 def _warn_of_lost_contacts(scenario: Scenario, found: Mapping[str, float]) -> Iterator[str]:
-    """Yield a warning if the scenario's faults may delay messages beyond the derived delay bound Δ.
+    """Yield a warning if the scenario's faults may delay messages for longer than the default delay bound Δ.
 
-    Δ is derived from the network without faults. `found` has the derived timing settings by name. A Δ that the scenario
-    sets itself causes no warning.
+    The default is derived from the network without faults. `found` has the timing settings that were derived in this
+    way. If the scenario sets Δ itself, there is no warning.
     """
     kinds = dict.fromkeys(each.kind for each in scenario.fault if bound_ignores(each.kind, each.behaviour, waits=True))
     if kinds and "delta_ms" in found:
@@ -209,11 +209,12 @@ def derive_timing(world: World, protocol: type[Replica]) -> Mapping[str, float]:
 def slowest_decision_s(
     world: World, protocol: type[Replica], facts: ProtocolFacts, longest_wait_s: float
 ) -> float | None:
-    """Return the longest time from a proposal until a quorum commits it, in a store-and-forward network without load.
+    """Estimate the longest time from a proposal until a quorum commits it, in an idle store-and-forward network.
 
-    Return None if some proposal is never committed. The value is found by a search. It is within a factor of
-    `TIMEOUT_MARGIN` of the true maximum, unless the search exhausts `SEARCH_BUDGET`.
+    Return None if some proposal is never committed.
     """
+    # The estimate is within a factor of `TIMEOUT_MARGIN` of the true maximum, unless the search exhausts
+    # `SEARCH_BUDGET`.
     over_ns, committee = wait_horizon_ns(world), committee_of(world, protocol)
     plan = contacts_until(world, over_ns + round(MAX_DECISION_STEPS * longest_wait_s) * SECOND_NS)
     arrive, turns = ContactArrivals(plan), range(turns_needed(facts, 1))
@@ -236,11 +237,11 @@ def slowest_decision_s(
 def _search_longest_ns(
     committed_ns: Callable[[IntArray, IntArray], IntArray], starts_ns: IntArray, views: IntArray, most: int
 ) -> int:
-    """Search by bisection for the longest time from a proposal to its commit, over all `views` and start times.
+    """Estimate the longest time from a proposal to its commit, over all `views` and proposal times `starts_ns`.
 
-    `committed_ns(views, starts_ns)` gives the commit times. The result is within a factor of `TIMEOUT_MARGIN` of the
-    true maximum, unless the search reaches its limit of about `most` proposals.
+    The function `committed_ns` gives the commit time of each proposal. The search tries at most about `most` proposals.
     """
+    # This is a bisection. Unless it reaches `most`, it ends within a factor of `TIMEOUT_MARGIN` of the true maximum.
     first, last = np.zeros(len(views), dtype=np.int64), np.full(len(views), len(starts_ns) - 1)
     until_ns = committed_ns(views, starts_ns[last])
     longest_ns = max((committed_ns(views, starts_ns[first]) - starts_ns[0]).max(), (until_ns - starts_ns[-1]).max())

@@ -84,9 +84,9 @@ class DagRounds:
     def _deciding_rounds(self, arrive: Arrive, numbers: IntArray, proposers: IntArray) -> IntArray:
         """Return the number of the round that makes each block final; 0 if the block never becomes final.
 
-        Block i is the one that `proposers[i]` made in round `numbers[i]`. A non-leader's block becomes final together
-        with the first block that a leader made after receiving it.
+        Block i was made by replica `proposers[i]` in round `numbers[i]`.
         """
+        # A non-leader's block becomes final together with the first block that a leader made after receiving it.
         deciding = np.zeros_like(numbers)
         sent_ns = self.made_ns[numbers, proposers]
         open_ = np.arange(len(numbers))
@@ -105,9 +105,9 @@ class DagRounds:
 
 
 def leaders_of(rounds: int, committee: Committee, slots: int, lead: Leaders = round_robin) -> IntArray:
-    """Return a table of the leaders of the first `rounds` DAG rounds, with one row of `slots` leaders per round.
+    """Return the leaders of the first `rounds` rounds of a DAG protocol, with one row of `slots` leaders per round.
 
-    Row r has the replicas that the schedule `lead` gives for views r, r + 1 and so on.
+    `lead` gives the leader of each view. With two slots, for example, round 5 has the leaders of views 5 and 6.
     """
     slots = min(slots, committee.n)
     led = [lead(committee, View(number)) for number in range(rounds + slots)]

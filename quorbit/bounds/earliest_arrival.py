@@ -71,10 +71,10 @@ class EarliestArrivals:
 
 
 class SparseArrivals:
-    """A callable that gives the earliest arrival times of messages in long runs with many delay updates.
+    """A callable that gives the earliest arrival times of messages, optimised for runs whose delays change often.
 
-    It looks up delays only at the times when sending could be fastest: at once, at the next delay update, and at each
-    later topology change.
+    A message can arrive sooner if its sender waits for a lower delay. Only these send times are tried: immediately, at
+    the next change of delays, and at each later change of topology.
     """
 
     def __init__(self, plan: DelayMap, begins_ns: IntArray, jumps: IntArray) -> None:
@@ -155,10 +155,10 @@ class PlanArrivals:
         return np.searchsorted(self.begins_ns, times_ns, side="right") - 1
 
     def within(self, first: int, last: int, times: int = MANY) -> EarliestArrivals | SparseArrivals:
-        """Return a function that gives the earliest arrival times of messages sent in one part of the run.
+        """Return a function that gives the earliest arrival times of messages during the steps `first` to `last`.
 
-        The part consists of the steps (periods between delay updates) `first` to `last`. The function is not valid
-        after step `last`. `times` is the expected number of distinct send times, and affects only speed.
+        A step is a period in which the network's delays are constant. The function is valid only for these steps.
+        `times` estimates the number of distinct send times that will be looked up; it affects only speed.
         """
         settled = self._links is None and self._passing_on is None
         if settled and self._jumps is not None and last - first > times:
@@ -213,9 +213,10 @@ class PlanArrivals:
 def earliest_arrivals(world: World, until_ns: int | None = None) -> PlanArrivals | ContactArrivals:
     """Return an object that computes the earliest arrival times of messages between replicas, up to `until_ns`.
 
-    Omit `until_ns` for a prediction without a run. The object then uses the routes at time 0. In a store-and-forward
-    network it instead uses the link schedule, extended beyond the scenario's duration.
+    Omit `until_ns` to predict arrival times without running the scenario.
     """
+    # A prediction uses the routes at time 0. In a store-and-forward network it instead uses the link schedule, extended
+    # beyond the scenario's duration.
     network, orbits = world.network, world.network.orbits
     if network.contacts is not None:
         return ContactArrivals(network.contacts(network.duration_ns + (AHEAD_NS if until_ns is None else 0)))
@@ -234,10 +235,10 @@ def earliest_arrivals(world: World, until_ns: int | None = None) -> PlanArrivals
 
 
 def shortest_delays_ns(meshes: Sequence[Mesh], plan: MeshSource, members: int, slack_ns: int = 0) -> IntArray:
-    """Return the shortest-path delays among the first `members` endpoints of `plan`, indexed [source, target].
+    """Return lower bounds on the delays among the first `members` endpoints of `plan`, indexed [source, target].
 
-    `meshes` are snapshots of the link graph at different times. A path may use any link of any snapshot. Each link
-    counts with its lowest delay in the snapshots, minus `slack_ns`.
+    `meshes` are snapshots of the link graph at different times. They are merged into one graph, in which each link has
+    its lowest delay minus `slack_ns`. The bounds are the shortest paths in that graph.
     """
     nodes = len(plan.node_names)
     ends = np.concatenate([mesh.graph.tail * nodes + mesh.graph.head for mesh in meshes])

@@ -13,12 +13,12 @@ if TYPE_CHECKING:
 
 
 def bound_ignores(kind: str, behaviour: str | None, *, waits: bool) -> bool:
-    """Return True if this kind of fault can lose or delay messages, but the lower bound on finality ignores it.
+    """Return True if the lower bound on finality ignores this kind of fault, although the fault can delay messages.
 
-    - Network faults, such as partitions and message loss, are always ignored.
-    - Outages and crashes are ignored only in a store-and-forward network (`waits` is true). The bound of such a network
-      uses a link schedule that is computed from the orbits alone.
+    Network faults, such as partitions and message loss, are always ignored. Outages and crashes are ignored only in a
+    store-and-forward network, which `waits=True` indicates.
     """
+    # The bound of a store-and-forward network uses a link schedule that is computed from the orbits alone.
     return kind in NETWORK_FAULTS or (waits and behaviour is None)
 
 

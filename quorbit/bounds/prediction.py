@@ -105,7 +105,7 @@ class MonteCarlo(NamedTuple):
 def monte_carlo_bound(world: World, facts: ProtocolFacts, committee: Committee, at_least: float = 0) -> MonteCarlo:
     """Estimate the mean lower bound on finality in a network with random delays, by sampling blocks.
 
-    Sampling stops once the mean is precise and the number of samples has reached `at_least`. It always stops at
+    Take `at_least` samples, and continue until the mean's standard error is small enough. Sampling always stops at
     `MAX_SAMPLES`.
     """
     scenario, draws = world.scenario, world.network.draws
@@ -170,8 +170,10 @@ def shape_of(facts: ProtocolFacts) -> Shape | None:
 
 
 def scenario_bound(scenario: Scenario) -> ScenarioBound:
-    """Compute a scenario's lower bound without running it, from the delays at its start. Fork rates use the mean delay
-    over its duration."""
+    """Predict a scenario's lowest possible finality time without running it, from the network's delays at time 0.
+
+    For a longest-chain protocol, predict the fork rates instead, from the mean delay over the scenario's duration.
+    """
     from quorbit.world.build import build_world
 
     protocol = load_protocol(scenario.consensus.protocol)
@@ -245,8 +247,9 @@ def _add_dag_bounds(found: ScenarioBound, shape: Dag, still: Arrive, committee: 
 
 
 def _add_statistics(found: ScenarioBound, commits_ns: IntArray, leaders: int, committee: Committee) -> ScenarioBound:
-    """Add to the prediction `found` statistics of the time until one replica, half, a quorum and all have committed.
+    """Return a copy of the prediction `found` with statistics of commit times added.
 
+    The statistics cover four milestones: a block is committed by one replica, by half of them, by a quorum, and by all.
     `commits_ns[block, replica]` is the least time from the block's proposal to its commit at that replica.
     """
     n = committee.n

@@ -93,10 +93,9 @@ def race(rule: Rule, share: float, confirmations: int, deepest: int) -> Race | N
 
 
 def _reversed_by_depth(wins: FloatArray) -> FloatArray:
-    """Convert the probabilities of reversing whole branches into expected numbers of reversed blocks.
+    """Return the expected numbers of reversed blocks that had at least 1, 2, … confirmations.
 
-    `wins[k]` is the probability that a branch of k blocks is reversed. The result counts the reversed blocks that had
-    at least 1, 2, … confirmations.
+    `wins[k]` is the probability that an attacker reverses a branch of k blocks.
     """
     longer = wins[::-1].cumsum()[::-1]  # at least so long
     beyond: FloatArray = np.append(longer[1:][::-1].cumsum()[::-1], 0.0)
@@ -106,12 +105,11 @@ def _reversed_by_depth(wins: FloatArray) -> FloatArray:
 def fork_survival_probability(metrics: BlockMetrics, weights: FloatArray, interval_s: float) -> float | None:
     """Estimate the probability that a fork between honest miners is still unresolved after the next block.
 
-    In a fork, each miner extends the branch that it received first. The fork survives if both branches grow at nearly
-    the same time, before either side hears of the other side's new block. The estimate assumes that delays are much
-    shorter than the block interval.
-
-    Return None if no block of the run reached all replicas.
+    The estimate uses the run's measured block delays, and assumes that they are much shorter than the block interval.
+    Return None if no block reached all replicas.
     """
+    # In a fork, each miner extends the branch that it received first. The fork survives if both branches grow at nearly
+    # the same time, before either side hears of the other side's new block.
     ledger = metrics.ledger
     reached_all = np.flatnonzero((ledger.held_ns >= 0).all(axis=1))
     if not len(reached_all):
@@ -147,9 +145,9 @@ def _delay_across(first: BoolArray, miners: IntArray, weighted_s: FloatArray, fr
 def add_reversals(
     found: ConsensusMetrics, setup: Setup, metrics: BlockMetrics, stale: Prediction | None
 ) -> ConsensusMetrics:
-    """Return a longest chain's metrics `found`, extended by block reversal rates and Byzantine miners' revenues.
+    """Add block reversal rates and Byzantine miners' revenues to a copy of a longest-chain run's metrics, `found`.
 
-    `stale` is the predicted rate of stale blocks. If it is given, predicted values are added to the measured ones.
+    The values that theory predicts are added too, if the predicted rate of stale blocks (`stale`) is given.
     """
     weights = np.array(setup.committee.weights)
     honest = np.isin(np.arange(len(weights)), sorted(setup.honest))
@@ -194,10 +192,10 @@ def _with_predictions(
 def _race_of(setup: Setup, delays: float, revenues: Sequence[MinerRevenue], deepest: int) -> Race | None:
     """Predict the block reversal rates and the revenue of the scenario's attacking miner.
 
-    Return None unless there is exactly one Byzantine miner, and it uses selfish mining or a private-chain attack for
-    the whole run. `delays` is the mean delay divided by the block interval. It determines how much hash power the
-    honest miners lose to forks.
+    The theory covers a single Byzantine miner that uses selfish mining or a private-chain attack for the whole run.
+    Return None for any other scenario. `delays` is the mean message delay divided by the block interval.
     """
+    # `delays` determines how much hash power the honest miners lose to forks.
     adversaries = setup.config.adversaries
     if len(revenues) != 1 or len(adversaries) != 1:
         return None

@@ -138,9 +138,10 @@ def all_to_all(
 ) -> IntArray:
     """Return each block's earliest commit time at each replica, for a protocol with `phases` all-to-all voting phases.
 
-    PBFT has two phases, and Minimmit has one. If `relayed` is true, as in Simplex, replicas that have the block forward
-    the first phase's certificate. Forwarding helps only if an indirect path is faster than the direct one.
+    For example, PBFT has two phases. If `relayed` is true, replicas also forward the first phase's certificate to each
+    other, as in Simplex.
     """
+    # A replica forwards only once it has the block. This helps only if an indirect path is faster than the direct one.
     at_ns = _broadcast_ns(arrive, proposals.start_ns, proposals.leaders[:, 0], proposals.up)
     for number in range(phases):
         if relayed and number == 0:
@@ -204,13 +205,13 @@ def _restrict_to(arrive: Arrive, members: IntArray) -> Arrive:
 def lane_cuts(
     arrive: Arrive, proposals: Proposals, committee: Committee, shape: LaneCuts, counted: BoolArray
 ) -> IntArray:
-    """Return each block's earliest commit time at each replica in Autobahn, assuming the best possible leader.
+    """Return each block's earliest commit time at each replica in the Autobahn protocol.
 
-    Any replica can create a block, and a leader proposes the block on receiving it. The leader decides after one round
-    of votes from all replicas, or after two rounds of votes from a quorum. It then announces the decision.
-
-    The best leader gives the lowest median commit time among the replicas in the mask `counted`.
+    Every replica is tried as the leader that proposes the block. The leader that gives the lowest median commit time is
+    used. The mask `counted` selects the replicas for that median.
     """
+    # Any replica can create a block, and a leader proposes the block on receiving it. The leader decides after one
+    # round of votes from all replicas, or after two rounds of votes from a quorum. It then announces the decision.
     up, everybody = proposals.up, np.arange(proposals.up.shape[1])
     held_ns = _broadcast_ns(arrive, proposals.start_ns, proposals.leaders[:, 0], up)
     if shape.certified:
@@ -234,11 +235,11 @@ def lane_cuts(
 
 
 def lockstep(arrive: Arrive, proposals: Proposals, committee: Committee, epoch_ns: int) -> IntArray:
-    """Return each block's earliest commit time at each replica, for a protocol with one proposal per epoch (Streamlet).
+    """Return each block's earliest commit time at each replica in Streamlet, which proposes one block per epoch.
 
-    A block is final once the block of any later epoch has a quorum of votes. Normally the next epoch's block is the
-    first to get one.
+    The bound treats a block as final as soon as any later block has a quorum of votes.
     """
+    # Normally the next epoch's block is the first to get a quorum.
     final_ns = np.full(proposals.up.shape, FAR)
     # An epoch after the next one can get its quorum first only if votes take longer than an epoch.
     for later in range(1, proposals.leaders.shape[1]):
@@ -251,14 +252,13 @@ def lockstep(arrive: Arrive, proposals: Proposals, committee: Committee, epoch_n
 
 
 def chained(arrive: Arrive, proposals: Proposals, committee: Committee, returned: bool = False) -> IntArray:
-    """Return each block's earliest commit time at each replica, for a protocol in which later proposals commit a block.
+    """Return each block's earliest commit time at each replica, for a chained protocol such as HotStuff.
 
-    Replicas send their votes for a block to the next leader. That leader proposes once it has the block and a quorum of
-    votes. A replica commits once it has received all the required proposals.
-
-    If `returned` is true, a block's own proposer also collects the votes and announces the quorum. Replicas then use
-    the announcement or the next proposal, whichever arrives first.
+    In such a protocol, votes go to the next leader, and later proposals commit the block. If `returned` is true, votes
+    also go back to the block's proposer, which announces the quorum to all replicas.
     """
+    # The next leader proposes once it has the block and a quorum of votes. A replica commits once it has received all
+    # the required proposals. With `returned`, it uses the announcement or the next proposal, whichever arrives first.
     held_ns = done_ns = _broadcast_ns(arrive, proposals.start_ns, proposals.leaders[:, 0], proposals.up)
     for own, leader in zip(proposals.leaders.T, proposals.leaders.T[1:], strict=False):
         told_ns = (
@@ -372,12 +372,12 @@ def rank(times_ns: IntArray, counted: BoolArray, share: float) -> IntArray:
 
 
 def batches(first: IntArray, last: IntArray, at_most: int) -> Iterator[slice]:
-    """Split a sequence of blocks into batches that are close together in time, and yield the slice of each batch.
+    """Group consecutive blocks into batches that are close together in time, and yield the slice of each batch.
 
-    Time is counted in steps, which are the periods between delay updates. Block i is in flight from step `first[i]` to
-    step `last[i]`. A batch spans at most `at_most` steps, unless it has only one block. A long gap between blocks also
-    starts a new batch.
+    Block i is in flight from step `first[i]` to step `last[i]`, where a step is a period of constant network delays. A
+    batch of several blocks spans at most `at_most` steps.
     """
+    # A long gap between blocks also starts a new batch.
     begin, lowest, highest = 0, int(first[0]), int(last[0])
     for index, (low, high) in enumerate(zip(first.tolist(), last.tolist(), strict=True)):
         idle, lowest, highest = low - highest > MAX_IDLE_STEPS, min(lowest, low), max(highest, high)

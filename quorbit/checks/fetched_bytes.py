@@ -33,15 +33,14 @@ class _Account:
 
 
 class FetchedBytes(Check):
-    """Checks that a replica which catches up does not download much more data than it missed.
+    """Checks that a replica which catches up does not download the same blocks many times.
 
-    A replica may download `FACTOR` times the missed bytes, plus `ALLOWANCE_BYTES`. Only transaction bytes count.
-
-    - Downloaded bytes are those in the unicast messages that bring blocks to the replica, except proposals.
-    - Missed bytes are those of the distinct downloaded blocks above the replica's committed height.
-
-    A restart resets both counts.
+    The limit is `FACTOR` times the size of the blocks that the replica missed, plus `ALLOWANCE_BYTES`.
     """
+
+    # Only transaction bytes count. Downloaded bytes are those in the unicast messages that bring blocks to the replica,
+    # except proposals. Missed bytes are those of the distinct downloaded blocks above the replica's committed height. A
+    # restart resets both counts.
 
     name = "fetched bytes"
     subject = "answers with transactions"

@@ -91,10 +91,10 @@ class Check(Observer):
             self.first = _violation(self.name, sentence, now_ns, replicas, blocks)
 
     def commits_alike(self, commits: int) -> None:
-        """Count `commits` more commits as checked, because they duplicate commits that this check has already seen.
+        """Add `commits` to the number of checked commits, without examining them. The base class does nothing.
 
-        If several replicas have identical commits, the simulator reports one replica's commits and calls this method
-        for the others. The base class ignores the call.
+        The simulator calls this for replicas whose commits are identical to those of a replica that was already
+        checked.
         """
 
     def verdict(self) -> Verdict:
@@ -233,10 +233,10 @@ class Confirmations(Check):
             self._check_reversal(now_ns, replica, last, block)
 
     def _check_reversal(self, now_ns: int, replica: ReplicaId, last: Block, block: Block) -> None:
-        """Check a commit of `block` that does not extend the replica's previous commit, `last`.
+        """Check that a replica's commit of `block` is a valid switch to another branch, and record a violation if not.
 
-        This is valid only as a reversal: `block` must replace a different committed block with the same parent. Record
-        a violation otherwise. The run's first reversal is also recorded.
+        `last` is the replica's previous commit. The switch is valid if `block` replaces a different committed block
+        that has the same parent. The run's first valid switch is saved in `first_reversal`.
         """
         replaced = self._ancestor(last, block.height)
         if block.parent != self._ancestor(last, block.height - 1).id or block.id == replaced.id:
@@ -267,8 +267,11 @@ class Confirmations(Check):
 
 
 class Validity(Check):
-    """Checks that each committed block was proposed and signed by an authorised proposer of its view, and has only
-    submitted transactions."""
+    """Checks that each committed block is valid.
+
+    The block must be proposed and signed by a replica that may propose in its view. It may contain only transactions
+    that were submitted.
+    """
 
     name = "validity"
     subject = "proposals and commits"
@@ -385,12 +388,12 @@ class CertificateSoundness(Check):
     """Checks that certificates are properly signed and do not contradict each other.
 
     - A certificate sent by an honest replica must have valid signatures from enough distinct replicas.
-    - If a block has a quorum in some phase and view, no other block may have a valid certificate there. This applies to
-      Byzantine senders too.
-
-    Some protocols have certificates that are smaller than a quorum. The signers of all certificates for a block are
-    then added up to decide whether it has a quorum.
+    - If one block has a quorum of votes, no other block may have a valid certificate for the same phase and view, even
+      from a Byzantine sender.
     """
+
+    # Some protocols have certificates that are smaller than a quorum. The signers of all certificates for a block are
+    # then added up to decide whether it has a quorum.
 
     name = "certificate soundness"
     subject = "certificates"
@@ -432,11 +435,9 @@ class CertificateSoundness(Check):
                 self._compare(now_ns, envelope.sender, certificate, place)
 
     def _blame(self, now_ns: int, sender: ReplicaId, certificate: Certificate, sentence: str) -> None:
-        """Handle an invalid certificate: record the violation `sentence` if the sender is honest.
-
-        An honest replica must not even forward such a certificate. If the sender is Byzantine, the certificate is
-        marked as unchecked, so that it is checked again when another replica sends it.
-        """
+        """Record a violation, described by `sentence`, if the `sender` of an invalid certificate is honest."""
+        # An honest replica must not even forward such a certificate. If the sender is Byzantine, the certificate is
+        # marked as unchecked, so that it is checked again when another replica sends it.
         if sender in self._honest:
             blocks = [certificate.block] if isinstance(certificate, QuorumCertificate) else []
             self.violate(sentence, now_ns, [sender], blocks)
@@ -459,11 +460,11 @@ class CertificateSoundness(Check):
 def progress_verdict(
     commits: int, expected: bool, replicas: Iterable[int] = (), *, stopped_early: bool = False
 ) -> Verdict:
-    """Return the outcome of the progress check, given the run's number of `commits`.
+    """Check that a run committed blocks if progress is `expected`, and that it committed none otherwise.
 
-    If `expected` is true, the run must have at least one commit. Otherwise it must have none. A run that was stopped
-    before its first expected commit gets "not applicable". `replicas` are the replicas to name in a violation.
+    `commits` is the run's number of commits. `replicas` are the replicas to name in a violation.
     """
+    # A run that was stopped before its first expected commit gets "not applicable".
     word = "commits" if commits != 1 else "commit"
     if expected and not commits and stopped_early:
         return _not_applicable("progress", "the run was stopped before anything was committed")

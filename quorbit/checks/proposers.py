@@ -25,11 +25,11 @@ def proposer_rule(setup: Setup) -> ProposerRule:
 
 
 class RecentVoterProposers:
-    """A callable that returns the replicas allowed to propose a block, if leaders are elected from recent voters.
+    """A callable that returns the replicas allowed to propose a block, in protocols that elect leaders from recent
+    voters."""
 
-    The voters come from the certificate in the previous proposal. Several replicas may be allowed, because the previous
-    leader may have sent the same block with different certificates.
-    """
+    # The voters come from the certificate in the previous proposal. Several replicas may be allowed, because the
+    # previous leader may have sent the same block with different certificates.
 
     def __init__(self, elect: Elect, in_turn: Callable[[int], Collection[ReplicaId]]) -> None:
         self._elect = elect

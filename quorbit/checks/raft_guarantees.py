@@ -69,11 +69,10 @@ class Elections(Check):
                 self._compare(now_ns, view, block, later)
 
     def _compare(self, now_ns: int, earlier: View, final: Block, later: View) -> None:
-        """Check Leader Completeness for one block: a new leader's log must contain the blocks committed in earlier
-        views.
+        """Record a violation if the leader of view `later` started without the committed block `final` in its log.
 
-        The block `final` was committed in view `earlier`. Record a violation if the leader of view `later` started
-        without that block. Do nothing unless `later` is greater than `earlier`.
+        This is Raft's Leader Completeness rule. It applies only if `later` comes after `earlier`, the view in which the
+        block was committed.
         """
         if later <= earlier:
             return

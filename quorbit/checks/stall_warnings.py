@@ -84,10 +84,11 @@ def _slow_transport_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str
 
 
 def _short_timeout_warning(setup: Setup, metrics: BlockMetrics, *, lossy: bool) -> Iterator[str]:
-    """Yield a warning if the view timeout seems too short.
+    """Yield a warning if the view timeout seems too short. Any of these is evidence:
 
-    The evidence is a timeout shorter than a leader's round trip to a quorum, many view changes without a fault, or many
-    views without a final block. If the run lost messages (`lossy`), view changes are not taken as evidence.
+    - The timeout is shorter than a leader's round trip to a quorum.
+    - Many views timed out, although there was no fault and no message was lost (`lossy` is false).
+    - Many views passed, and no block became final.
     """
     ledger, consensus, nothing_final = metrics.ledger, setup.scenario.consensus, metrics.finality_ms is None
     if setup.facts.timeout_deltas is None or not (ledger.view_changes_ns or nothing_final):

@@ -37,9 +37,11 @@ def pack_block_events(
 class Digest(Observer):
     """An observer that hashes a run's events and their times with BLAKE2b.
 
-    A sent message contributes its signature and its scheduled arrival times. Actual arrivals are not hashed. They are
-    covered by those times or, if links have queues, by the link counters that are hashed at the end of the run.
+    For each sent message, it hashes the signature and the scheduled arrival times.
     """
+
+    # Actual arrivals are not hashed. They are covered by the scheduled times or, if links have queues, by the link
+    # counters that are hashed at the end of the run.
 
     def __init__(self, header: bytes) -> None:
         self._hash = blake2b(header, digest_size=32)

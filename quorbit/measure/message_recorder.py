@@ -74,8 +74,11 @@ class Recorder(Observer):
     """An observer that records a sample of messages, and all view changes, crashes and restarts."""
 
     def __init__(self, ledger: Ledger, *, mined: bool) -> None:
-        """Create a recorder for the blocks in `ledger`. If blocks are `mined`, a block's messages are recorded until
-        all replicas have received it; otherwise until all have committed it."""
+        """Create a recorder for the messages of the blocks in `ledger`.
+
+        Recording for a block ends once all replicas have committed it. In a mining protocol (`mined`), it ends once all
+        have received it.
+        """
         n = ledger.n
         self.disturbances: list[Disturbance] = []
         self._ledger = ledger
@@ -221,13 +224,12 @@ class Recorder(Observer):
         return kept, np.array(sorted(rows), dtype=np.int64)
 
     def _recording_windows(self) -> tuple[IntArray, IntArray, IntArray]:
-        """Return the period in which each block's messages are recorded, as three arrays with one entry per block.
+        """Return when the recording of each block's messages starts and ends, and how long each block took.
 
-        - The period's start, which is the block's proposal.
-        - The period's end.
-        - The time from the proposal to the median replica's commit; `NEVER_NS` without such a commit. For mined blocks,
-          receipt replaces the commit.
+        The result is three arrays with one entry per block: start, end and duration. The duration runs from the
+        proposal until the median replica commits the block (in a mining protocol: receives it).
         """
+        # Recording starts at the proposal. The duration is `NEVER_NS` if the median replica never gets that far.
         ledger = self._ledger
         begin_ns = ledger.proposed_ns
         times_ns = ledger.held_ns if self._mined else ledger.committed_ns

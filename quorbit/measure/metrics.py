@@ -308,7 +308,8 @@ class BlockMetrics:
 
     @cached_property
     def final_counts(self) -> IntArray:
-        """The number of transactions in each final block that the median replica has committed, by height."""
+        """The number of transactions in each final block, in order of height."""
+        # A block counts as final once the median replica has committed it.
         return np.array([self.ledger.blocks[row].payload.count for row in self.final_ns[0].tolist()], dtype=np.int64)
 
     @cached_property
@@ -421,10 +422,10 @@ class BlockMetrics:
     def _weighted_mean(self, times: IntArray) -> float | None:
         """Return the mean time in ms for a block to reach a replica, weighting replicas by stake or hash power.
 
-        `times[block, replica]` is the time from proposal to receipt. A replica counts if it is honest, was up at the
-        proposal, and is not cut off from all other proposers. A block counts if it reached all such replicas. Return
-        None if no block counts.
+        `times[block, replica]` is the time from proposal to receipt. Return None if no block finished propagating.
         """
+        # A replica counts if it is honest, was up at the proposal, and is not cut off from all other proposers. A block
+        # counts if it reached all such replicas.
         proposers = np.array([block.proposer for block in self.ledger.blocks], dtype=np.int64)
         others = self._base & (proposers[:, None] != np.arange(self.ledger.n))
         cut_off = others.any(axis=0) & ~(others & (times != NEVER_NS)).any(axis=0)

@@ -20,9 +20,10 @@ STALL_FACTOR: Final = 4
 def pauses_ns(committed_ns: IntArray, honest: BoolArray, finality_ms: Summary | None, until_ns: int) -> IntArray:
     """Return the lengths of the pauses in which no honest replica committed a new block, in order of time.
 
-    `committed_ns` is indexed [block, replica]. The last pause ends at `until_ns`. The first pause is shortened by the
-    median finality time, because no commit is expected sooner. A run without commits is one long pause.
+    `committed_ns[block, replica]` has the commit times. The last pause ends at `until_ns`.
     """
+    # The first pause is shortened by the median finality time, because no commit is expected sooner. A run without
+    # commits is one long pause.
     first_ns = committed_ns.min(axis=1, where=honest & (committed_ns != NOT_YET), initial=NEVER_NS)
     commits_ns = np.sort(first_ns[first_ns != NEVER_NS])
     if not len(commits_ns):
@@ -36,12 +37,10 @@ def standstill_warning(
 ) -> Iterator[str]:
     """Yield a warning if the run ends with an unusually long pause in commits.
 
-    `found_ns` has the lengths of all pauses between commits, in order. The last is too long if it exceeds
-    (`STALL_FACTOR` × the usual pause) + `timeout_ns`.
-
-    The usual pause is the mean of the earlier pauses, or the median finality if that is longer. The mean is weighted by
-    length, so that long waits for a satellite outweigh the many short pauses during a pass.
+    `found_ns` has the lengths of all pauses between commits, in order of time.
     """
+    # The usual pause is the mean of the earlier pauses, or the median finality if that is longer. The mean is weighted
+    # by length, so that long waits for a satellite outweigh the many short pauses during a pass.
     *before_ns, last_ns = found_ns.tolist()
     if not before_ns:
         return  # nothing was ever committed, and the check of progress says so

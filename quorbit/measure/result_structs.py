@@ -24,10 +24,9 @@ class Source(NamedTuple):
 
 
 class Beside(NamedTuple):
-    """A type annotation that ties an optional result attribute to another one, named by `attribute`.
+    """A type annotation that keeps an optional field in the JSON whenever the field named by `attribute` has a value.
 
-    An optional attribute is normally omitted from the JSON if it is None. With this annotation it is written as null,
-    provided that the other attribute has a value.
+    The annotated field is then written as null if it is None, instead of being omitted.
     """
 
     attribute: str

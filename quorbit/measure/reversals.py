@@ -40,9 +40,10 @@ class MinerRevenue(ReportPart, frozen=True, kw_only=True):
 def reversal_rates(ledger: Ledger, final: IntArray, deepest: int) -> list[ReversalRate]:
     """Compute how often a block was reversed after it had k confirmations, for k = 1, 2, … `deepest`.
 
-    `final` has the ledger rows of the final chain, by height. The list goes beyond `deepest` if a deeper block was
-    reversed. It omits any k above `MAX_UNREACHED_DEPTH` that no block reached.
+    `final` has the ledger rows of the final chain, by height. The range of k is adjusted to the depths seen in the run.
     """
+    # The list goes beyond `deepest` if a deeper block was reversed. It omits any k above `MAX_UNREACHED_DEPTH` that no
+    # block reached.
     reached, branch = _confirmations(ledger, final)
     reversed_ = branch >= 0
     deepest = min(deepest, max(MAX_UNREACHED_DEPTH, int(reached.max(initial=0))))
@@ -66,14 +67,13 @@ def reversal_rates(ledger: Ledger, final: IntArray, deepest: int) -> list[Revers
 
 
 def _confirmations(ledger: Ledger, final: IntArray) -> tuple[IntArray, IntArray]:
-    """Find how many confirmations each block reached, and which abandoned branch it is on.
+    """Return two arrays: each block's highest number of confirmations, and the abandoned branch that it is on.
 
-    `final` has the ledger rows of the final chain. Return two arrays with one entry per block:
-
-    - The block's highest number of confirmations at any replica. It is 0 if the block is higher than the final chain.
-    - The ledger row of the first block of the abandoned branch. It is -1 if the block is on the final chain, or was
-      never on any replica's chain.
+    A branch is identified by the ledger row of its first block; -1 means none. `final` has the ledger rows of the final
+    chain.
     """
+    # The number of confirmations is the highest at any replica, and 0 for a block that is higher than the final chain.
+    # A block has no branch if it is on the final chain, or was never on any replica's chain.
     blocks = ledger.blocks
     heights = np.array([block.height for block in blocks], dtype=np.int64)
     tips = np.zeros(len(blocks), dtype=np.int64)

@@ -175,9 +175,10 @@ def _steady_state(
 ) -> tuple[float | None, float | None]:
     """Return the transactions per second and their mean latency in ms, excluding the first third of the run as warm-up.
 
-    `parts_ms` has arrays whose sum is each final transaction's latency. The measurement begins at a commit, to avoid a
-    partial block interval. Both values are None if there are fewer than two commits after the warm-up.
+    `parts_ms` has one array per stage of latency, with one entry per final transaction. Both returned values are None
+    if there are fewer than two commits after the warm-up.
     """
+    # The measurement begins at a commit, to avoid a partial block interval.
     final_ns, counts = metrics.final_ns[1], metrics.final_counts
     commits_ns = np.unique(final_ns[final_ns >= reached_ns // 3])
     if len(commits_ns) < 2:
@@ -195,13 +196,12 @@ def _steady_state(
 def _estimate_backlog_growth(metrics: BlockMetrics, pool: Pool, reached_ns: int) -> Growth | None:
     """Estimate how fast the backlog of transactions grew in the run's second half, and whether that is significant.
 
-    Return None if no transaction was submitted. The standard error comes from the growth in `SEGMENTS` equal periods.
-    It is conservative under a stable load, because neighbouring periods are then negatively correlated.
-
-    The test was calibrated on 400 queues with Poisson arrivals, each served by a block of 100 transactions every 0.1 s
-    for 60 s. It reported growth in none of them at 98 % of capacity, in 2 % at 100 %, in 86 % at 102 %, and in all at
-    105 %.
+    Return None if no transaction was submitted.
     """
+    # The standard error comes from the growth in `SEGMENTS` equal periods. It is conservative under a stable load,
+    # because neighbouring periods are then negatively correlated. The test was calibrated on 400 queues with Poisson
+    # arrivals, each served by a block of 100 transactions every 0.1 s for 60 s. It reported growth in none of them at
+    # 98 % of capacity, in 2 % at 100 %, in 86 % at 102 %, and in all at 105 %.
     edges = [reached_ns // 2 + reached_ns * k // (2 * SEGMENTS) for k in range(SEGMENTS + 1)]
     lengths_s = np.diff(edges) / 1e9
     arrived = np.array([pool.arrived(at_ns) for at_ns in edges], dtype=np.float64)

@@ -91,8 +91,7 @@ class Definition(NamedTuple):
 def definitions(part: type[ReportPart], *, tables: bool = False) -> Iterator[Definition]:
     """Yield the definition (key, type, unit and meaning) of each attribute of the result struct `part`, in order.
 
-    `tables` matters only for the class `Result`. If it is true, only the attributes that are tables are yielded.
-    Otherwise those are skipped.
+    If `part` is `Result`, its tables are skipped by default. Pass `tables=True` to get only the tables.
     """
     meanings = field_docstrings(part)
     for field in msgspec.structs.fields(part):

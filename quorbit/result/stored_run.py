@@ -108,10 +108,9 @@ class RunFiles(msgspec.Struct, frozen=True):
     def write(
         self, folder: Path, content: Mapping[str, Any], tables: Mapping[str, Table], scenario: Scenario
     ) -> Portable:
-        """Write the JSON file, the tables and the scenario. They replace an earlier run's files together, once all are
-        written.
+        """Write a run's JSON file, tables and scenario to `folder`, and return the scenario as it was written.
 
-        Returns the scenario as it was written. Raises OSError.
+        An earlier run in the folder is replaced only once all new files are complete. Raises OSError if writing fails.
         """
         from pyarrow import parquet
 
@@ -215,10 +214,10 @@ class RunFiles(msgspec.Struct, frozen=True):
 
 
 def _find_lost_key(copy: object, written: object, key: str = "") -> str | None:
-    """Find a key that a run's scenario.toml has lost, and return the key's path; None if no key is lost.
+    """Return the path of a key that is missing from a run's scenario.toml or has the wrong type there; None if none is.
 
-    A run stores its scenario twice: `copy` is parsed from the JSON file, and `written` from scenario.toml. A key of
-    `copy` is lost if `written` lacks it or has a value of another type. `key` is the path so far, for recursion.
+    `written` is the parsed scenario.toml. It is compared with `copy`, the same scenario as stored in the run's JSON
+    file. `key` is the path so far, for recursion.
     """
     if isinstance(copy, dict) and isinstance(written, dict):
         inner = [(value, written.get(name), f"{key}.{name}") for name, value in copy.items()]
@@ -234,10 +233,10 @@ def _find_lost_key(copy: object, written: object, key: str = "") -> str | None:
 def decode_attributes(kind: type[msgspec.Struct], found: Mapping[str, Any], typed: Sequence[str]) -> dict[str, Any]:
     """Convert the stored JSON values in `found` into constructor arguments for the struct class `kind`.
 
-    Attributes named in `typed` are already decoded, and are passed unchanged. The string "inf" becomes a number again.
-    A required key that an earlier release did not write becomes None. Raises msgspec.ValidationError if a value has the
+    The attributes named in `typed` are passed through unchanged. Raises msgspec.ValidationError if a value has the
     wrong type.
     """
+    # The string "inf" becomes a number again. A required key that an earlier release did not write becomes None.
     made = {}
     for field in msgspec.structs.fields(kind):
         if field.name in typed:

@@ -235,11 +235,10 @@ def _stop_on_interrupt(machine: Machine) -> Iterator[None]:
 
 
 def keep_freed_memory() -> None:
-    """Make glibc keep freed memory for reuse instead of returning it to the kernel. This saves a tenth of a run's time.
-
-    glibc keeps freed memory up to the size of the largest allocation freed so far, if that was under 32 MiB. This
-    function therefore allocates and frees 31 MiB.
-    """
+    """Make glibc keep freed memory for reuse instead of returning it to the kernel. This saves a tenth of a
+    run's time."""
+    # glibc keeps freed memory up to the size of the largest allocation freed so far, if that was under 32 MiB.
+    # Allocating and freeing 31 MiB therefore raises the limit.
     np.empty(31 * 2**20, dtype=np.uint8)
 
 

@@ -43,11 +43,10 @@ class ArrivalTable:
     def add(self, block: Block, parent: int, came_ns: IntArray, turns: IntArray) -> None:
         """Append a newly mined block, whose parent is in row `parent`.
 
-        `came_ns` has the block's arrival time at each miner, and `turns` breaks ties between equal times.
-
-        Raises `NeedsEventsError` if a miner has to wait for the parent for Δ (the delay bound) or longer. That miner
-        would request the parent, and this table does not model requests.
+        `came_ns` has the block's arrival time at each miner, and `turns` breaks ties between equal times. Raises
+        `NeedsEventsError` if a miner would request the missing parent, because this table does not model requests.
         """
+        # A miner requests the parent once it has waited for it for Δ (the delay bound).
         row = len(self.blocks)
         joined_ns, by = came_ns, np.full(len(came_ns), row)
         if parent >= 0:
@@ -92,9 +91,11 @@ class ArrivalTable:
         return best
 
     def order(self, row: int, miner: int) -> tuple[int, ...]:
-        """Return a sort key for the block in `row`. Among equally high blocks, `miner` accepts the lowest key first.
+        """Return a sort key that says in which order `miner` accepts blocks of equal height, for the block in `row`.
 
-        The key is (arrival time, tie-breaker). If the block had to wait for an ancestor, the parent's key is prepended.
+        The block with the lowest key is accepted first.
         """
+        # The key is (arrival time, tie-breaker). If the block had to wait for an ancestor, the parent's key is
+        # prepended.
         came = int(self.came_ns[row][miner]), int(self.turns[row][miner])
         return came if self.by[row][miner] == row else (*self.order(self.parents[row], miner), *came)

@@ -78,14 +78,13 @@ class Replay:
         return row, replica
 
     def _sort_orphans(self, row: IntArray, replica: IntArray, by: IntArray) -> None:
-        """Sort competing orphan blocks into the order in which their replica accepts them. This changes `row` in place.
-
-        An orphan is a block that arrived before one of its ancestors. Orphans compete if they have equal height and
-        waited for the same ancestor at the same replica.
+        """Reorder `row` in place, so that blocks which waited for the same missing ancestor are accepted in the right
+        order.
 
         Entry i says that `replica[i]` accepts block `row[i]`. `by[block, replica]` is the ancestor that the block
         waited for.
         """
+        # Only blocks of equal height that waited for the same ancestor at the same replica compete with each other.
         cause, height = by[row, replica], self._height[row]
         follows = (cause[1:] == cause[:-1]) & (replica[1:] == replica[:-1]) & (height[1:] == height[:-1])
         alike = np.split(np.arange(len(row)), np.flatnonzero(~follows) + 1) if follows.any() else []
@@ -164,10 +163,11 @@ class Replay:
         return Commits(by[order], row[order], replica[order]), undone
 
     def _path(self, row: int, final: int) -> list[int]:
-        """Return the blocks that a replica must commit to switch from block `final` to block `row`, lowest first.
+        """Return the blocks that a replica must commit to get from its last committed block, `final`, to the block
+        `row`.
 
-        These are `row` and its ancestors above the common ancestor of the two. Blocks are given as rows of the arrival
-        table.
+        The list starts just above the two blocks' common ancestor and ends with `row`. All blocks are given as row
+        numbers of the arrival table.
         """
         path = []
         while row != final:
@@ -217,11 +217,11 @@ class Replay:
             watch.digest.add(records[written:].tobytes())
 
     def _records(self, begin: int, end: int) -> tuple[npt.NDArray[np.void], IntArray]:
-        """Encode block arrivals as the binary records from which the run's trace hash is computed.
+        """Encode the block arrivals numbered `begin` to `end - 1` as binary records for the run's trace hash.
 
-        `begin` and `end` (exclusive) select the arrivals. Each arrival gives one record, plus one for each commit or
-        change of chain head that it causes. Return the records, and the index of each arrival's first record.
+        Return the records, and the index of each arrival's first record.
         """
+        # Each arrival gives one record, plus one for each commit or change of chain head that it causes.
         row, replica, commits = self._row[begin:end], self._replica[begin:end], self._commits
         some = slice(*np.searchsorted(commits.by, (begin, end)).tolist())
         by = commits.by[some] - begin

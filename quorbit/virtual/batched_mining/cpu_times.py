@@ -22,11 +22,12 @@ _QUEUE: Final = 64
 
 
 def free_ns(cpu: Cpu, known: ArrivalTable, me: ReplicaId, due_ns: int) -> int:
-    """Return the first time at or after `due_ns` at which miner `me` has a free CPU to handle its mining timer.
+    """Return the first time at or after `due_ns` at which the CPU of miner `me` is free to mine a block.
 
-    The CPU first signs or verifies the blocks that arrived earlier. Raises `NeedsEventsError` if another miner's block
-    is mined or arrives exactly at `due_ns`, because only an event-by-event simulation can order the two.
+    Raises `NeedsEventsError` if another miner's block is mined or arrives exactly at `due_ns`. Only an event-by-event
+    simulation can break that tie.
     """
+    # The CPU first signs or verifies the blocks that arrived earlier.
     busy_ns = 0
     if not cpu.takes_time:
         return due_ns

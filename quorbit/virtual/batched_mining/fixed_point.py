@@ -109,9 +109,10 @@ class FixedPoint:
     def _to_spread(self) -> BoolArray:
         """Return a boolean mask of the blocks whose propagation must be simulated again.
 
-        Blocks that are in flight at overlapping times form a group. A whole group is selected if it gained a block, or
-        if the send time or size of one of its blocks changed.
+        These are the blocks whose send time or size changed, and the blocks that compete with them for the network.
         """
+        # Blocks that are in flight at overlapping times form a group. A whole group is selected if one of its blocks
+        # changed, or if it gained a block.
         news = [
             (mined_block.sent_ns, *self._spreading.sizes(mined_block.envelope))
             for mined_block in self.mined_blocks[self._settled :]

@@ -101,11 +101,11 @@ class BatchedGossip:
         transport.copies += copies
 
     def _check_busy(self, known: ArrivalTable, mined_blocks: Sequence[MinedBlock]) -> None:
-        """Raise `NeedsEventsError` if a miner would announce two blocks in the same instant, which arrays cannot order.
+        """Raise `NeedsEventsError` if a miner would announce two blocks in the same instant.
 
-        Call this only if signing takes no time. The case then arises if a miner finds a block while its CPU is
-        verifying another one.
+        The array-based simulation cannot order such announcements. Call this only if signing a block takes no time.
         """
+        # The case arises if a miner finds a block while its CPU is verifying another one.
         for came_ns, mined_block in zip(known.came_ns, mined_blocks, strict=True):
             if mined_block.proposed_ns > came_ns[mined_block.envelope.sender]:
                 raise NeedsEventsError("a miner announces two blocks in the same instant")
@@ -113,9 +113,9 @@ class BatchedGossip:
     def _count_announcements_in_flight(self, tells: BoolArray, end_ns: int) -> int:
         """Count the block announcements that are still in flight at `end_ns`.
 
-        `tells[block, miner]` is True if the miner has announced the block. An announcement counts only if it will reach
-        its peer before all earlier announcements of that block do.
+        `tells[block, miner]` is True if the miner has announced the block.
         """
+        # An announcement counts only if it will reach its peer before all earlier announcements of that block do.
         flying, news_bytes = 0, self._waves.rules.announcement_bytes
         lasts_ns = self._told_ns[: len(tells)].max(axis=1) + self._internet.longest_ns
         for row in np.flatnonzero(lasts_ns > end_ns).tolist():

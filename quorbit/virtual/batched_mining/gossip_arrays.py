@@ -231,11 +231,12 @@ class GossipBatch:
         self._look_ahead(cells, due_ns, causes == HEADER)
 
     def _note_requests(self, cells: IntArray, due_ns: IntArray) -> None:
-        """Record the block requests of the (block, miner) pairs in `cells`, which reached their peers at `due_ns`.
+        """Add miners' requests for blocks to the list of sent messages, once the requests have arrived.
 
-        A request is recorded only when it arrives. Until then, the simulation may find an earlier announcement, which
-        changes the request's time and target.
+        Request i belongs to the (block, miner) pair `cells[i]`, and arrived at `due_ns[i]`.
         """
+        # Until a request arrives, the simulation may find an earlier announcement, which changes the request's time and
+        # target.
         block, member = np.divmod(cells, self._n)
         sizes = np.full(len(cells), self._gossip.rules.request_bytes)
         causes, after = np.full(len(cells), REQUESTED), np.full(len(cells), TOLD)
@@ -245,14 +246,13 @@ class GossipBatch:
         self._sent.append(sent.narrow())
 
     def _look_ahead(self, cells: IntArray, due_ns: IntArray, compactly: BoolArray) -> None:
-        """Handle replies before they arrive, as far as no other event can affect their outcome.
+        """Process replies to block requests ahead of time, where no other event can change the outcome.
 
         Reply i is for the (block, miner) pair `cells[i]`, and arrives at `due_ns[i]`. The mask `compactly` marks the
         replies that are compact blocks.
-
-        - A miner that lacks transactions of a compact block requests them.
-        - A miner with a complete block accepts it, unless CPU time is modelled.
         """
+        # A miner that lacks transactions of a compact block requests them. A miner with a complete block accepts it,
+        # unless CPU time is modelled.
         if compactly.any():
             header, came_ns = cells[compactly], due_ns[compactly]
             lacking = self._lack(header, came_ns)

@@ -110,9 +110,10 @@ class LinkArrays:
         return np.repeat(np.arange(len(node)), count), np.arange(int(count.sum())) - np.repeat(begin - first, count)
 
     def life(self, step: IntArray, edge: IntArray) -> IntArray:
-        """Convert links' indices in one step's graph (`edge`) into their run-wide indices in `self.links`.
+        """Return the index in `self.links` of link number `edge[i]` of the graph of `step[i]`, for every i.
 
-        A step is a period between link updates. A link gets a new run-wide index each time it reappears.
+        A step is a period between link updates, and each step's graph numbers its links separately. `self.links` covers
+        the whole run. A link that disappears and returns has a new entry there.
         """
         lives: IntArray = self._lives[self._begin[self.graph_at[step]] + edge].astype(np.int64)
         return lives
@@ -120,7 +121,7 @@ class LinkArrays:
     def delay_ns(self, step: IntArray, edge: IntArray) -> IntArray:
         """Return the delay of link `edge[i]` during `step[i]` (a period between link updates), for every i.
 
-        The delays come from a cache. The latest call of `least_ns` must have loaded these steps into it.
+        Call `least_ns` with these steps first. Each call of `least_ns` loads the delays that this method reads.
         """
         delay_ns: IntArray = self._delay_ns[self._row[step], edge]
         return delay_ns

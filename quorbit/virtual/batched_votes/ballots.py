@@ -101,11 +101,9 @@ class Ballots:
     # Factories for replicas and hosts
 
     def tally(self, me: int) -> MakeTally:
-        """Return the factory with which replica `me` creates a `Tally`, which collects votes into certificates.
-
-        The tallies also count batched votes, unless the replica crashes or is Byzantine. Such replicas receive every
-        vote as an event.
-        """
+        """Return the factory with which replica `me` creates a `Tally`, which collects votes into certificates."""
+        # The tallies also count batched votes, unless the replica crashes or is Byzantine. Such replicas receive every
+        # vote as an event.
         return Tally if self._unbatched[me] else partial(self._tally, me)
 
     def _tally(self, me: int, quorum: int, stakes: Sequence[int] | None = None) -> Tally:
@@ -116,11 +114,10 @@ class Ballots:
         return self._tallies[-1]
 
     def ballots(self, me: int) -> MakeBallots:
-        """Return the factory with which replica `me` creates a `Ballot`, which holds the votes of one phase and view.
-
-        The ballots also count batched votes, unless the replica crashes or is Byzantine. Such replicas receive every
-        vote as an event.
-        """
+        """Return the factory with which replica `me` creates a `Ballot`, which holds the votes of one phase
+        and view."""
+        # The ballots also count batched votes, unless the replica crashes or is Byzantine. Such replicas receive every
+        # vote as an event.
         return brought_one_by_one if self._unbatched[me] else partial(self._make_ballots, me)
 
     def _make_ballots(
@@ -222,11 +219,9 @@ class Ballots:
         return poll
 
     def _close(self) -> None:
-        """Free the vote tables (polls) whose votes have all arrived.
-
-        A table normally stays open while some replica's simulated CPU needs the signatures in it. If too many tables
-        are open, each such CPU gets a copy of the signatures instead.
-        """
+        """Free the vote tables whose votes have all arrived."""
+        # A table normally stays open while some replica's simulated CPU needs the signatures in it. If too many tables
+        # are open, each such CPU gets a copy of the signatures instead.
         now_ns, most = self.clock.now_ns, 4 + 4 * SIGNATURE_CACHE_SIZE // len(self.members)
         for poll in [poll for poll in self.open if poll.last_ns < now_ns]:
             behind = [each for each in self._processors if each.needs(poll)]
@@ -249,10 +244,10 @@ class Ballots:
     # Completing quorums
 
     def recount(self, poll: Poll, receiver: int, sender: ReplicaId, votes: int) -> None:
-        """Count a vote from `sender` that reached `receiver` as a separate event, outside the vote table `poll`.
+        """Update the vote table `poll` after `sender`'s vote reached `receiver` as a separate event.
 
-        `votes` is the receiver's new total. The receiver now needs fewer votes from the table to reach a quorum. The
-        delivery of the vote that completes the quorum is therefore rescheduled.
+        `votes` is the receiver's new vote total. The receiver may now reach its quorum sooner, so the event for
+        reaching it is rescheduled.
         """
         poll.note(receiver, sender)
         if votes >= poll.quorum[receiver]:
@@ -292,10 +287,9 @@ class Ballots:
         self.bringing = False
 
     def _advance_quorum(self, poll: Poll, receiver: int, votes: int) -> None:
-        """Make `receiver` wait for the next larger quorum, now that its vote total is `votes`.
-
-        A protocol can have several quorum sizes. The receiver gets a delivery event only for a vote that completes one.
-        """
+        """Set the vote total that `receiver` waits for to the smallest quorum size above its current total, `votes`."""
+        # A protocol can have several quorum sizes. The receiver gets a delivery event only for a vote that completes
+        # one.
         following = bisect_right(self._quorums, votes)
         more = following < len(self._quorums)
         self._wait_for(poll, receiver, self._quorums[following] if more else _NO_MORE)
@@ -360,9 +354,9 @@ class CountedTally(Tally):
     def add(self, sender: ReplicaId, vote: Vote) -> QuorumCertificate | None:
         """Add a vote. Return a certificate if this vote completes the quorum, and None otherwise.
 
-        The count includes batched votes, which arrive without a call of this method. The method is called only for the
-        replica's own votes, unbatched votes and votes that may complete a quorum.
+        The quorum also includes batched votes, which are read from a shared table instead of being added one by one.
         """
+        # This method is called only for the replica's own votes, unbatched votes and votes that may complete a quorum.
         slot = (vote.phase, vote.view, vote.height, vote.block)
         poll = self._ballots.poll(slot)
         if poll is None:

@@ -39,9 +39,11 @@ class CountedVotes(Protocol):
 class BatchedCpu(Processor):
     """A replica's simulated CPU that also spends time on batched votes, which arrive without a delivery event.
 
-    Before any other work, the CPU verifies the batched votes that have arrived. A verified signature is normally
-    cached. Batched votes get no cache entries; their signatures count as cached if they arrived recently enough.
+    Before any other work, the CPU verifies the batched votes that have arrived.
     """
+
+    # A verified signature is normally cached. Batched votes get no cache entries; their signatures count as cached if
+    # they arrived recently enough.
 
     __slots__ = ("_ballots", "_early", "_me", "_since", "_since_before", "_until")
 
@@ -96,10 +98,9 @@ class BatchedCpu(Processor):
         return super().work(by_ns)
 
     def needs(self, poll: Poll) -> bool:
-        """Return True if this CPU still needs the vote table `poll`.
-
-        That is the case if some of the votes are not verified yet, or their signatures may still count as cached.
-        """
+        """Return True if this CPU may still read the vote table `poll`, to verify votes or to recognise
+        verified ones."""
+        # That is the case if some of the votes are not verified yet, or their signatures may still count as cached.
         return (self._since_before if self._verifies else self._until)[0] <= poll.last_ns
 
     def copy_signatures_from(self, poll: Poll) -> None:
@@ -113,9 +114,10 @@ class BatchedCpu(Processor):
             self._early.pop(poll, None)
 
     def _load_into_cache(self, poll: Poll, numbers: IntArray) -> None:
-        """Copy the signatures of the votes with indices `numbers` from `poll` into the cache of verified signatures.
+        """Copy signatures from the vote table `poll` into this CPU's cache of verified signatures.
 
-        Votes that have not arrived are skipped. So are votes old enough to have been evicted.
+        `numbers` has the indices of the votes to copy. Votes that have not arrived, or are too old for the cache, are
+        skipped.
         """
         come = poll.come(self._me, self._until)
         if early := self._early.get(poll):

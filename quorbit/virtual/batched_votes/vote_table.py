@@ -89,11 +89,11 @@ class Poll:
         return 1 if self._stakes is None else int(self._stakes[sender])
 
     def enter(self, envelope: Envelope, receivers: IntArray, after_ns: IntArray, place: int, serial: int) -> IntArray:
-        """Add a vote to the table. Return the receivers that may reach a quorum with this vote in the current
-        millisecond.
+        """Add a vote to the table, and return the receivers whose quorum it may complete in the current millisecond.
 
-        `after_ns` has the vote's arrival time at each of the `receivers`, measured from the table's start time. `place`
-        is the tie-breaker among simultaneous events, and `serial` is the vote's run-wide number.
+        - `after_ns`: the vote's arrival time at each of the `receivers`, measured from the table's start time.
+        - `place`: the vote's position among events that happen at the same time.
+        - `serial`: the vote's number among all votes of the run.
         """
         number, last_ns = len(self.places), int(after_ns.max())
         column = np.full(len(self.quorum), LOST, np.uint32)
