@@ -52,6 +52,14 @@ def plan_from(world: World, names: Sequence[str]) -> OrbitDelays:
 
 
 def everywhere_ms(world: World, replica: int, at_ns: int) -> float | None:
+    """Return the delay in ms from `replica` to the farthest satellite at `at_ns`, on an idle network.
+
+    Returns None in these cases:
+
+    - The replicas occupy none of the satellites, or all of them.
+    - The network uses store-and-forward, in which messages wait for links.
+    - A satellite is unreachable.
+    """
     plan, constellation = world.network.orbits, world.constellation
     in_orbit = sum(place_of(endpoint) == ORBIT for endpoint in set(world.plan.endpoints))
     waits = world.network.contacts is not None
