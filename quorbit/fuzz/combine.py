@@ -41,6 +41,8 @@ TRANSPORTS = ("tcp", "tcp", "quic", *[None] * 7)
 """The choices for a scenario's transport. With None, the transport is drawn from the schema like any other key."""
 NOT_FROM_SCHEMA = ("seed", "duration_s", "consensus", "client", "fault", "expect", "mqtt")
 """Top-level scenario keys that are not filled from the schema: other code draws them, or they are left out."""
+OPTIONAL_TABLES = ("batches",)
+"""Tables that turn a feature on by being present. They are drawn as rarely as any other key."""
 SHARES = (0.05, 0.2, 0.5)
 """The choices for the fraction of keys that a scenario sets. Some scenarios set few keys, because one feature may hide
 the bug of another (Groce et al., "Swarm Testing", ISSTA 2012)."""
@@ -266,6 +268,8 @@ def _fill_table(rng_for: RngFactory, share: float, table: Tables, schema: JsonSc
     for key, each in schema["properties"].items():
         inner = _resolve_reference(each)
         rng = rng_for(f"{path}/{key}")
+        if key in OPTIONAL_TABLES and rng.random() >= share:
+            continue
         if "properties" in inner:
             _fill_table(rng_for, share, table.setdefault(key, {}), inner, f"{path}/{key}")
         elif rng.random() < share and key not in table and (value := _draw_value(rng, key, inner)) is not None:
@@ -319,7 +323,8 @@ def _repair(rng: random.Random, tables: Tables) -> World:
                 break
             # Faults and clients are removed entirely, the last first, so that the other indices stay valid.
             wholes = ("fault", "client")
-            for path in reversed(dict.fromkeys(path[:2] if path[0] in wholes else path for path in error.keys)):
+            paths = [*dict.fromkeys(path[:2] if path[0] in wholes else path for path in error.keys)][::-1]
+            for path in sorted(paths, key=lambda path: path if path[0] in wholes else (), reverse=True):
                 with suppress(KeyError):  # the key's table was already removed
                     _repair_key(rng, tables, path, late=attempt % 8 > 5)
     raise wrong
