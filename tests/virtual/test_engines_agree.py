@@ -117,7 +117,8 @@ def compare_each_key(base, keys):
 @pytest.mark.validate
 @pytest.mark.parametrize("base", BASES)
 def test_each_key_of_the_schema(base):
-    engines = compare_each_key(base, [key for key in KEYS if key != "duration_s"])
+    """`constellation` only abbreviates shells, and one of its choices has a million satellites."""
+    engines = compare_each_key(base, [key for key in KEYS if key not in ("duration_s", "constellation")])
     assert engines.count(BASES[base][0]) >= 25
     assert "events" in engines
 
