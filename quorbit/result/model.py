@@ -236,7 +236,7 @@ class Result(TabledReport, frozen=True, kw_only=True, eq=False, dict=True):
     @property
     def plot(self) -> Any:
         """The figures of this run. Methods such as `result.plot.finality()` return a matplotlib `Figure`."""
-        return _import_report_module("figures.gallery").Gallery(self)
+        return _import_report_module("figures.registry").Gallery(self)
 
     @cached_property
     def sky(self) -> World:
@@ -269,7 +269,7 @@ class Result(TabledReport, frozen=True, kw_only=True, eq=False, dict=True):
         """
         folder, tables = Path(folder), {name: getattr(self, name) for name in TABLES}
         if FILES.write(folder, self.to_dict(), tables, self.scenario).has_protocol:
-            _import_report_module("protocol_notes").store_notes(self, folder)
+            _import_report_module("stored_report_parts").store_notes(self, folder)
 
     @classmethod
     def read(cls, folder: str | Path) -> Result:
