@@ -74,7 +74,7 @@ def test_a_picked_block_is_drawn_as_matplotlib_draws_it(run: Result, page: Page)
             apart = np.abs(whole[:, None] - there).max(axis=(2, 3), initial=0.0).min(axis=1, initial=np.inf)
             assert (apart < 0.3 * scale).all(), (block, group)
             lost += len(there) * (group == "lost")
-        assert found(r"(Block [^<]* s)</text>", expected) == found(r"(block [^<]* s)</text>", picked)
+        assert found(r"(Block [^<]* s)</text>", expected) == found(r"(Block [^<]* s)</text>", picked)
         longer.add(scale)
     assert lost > 2
     assert len(longer) > 1, "the axis had to change for a long block"
