@@ -117,6 +117,7 @@ def _build(
     fill_in_compute(tables, None if protocol is None else protocol.facts)
     fill_in_access(tables)
     _fill_in_rates(tables)
+    duration_blocks = tables.get("duration_blocks")
     mistakes = [*convert_duration(tables, protocol), *expand_cities(tables, folder)]
     station_lines, warnings, table_mistakes = _read_station_table(tables, folder)
     sources = Sources(sources.name, lines, placed, station_lines, warnings)
@@ -135,7 +136,7 @@ def _build(
     mistakes += cross_check(draft)
     if mistakes or problems:
         raise sources.error(mistakes, problems)
-    draft._sources = sources
+    draft._sources, draft._duration_blocks = sources, duration_blocks
     return draft
 
 

@@ -366,9 +366,17 @@ class Scenario(Table):
     them."""
 
     _sources: Sources = PrivateAttr(default_factory=lambda: Sources("scenario"))
+    _duration_blocks: object = PrivateAttr(default=None)
 
     def error(self, mistakes: Iterable[Mistake]) -> ScenarioError:
         """Build a ScenarioError for mistakes found after loading, with the file and line of each key."""
+        if self._duration_blocks is not None:  # blame the key from which `duration_s` was computed
+            mistakes = [
+                Mistake(("duration_blocks",), each.text, self._duration_blocks)
+                if each.path == ("duration_s",)
+                else each
+                for each in mistakes
+            ]
         return self._sources.error(mistakes)
 
     def __eq__(self, other: object) -> bool:
