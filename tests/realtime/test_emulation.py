@@ -150,7 +150,7 @@ def test_logs_tell_how_blocks_spread_and_when_they_are_final(tmp_path: Path) -> 
     assert main(["report", str(tmp_path)]) == 0
     page = (tmp_path / "report.html").read_text(encoding="utf-8")
     assert "received after" in page.lower()
-    assert "ms until received" in page
+    assert "Time until received (ms)" in page
 
 
 @pytest.mark.validate
