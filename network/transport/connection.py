@@ -254,7 +254,7 @@ class Connection:
         size_bytes = min(self.unsent_bytes, segments * rules.segment_bytes)
         self.unsent_bytes -= size_bytes
         self.clock_ns = end_ns = start_ns + max(size_bytes * path.ns_per_byte, pacing_ns)
-        if self._ack_clock_ns > start_ns:  # segments leave no faster than the acknowledgements that make room for them
+        if self._ack_clock_ns > start_ns:  # acknowledgements clock the sending of segments
             share = 1 if self.unsent_bytes else min(1, segments / control.window)
             end_ns = max(end_ns, start_ns + (self._ack_clock_ns - start_ns) * share)
         flight = Flight(start_ns, end_ns, segments, size_bytes, path.round_trip_ns)
