@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final
 
+from matplotlib.text import Annotation
 from matplotlib.ticker import FuncFormatter, LogLocator, MaxNLocator, NullLocator
 
 from quorbit.report.figures.canvas import DIM, PAPER, RULE, SERIES
@@ -24,6 +25,8 @@ THEORY: Final[Mapping[str, Any]] = {"linestyle": (0, (1, 1.5)), "linewidth": 1.1
 DECADES: Final = 20
 """Values get a logarithmic axis if the largest is at least this many times the smallest."""
 MOST_TICKS: Final = 7
+MARK_GAP: Final = 0.07
+"""The smallest distance between two equal footnote marks, as a share of the panel's size."""
 _MARKERS: Final = "osD^vP<"
 _DASHES: Final = ("-", (0, (4, 1.5)), (0, (5, 1.5, 1, 1.5)), (0, (8, 2)))
 
@@ -80,6 +83,7 @@ class Panel:
         _scale_values(axes, "y", [*ys.values(), *theory], y_scale)
         axes.set_ylabel(textwrap.fill(heading, 28), labelpad=4)
         axes.spines["left"].set_visible(True)
+        _thin_marks(axes)
 
     def draw_categories(self, names: Sequence[str], scale: AxisScale) -> None:
         """Draw a dot plot with a row for each value of the study's main varied setting, and a dot for each
@@ -138,6 +142,17 @@ class Panel:
             axes.set_xticks(values, ticks)
         axes.set_xlabel(label.heading, loc="center")
         return {name: (at := values[each[design.main]], at, at) for name, each in design.variants.items()}
+
+
+def _thin_marks(axes: Axes) -> None:
+    """Remove footnote marks that would overlap an equal mark. Their points stay hollow."""
+    kept: list[tuple[str, Sequence[float]]] = []
+    for mark in [each for each in axes.texts if isinstance(each, Annotation)]:
+        at = (axes.transScale + axes.transLimits).transform(mark.xy).tolist()
+        if any(text == mark.get_text() and math.dist(at, other) < MARK_GAP for text, other in kept):
+            mark.remove()
+        else:
+            kept.append((mark.get_text(), at))
 
 
 def _read_places(measure: Measure, size: float) -> dict[str, Place]:

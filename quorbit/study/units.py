@@ -82,6 +82,7 @@ def format_interval(mean: float, low: float | None, high: float | None, decimals
     half = (high - low) / 2
     if half < 0.5 * 10**-decimals:
         return ""
-    if abs(low + high - 2 * mean) > max(half / 2, 10**-decimals):
+    crosses_zero = low >= 0 > mean - half  # "1.7 ± 1.9" would suggest negative values
+    if crosses_zero or abs(low + high - 2 * mean) > max(half / 2, 10**-decimals):
         return f"({low:,.{decimals}f} to {high:,.{decimals}f})"
     return f"± {half:,.{decimals}f}"

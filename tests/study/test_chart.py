@@ -14,6 +14,7 @@ from quorbit.study.chart import PHONE_IN, chart
 from quorbit.study.metric import Metric, _metric_definitions
 from quorbit.study.row import Row
 from quorbit.study.tables import make_tables
+from quorbit.study.units import format_interval
 from quorbit.study.variants import design_of, variants_of
 
 FINALITY, THROUGHPUT = "consensus.finality_ms.p50", "consensus.transactions_per_s"
@@ -116,6 +117,20 @@ def test_a_partition_is_not_an_ordinary_fork_rate():
     study = study_of(["shell.0.isl=plus_grid,none"], (100, 900), numbers, lambda _: {"mined": True})
     assert [(each.kind, each.variants) for each in study.caveats] == [("partitioned", ["none"])]
     assert "No ISLs: the network is partitioned." in study.sentences
+
+
+def test_marks_of_points_that_coincide_are_drawn_once():
+    def numbers(value):
+        return {"network.messages": 1000.0, "network.drops.no_route": 500.0}
+
+    varied = ["title=a,b", "committee.count=4,16"]
+    (axes,) = chart(study_of(varied, (100, 900, 101, 300), numbers, lambda _: {"mined": True})).axes
+    assert len(axes.texts) == 3
+
+
+def test_an_interval_that_stops_at_zero_is_printed_with_its_ends():
+    assert format_interval(1.7, 0.0, 3.8, 1) == "(0.0 to 3.8)"
+    assert format_interval(1.7, -0.2, 3.6, 1) == "± 1.9"
 
 
 def test_warnings_that_differ_in_numbers_are_one():
