@@ -42,7 +42,7 @@ def test_a_whole_number_may_be_written_with_a_point() -> None:
     settings = ["committee.count=4.0", "seed=3.0", "consensus.parameters.window=2.0", "duration_s=1"]
     scenario = quorbit.load_scenario("smoke", settings)
     assert scenario == quorbit.load_scenario("smoke", [setting.replace(".0", "") for setting in settings])
-    with pytest.raises(quorbit.ScenarioError, match="must be a whole number"):
+    with pytest.raises(quorbit.ScenarioError, match="must be an integer"):
         quorbit.load_scenario("smoke", ["committee.count=4.5"])
 
 

@@ -147,7 +147,7 @@ def _parse_integer(key: str, value: object) -> int:
     """Parse an integer field. Also accepts a float with an integer value, such as 25544.0."""
     number = _parse_float(key, value)
     if not number.is_integer():
-        raise ValueError(f"has {value!r} where {key} should be a whole number")
+        raise ValueError(f"has {value!r} where {key} should be an integer")
     return int(number)
 
 

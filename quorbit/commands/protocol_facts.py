@@ -12,9 +12,9 @@ LABELS: Final = {
     "paper": "paper",
     "fault_bound": "faults",
     "responsive": "responsive",
-    "commit_delays": "commits after",
-    "period": "a block every",
-    "messages_per_block": "messages a block",
+    "commit_delays": "finality",
+    "period": "block interval",
+    "messages_per_block": "messages/block",
     "view_change": "view change",
 }
 """The protocol facts that are displayed, each with its label."""

@@ -66,7 +66,7 @@ def _show_protocols(as_json: bool) -> int:
     from quorbit.node.protocol_registry import hidden_entries, protocol_names
 
     if not as_json:
-        heads = {"name": "", **LABELS, "commit_delays": "final after", "messages_per_block": "messages"}
+        heads = {"name": "", **LABELS, "messages_per_block": "messages"}
         print(_row(heads), flush=True)
     described, broken = [], []
     for name in protocol_names():

@@ -15,7 +15,7 @@ At = Annotated[
 Delays = Annotated[
     Path | None,
     typer.Option(
-        metavar="FILE", help="Write the delays between the members, or between the places of --between, as CSV."
+        metavar="FILE", help="Write the delays between the replicas, or between the places of --between, as CSV."
     ),
 ]
 Between = Annotated[
@@ -45,7 +45,7 @@ Data = Annotated[
 Export = Annotated[
     str | None,
     typer.Option(
-        metavar="netem|shadow|cometbft", help="Print the delays between members for a testbed of another kind."
+        metavar="netem|shadow|cometbft", help="Print the delays between replicas for a testbed of another kind."
     ),
 ]
 View = Annotated[

@@ -60,9 +60,9 @@ def _describe_contacts(contacts: Mapping[str, Any]) -> str:
     told = ", ".join(what.format(format_duration(time_s)) for what, time_s in times.items() if time_s)
     longest_s = contacts["longest_wait_s"]
     takes = (
-        "Some members can never reach each other."
+        "Some replicas can never reach each other."
         if longest_s is None
-        else f"Delivery between members takes up to {format_duration(longest_s)}."
+        else f"Delivery between replicas takes up to {format_duration(longest_s)}."
     )
     come = (
         f"Messages wait for a contact, of which there are {contacts['contacts_per_day']:.0f} a day, usually for"
@@ -226,7 +226,7 @@ def _is_list(value: object) -> bool:
 
 
 def _who(found: Mapping[str, Any]) -> str:
-    return f"{found['members']:,} members" if found["members"] else f"{found['ground_stations']:,} ground stations"
+    return f"{found['members']:,} replicas" if found["members"] else f"{found['ground_stations']:,} ground stations"
 
 
 def _values_table(title: str, values: Mapping[str, object]) -> Table:

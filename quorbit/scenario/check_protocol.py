@@ -24,7 +24,7 @@ from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.quantities import MAX_TIME_S, did_you_mean, whole
 from quorbit.scenario.toml_line_numbers import KeyPath
 
-_KINDS = {"int": "a whole number", "float": "a number", "bool": "true or false", "str": "text", "object": "a table"}
+_KINDS = {"int": "an integer", "float": "a number", "bool": "true or false", "str": "text", "object": "a table"}
 
 PARAMETERS: Final[KeyPath] = ("consensus", "parameters")
 

@@ -174,7 +174,7 @@ def _read_trace(path: Path, default_bytes: int) -> tuple[IntArray, IntArray, tup
         size = cells[size_at] if size_at < len(cells) else ""
         count = _parse_size_bytes(table, size) if size else default_bytes
         if not 0 < count < 1 << 40:
-            raise table.refusal(line, "bytes", size, "a whole number, 1 or more")
+            raise table.refusal(line, "bytes", size, "an integer, 1 or more")
         at_ns.append(round(at_s * 1e9))
         size_bytes.append(count)
     if not at_ns:

@@ -83,7 +83,7 @@ def invalid_value_reason(value: object, depth: int = 0, *, verbatim: bool = Fals
         case str() if found := re.search("\0", value) if verbatim else CONTROL_CHARACTERS.search(value):
             return f"must not have control characters; it has {ascii(found.group())[1:-1]}"
         case int() if not -(2**63) <= value < 2**63:
-            return "must fit into 64 bits, as all whole numbers in TOML do"
+            return "must fit into 64 bits, as all integers in TOML do"
         case dict() | list() if depth == _MAX_NESTING:
             return f"must not be nested more than {_MAX_NESTING} deep"
         case dict() | list():
@@ -231,13 +231,13 @@ def whole(value: object) -> object:
 
 AS_INTEGER = BeforeValidator(whole)
 """Annotation that lets an integer key accept floats such as 4.0."""
-_WHOLE = "a whole number"
-Seed = Annotated[int, Strict(), Field(ge=0, lt=2**63), Allowed("0 or more", kind=_WHOLE), AS_INTEGER]
+_INTEGER = "an integer"
+Seed = Annotated[int, Strict(), Field(ge=0, lt=2**63), Allowed("0 or more", kind=_INTEGER), AS_INTEGER]
 # Sums of these, such as all bytes of a run, still fit into 64 bits.
 _TRILLION: Final = (10**12, "1,000,000,000,000")
-Count = Annotated[int, Strict(), Field(ge=1), Allowed("at least 1", _WHOLE, _TRILLION), AS_INTEGER]
-Integer = Annotated[int, Strict(), Allowed("", kind=_WHOLE), AS_INTEGER]
-NonNegativeInteger = Annotated[int, Strict(), Field(ge=0), Allowed("0 or more", _WHOLE, _TRILLION), AS_INTEGER]
+Count = Annotated[int, Strict(), Field(ge=1), Allowed("at least 1", _INTEGER, _TRILLION), AS_INTEGER]
+Integer = Annotated[int, Strict(), Allowed("", kind=_INTEGER), AS_INTEGER]
+NonNegativeInteger = Annotated[int, Strict(), Field(ge=0), Allowed("0 or more", _INTEGER, _TRILLION), AS_INTEGER]
 
 MAX_TIME_S: Final = 1e9
 """Upper limit in seconds on any time in a scenario. Times are 64-bit nanoseconds, which overflow after 292 years."""
@@ -316,7 +316,7 @@ LocalTime = Annotated[
     str, Strict(), Field(pattern=r"^([01]\d|2[0-3]):[0-5]\d$"), Allowed('a time of day such as "18:00"', kind="")
 ]
 Spacing = Annotated[float, Strict(), Field(gt=0, le=180), Allowed("more than 0 and at most 180 degrees")]
-Strides = Annotated[tuple[Count, ...], Allowed("", kind="a list of whole numbers from 1 on, such as [1, 3, 9]")]
+Strides = Annotated[tuple[Count, ...], Allowed("", kind="a list of positive integers, such as [1, 3, 9]")]
 Latitude = Annotated[float, Strict(), Field(ge=-90, le=90), Allowed("between -90 and 90 degrees")]
 Longitude = Annotated[
     float,

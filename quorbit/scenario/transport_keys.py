@@ -13,11 +13,9 @@ from quorbit.scenario.labels import Label
 from quorbit.scenario.quantities import AS_INTEGER, Allowed, Choice, Flag
 
 _Window = Annotated[
-    int, Strict(), Field(ge=1, le=10**6), Allowed("between 1 and 1,000,000 segments", "a whole number"), AS_INTEGER
+    int, Strict(), Field(ge=1, le=10**6), Allowed("between 1 and 1,000,000 segments", "an integer"), AS_INTEGER
 ]
-_Trips = Annotated[
-    int, Strict(), Field(ge=0, le=10), Allowed("between 0 and 10 round trips", "a whole number"), AS_INTEGER
-]
+_Trips = Annotated[int, Strict(), Field(ge=0, le=10), Allowed("between 0 and 10 round trips", "an integer"), AS_INTEGER]
 _Buffer = Annotated[float, Strict(), Field(ge=0.004), Allowed("0.004 MB or more (inf: no limit)")]
 
 _KINDS: Final = {"none": "ideal network", "tcp": "TCP", "quic": "QUIC"}

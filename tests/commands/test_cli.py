@@ -163,7 +163,7 @@ def test_the_list_of_commands_has_the_complete_summary_of_each(capsys, name):
 def test_protocols_are_a_table_that_fits_a_terminal(capsys):
     assert main(["protocols"]) == 0
     head, *lines = capsys.readouterr().out.splitlines()
-    assert "final after" in head
+    assert "finality" in head
     assert max(map(len, lines)) <= 80
     assert [line.split()[0] for line in lines[: lines.index("")]] == [
         "pbft",
@@ -251,7 +251,7 @@ def test_what_an_encoding_lacks_is_written_otherwise(capsys, encoding):
 
     assert main(["protocols", "--json"]) == 0
     assert json.loads(said("--json").decode(encoding)) == json.loads(capsys.readouterr().out)
-    assert "commits after     3delta" in said("pbft").decode(encoding)
+    assert "finality          3delta" in said("pbft").decode(encoding)
 
 
 @pytest.mark.validate

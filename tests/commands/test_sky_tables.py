@@ -88,7 +88,7 @@ def test_every_column_of_routes_has_its_number_in_80_columns(
     monkeypatch.setattr(terminal, "WIDE", 80)
     assert main(["sky", "smoke"]) == 0
     title, header, row = capsys.readouterr().out.splitlines()[-3:]
-    assert title.strip() == "routes between 4 members, delays in ms"
+    assert title.strip() == "routes between 4 replicas, delays in ms"
     assert header.split("  ")[-2:] == ["mean hops", "max hops"]
     assert len(row.split()) == 10
 
@@ -142,7 +142,7 @@ def test_a_network_of_contacts_says_what_follows_from_them(capsys: pytest.Captur
 def test_a_network_whose_members_never_meet_is_shown_all_the_same(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["sky", "five_satellites", "--set", "shell.five.inclination_deg=0"]) == 0
     out, err = (" ".join(told.split()) for told in capsys.readouterr())
-    assert "Messages wait for a contact, but no link comes or goes. Some members can never reach each other." in out
+    assert "Messages wait for a contact, but no link comes or goes. Some replicas can never reach each other." in out
     assert (
         "no message gets from sat/five/00/00, sat/five/00/01, sat/five/00/02 and 2 more to any replica at another"
         in err

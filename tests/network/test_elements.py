@@ -141,7 +141,7 @@ ISS_OMM = {
         ("ARG_OF_PERICENTER", "inf", "has no finite argument of perigee"),
         ("MEAN_ANOMALY", float("-inf"), "has no finite mean anomaly"),
         ("BSTAR", "nan", "has no finite drag term"),
-        ("NORAD_CAT_ID", float("inf"), "has inf where NORAD_CAT_ID should be a whole number"),
+        ("NORAD_CAT_ID", float("inf"), "has inf where NORAD_CAT_ID should be an integer"),
     ],
 )
 def test_omm_orbits_that_are_none(tmp_path, key, value, what):

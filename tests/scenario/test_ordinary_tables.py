@@ -168,7 +168,7 @@ def test_traces_in_every_form_are_the_same_transactions(write, text):
     [
         ("at_s,bytes\n#DIV/0!,250\n0.25,1250\n", ':2: at_s "#DIV/0!" must be a number'),
         ("at_s,bytes\n0.25,1250\n#N/A,250\n", ':3: at_s "#N/A" must be a number'),
-        ("at_s\tbytes\n1\t1,250\n", ':2: bytes "1,250" must be a whole number, 1 or more; it may be 1.250 or 1250'),
+        ("at_s\tbytes\n1\t1,250\n", ':2: bytes "1,250" must be an integer, 1 or more; it may be 1.250 or 1250'),
     ],
 )
 def test_cells_that_cannot_be_read_are_named(write, text, why):

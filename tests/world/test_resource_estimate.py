@@ -85,7 +85,7 @@ def _little_memory(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         (LABORATORY.replace("duration_s = 1", "duration_s = 1e300"), "1: duration_s = 1e+300: must be at most 1,000,000,000 seconds, about 32 years"),
         (LABORATORY.replace("delay_ms = 20", "delay_ms = 1e300"), "9: network.delay_ms = 1e+300: must be at most 1,000,000,000 seconds, about 32 years"),
         (LABORATORY + "[workload]\ntransaction_bytes = 1000000000000000000", "11: workload.transaction_bytes = 1000000000000000000: must be at most 1,000,000,000,000"),
-        ("seed = 99999999999999999999\n" + LABORATORY, "1: seed = 99999999999999999999: must fit into 64 bits, as all whole numbers in TOML do"),
+        ("seed = 99999999999999999999\n" + LABORATORY, "1: seed = 99999999999999999999: must fit into 64 bits, as all integers in TOML do"),
         ("start = 0001-01-01T00:00:00+10:00\n" + LABORATORY, "1: start = 0001-01-01T00:00:00+10:00: must lie in the years 1 to 9999 in UTC"),
         # Text that is no scenario.
         (f"x = {'[' * 30_000}{']' * 30_000}\n", " has brackets or keys that are nested more than 64 levels deep"),

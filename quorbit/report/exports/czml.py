@@ -46,7 +46,7 @@ def czml_packets(result: Result) -> list[Packet]:
     Raises ValueError if the network is defined only by delays, so that its nodes have no positions.
     """
     if result.scenario.network.laboratory:
-        raise ValueError("the members of a laboratory have no place on Earth, so Cesium has nothing to show")
+        raise ValueError("replicas in a laboratory have no location, so Cesium has nothing to show")
     world = result.sky
     start, end_s = world.scenario.start, result.engine.virtual_s
     assert start is not None, "only a scenario with element sets may have none, and then the world has it"
