@@ -2,25 +2,26 @@
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from typing import TypeVar
 
 Key = TypeVar("Key")
 Value = TypeVar("Value")
 
 
-class BoundedDict(dict[Key, Value]):
+class BoundedDict(OrderedDict[Key, Value]):
     """A dictionary that evicts its oldest entry when `put` takes it over `limit`. Reading is as fast as a `dict`'s."""
 
     __slots__ = ("limit",)
 
-    def __init__(self, limit: int) -> None:
+    def __init__(self, limit: int = 1) -> None:  # `copy` and `pickle` call this without arguments
         self.limit = limit
 
     def put(self, key: Key, value: Value) -> None:
         """Store `value` under `key`, evicting the oldest entry if needed. Overwriting a key does not reset its age."""
         self[key] = value
         if len(self) > self.limit:
-            del self[next(iter(self))]
+            self.popitem(last=False)  # finding the first key of a plain `dict` scans all its deleted slots
 
     def keep(self, key: Key, value: Value) -> Value:
         """Return the value of `key`, first storing `value` if the key is absent: `setdefault` with eviction."""

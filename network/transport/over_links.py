@@ -12,7 +12,7 @@ faults; retransmissions for those use no link capacity.
 from __future__ import annotations
 
 import math
-from collections import Counter, deque
+from collections import Counter, OrderedDict, deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final
@@ -64,8 +64,8 @@ class _Stream:
     connection: Connection
     reset_ns: float
     unsent: deque[_Message] = field(default_factory=deque)
-    undelivered: dict[_Message, None] = field(default_factory=dict)
-    unconfirmed: dict[Flight, int] = field(default_factory=dict)
+    undelivered: OrderedDict[_Message, None] = field(default_factory=OrderedDict)
+    unconfirmed: OrderedDict[Flight, int] = field(default_factory=OrderedDict)
     """For each flight (segments sent together), oldest first: how many of its pieces must still arrive before the
     sender gets the flight's first acknowledgement."""
     delivered_ns: float = 0.0

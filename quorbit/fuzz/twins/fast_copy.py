@@ -65,7 +65,8 @@ def _dict(value: dict[Key, Value], memo: Memo) -> dict[Key, Value]:
 
 def _bounded(value: BoundedDict[Key, Value], memo: Memo) -> BoundedDict[Key, Value]:
     copy: BoundedDict[Key, Value] = BoundedDict(value.limit)
-    copy.update(_dict(value, memo))
+    for key, each in value.items():
+        copy[key] = deep_copy(each, memo)
     return copy
 
 
