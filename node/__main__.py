@@ -1,10 +1,9 @@
-"""`quorbit node` (also `python -m quorbit.node`): runs one replica as a separate process, over an MQTT broker."""
+"""`quorbit node` (also `python -m quorbit.node`): runs one or more replicas in one process, over an MQTT broker."""
 
 from __future__ import annotations
 
 import argparse
 import asyncio
-import gc
 import os
 import signal
 import sys
@@ -15,7 +14,8 @@ from typing import NoReturn, TypeVar
 from quorbit.network.mqtt.broker_address import CA_FILE, PASSWORD, USER, BrokerAddress
 from quorbit.network.mqtt.connection import BrokerError
 from quorbit.node.contract import ProtocolError, format_protocol_error
-from quorbit.node.process.lifecycle import Node, NodeAssignment, NodeError
+from quorbit.node.process.hosted_replica import NodeError, ReplicaAssignment
+from quorbit.node.process.lifecycle import Node, NodeAssignment
 from quorbit.node.signing import SigningKey
 from quorbit.node.watchdog import patience_s
 
@@ -55,7 +55,8 @@ class _Parser(argparse.ArgumentParser):
 def _parser() -> argparse.ArgumentParser:
     parser = _Parser(
         prog="quorbit node",
-        description="Run one replica as a process of its own, for a run that `quorbit run --bus mqtt` waits to begin.",
+        description="Run one replica as a process of its own, for a run that `quorbit run --bus mqtt` waits to begin. "
+        "To run several replicas in one process, repeat --replica, --key and --store.",
         epilog=f"A password comes from {PASSWORD} or --password-file, a user also from {USER}, the certificate "
         f"authority of an mqtts broker from {CA_FILE}. When restarted after a crash, a node resumes from its "
         "store.",
@@ -63,22 +64,34 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument("--broker", required=True, metavar="URL", help="mqtt://[user@]host[:port], or mqtts://…")
     parser.add_argument("--run", required=True, metavar="RUN", help="the run's name, as quorbit run printed it")
-    parser.add_argument("--replica", required=True, metavar="N", type=int, help="which replica this is")
-    parser.add_argument("--key", required=True, metavar="FILE", type=Path, help="its private key (PEM)")
+    parser.add_argument("--replica", required=True, metavar="N", type=int, action="append", help="the replica's number")
+    parser.add_argument(
+        "--key", required=True, metavar="FILE", type=Path, action="append", help="its private key (PEM)"
+    )
     parser.add_argument("--password-file", metavar="FILE", type=Path, help="a file with the broker's password")
     parser.add_argument(
-        "--store", metavar="FILE", type=Path, help="its store [default: quorbit-RUN-N.sqlite, here]; remove it after"
+        "--store",
+        metavar="FILE",
+        type=Path,
+        action="append",
+        help="its store [default: quorbit-RUN-N.sqlite, here]; remove it after",
     )
     return parser
 
 
 def _assignment(given: argparse.Namespace) -> NodeAssignment:
-    """Build the node's settings (broker, run, replica, key, store) from the parsed command-line arguments.
+    """Build the node's settings (broker, run, replicas, keys, stores) from the parsed command-line arguments.
 
     Reads the key and password files. Raises `ValueError` for bad input.
     """
-    if given.replica < 0:
-        raise ValueError(f"--replica {given.replica}: must be 0 or more")
+    if min(given.replica) < 0:
+        raise ValueError(f"--replica {min(given.replica)}: must be 0 or more")
+    if len(set(given.replica)) < len(given.replica):
+        raise ValueError(f"--replica {max(given.replica, key=given.replica.count)}: is given twice")
+    stores = given.store or [Path(f"quorbit-{given.run}-{replica}.sqlite") for replica in given.replica]
+    for option, files in (("--key", given.key), ("--store", stores)):
+        if len(files) != len(given.replica):
+            raise ValueError(f"{option}: must be given once for each --replica, in the same order")
     try:
         address = BrokerAddress.parse(given.broker)
     except ValueError as error:
@@ -90,8 +103,8 @@ def _assignment(given: argparse.Namespace) -> NodeAssignment:
     except ValueError as error:
         option = "--password-file " if str(error).startswith(str(given.password_file)) else ""
         raise ValueError(f"{option}{error}") from None
-    store = given.store or Path(f"quorbit-{given.run}-{given.replica}.sqlite")
-    return NodeAssignment(address, given.run, given.replica, _key(given.key), store, patience_s(os.environ))
+    replicas = tuple(map(ReplicaAssignment, given.replica, map(_key, given.key), stores))
+    return NodeAssignment(address, given.run, replicas, patience_s(os.environ))
 
 
 def _key(file: Path) -> SigningKey:
@@ -108,8 +121,6 @@ async def _run_node(assignment: NodeAssignment) -> int:
     loop = asyncio.get_running_loop()
     for signum in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(signum, node.shut_down)
-    # Everything loaded so far lives until the end, so the garbage collector need not scan it.
-    gc.freeze()
     await node.run()
     return DONE
 

@@ -1,38 +1,34 @@
-"""The life cycle of a node: an operating-system process that runs one replica and talks through an MQTT broker.
+"""The life cycle of a node: an operating-system process that runs one or more replicas over one MQTT connection.
 
-The node connects, receives its configuration from the launcher (the coordinating process), and reports that it is
-ready. It starts its replica once all nodes are ready. At the end of the run it sends its trace and counters to the
-launcher. A node that is killed and restarted resumes from its store on disk.
+The node connects, receives each replica's configuration from the launcher (the coordinating process), and reports that
+it is ready. It starts its replicas once all nodes are ready. At the end of the run it sends their traces and counters
+to the launcher. A node that is killed and restarted resumes from its replicas' stores on disk.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import sqlite3
+import gc
 import time
-import zlib
-from collections.abc import Iterator
 from dataclasses import dataclass
-from pathlib import Path
 
-import msgspec
-
+from quorbit.consensus.types import ReplicaId
 from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.network.mqtt.connection import MqttLink
 from quorbit.network.mqtt.realtime import RealTimeClock
 from quorbit.node import watchdog
 from quorbit.node.process import topics
-from quorbit.node.process.frame_types import LAUNCHER, Heartbeat, LastWill, Piece, Refused, RetainedRequest, RunStatus
+from quorbit.node.process.dispatcher import Dispatcher
+from quorbit.node.process.frame_types import LastWill, Refused, RunStatus
+from quorbit.node.process.hosted_replica import HostedReplica, NodeError, ReplicaAssignment
 from quorbit.node.process.node_config import NodeConfig, unpack
-from quorbit.node.process.node_counters import NodeCounters, encode_counters, refusal_text
+from quorbit.node.process.node_counters import refusal_text
 from quorbit.node.process.replica_runner import ReplicaRunner
-from quorbit.node.process.signed_frames import FrameSigner, LauncherListener, publisher
-from quorbit.node.process.sqlite_store import SqliteStore
-from quorbit.node.signing import SigningKey
+from quorbit.node.process.shared_parts import SharedParts
+from quorbit.node.process.signed_frames import LauncherListener, publisher
 
 HEARTBEAT_S = 1.0
-PIECE_BYTES = 256 << 10
 TIMEOUT_S = 60.0
 """Time that a node waits for the broker, for its configuration, and for the launcher to take its report."""
 CONFIG_RETRY_S = 5.0
@@ -40,68 +36,49 @@ CONFIG_RETRY_S = 5.0
 message that was retained just before the subscription."""
 REPORT_RETRY_S = 5.0
 """Interval at which the report is sent again until the launcher confirms it."""
-RETAINED_REQUEST_S = 1.0
-"""Minimum time between two `RetainedRequest`s, because another client may overwrite the retained messages
-repeatedly."""
 LAUNCHER_LOST_S = 20.0
 """Time for which a node keeps running after losing its launcher, which may reconnect."""
 
 
-class NodeError(Exception):
-    """A fatal error of a node process, with a one-sentence message for the user."""
-
-
 @dataclass(frozen=True)
 class NodeAssignment:
-    """The arguments of a node's process: its replica, its run, and its access to the broker."""
+    """The arguments of a node's process: its replicas, its run, and its access to the broker."""
 
     broker: BrokerAddress
     run: str
-    replica: int
-    key: SigningKey
-    store: Path
+    replicas: tuple[ReplicaAssignment, ...]
     handler_patience_s: float = watchdog.HANDLER_TIMEOUT_S
-    """The wall-clock limit for the replica's handling of one event."""
-
-
-class NodeReport(msgspec.Struct, frozen=True, array_like=True):
-    """A node's encoded results: its trace records, and one set of counters for each start of its process."""
-
-    records: list[bytes]
-    counters: list[bytes]
+    """The wall-clock limit for a replica's handling of one event."""
 
 
 class Node:
-    """The main object of a replica's process: it connects to the broker, runs the replica, and reports the results."""
+    """The main object of a node process: it connects to the broker, runs its replicas, and reports their results."""
 
     def __init__(self, assignment: NodeAssignment) -> None:
-        """Open the node's SQLite store and prepare the connection to the broker.
+        """Open the replicas' SQLite stores and prepare the connection to the broker.
 
-        An asyncio event loop must be running. Raises `NodeError` if the store cannot be used.
+        An asyncio event loop must be running. Raises `NodeError` if a store cannot be used.
         """
-        self._run = assignment.run
-        self._me = assignment.replica
-        try:
-            self._store = SqliteStore(assignment.store, f"{assignment.run}/{assignment.replica}")
-        except sqlite3.Error as error:
-            raise NodeError(f"the store {assignment.store} cannot be used: {error}") from None
-        except ValueError as error:
-            raise NodeError(f"the store {assignment.store} {error}") from None
-        self._signer = FrameSigner(self._run, self._me, self._store.incarnation, assignment.key)
-        self._launcher = LauncherListener(self._run, self._me)
+        self._run = run = assignment.run
         self._link = MqttLink(assignment.broker, self._receive, patience_s=TIMEOUT_S)
-        self._publish = publisher(self._link, self._run, self._me)
-        self._key = assignment.key
+        self._replicas = [
+            HostedReplica(run, each, publisher(self._link, run, each.replica)) for each in assignment.replicas
+        ]
+        # The first replica's counters also hold the numbers of the process as a whole.
+        self._first = self._replicas[0]
+        self._launcher = LauncherListener(run)
+        self._by_config_topic = {topics.node_config(run, each.number): each for each in self._replicas}
+        self._status_topics = (topics.run_status(run), topics.last_will(run))
         self._handler_patience_s = assignment.handler_patience_s
-        self._counters = NodeCounters()
-        self._config: asyncio.Future[NodeConfig] = asyncio.get_running_loop().create_future()
-        self._requested_s = float("-inf")
         self._status = RunStatus()
         self._status_changed = asyncio.Event()
         self._launcher_lost: asyncio.TimerHandle | None = None
         """The timer that shuts the node down unless a new status arrives from the launcher."""
         self._shutdown = asyncio.Event()
-        self._runner: ReplicaRunner | None = None
+        self._shared: SharedParts | None = None
+        self._runners: dict[int, ReplicaRunner] = {}
+        self._clock: RealTimeClock | None = None
+        self._dispatcher: Dispatcher | None = None
 
     def shut_down(self) -> None:
         """Request a clean shutdown as soon as possible. This is safe to call from a signal handler."""
@@ -119,54 +96,55 @@ class Node:
             await asyncio.wait((work, shutdown), return_when=asyncio.FIRST_COMPLETED)
             for task in (work, shutdown, link):
                 task.cancel()
-        self._save_counters()
-        self._store.close()
+        for replica in self._replicas:
+            self._save(replica)
+            replica.store.close()
 
     # From configuration to report
 
     async def _take_part(self) -> None:
-        config = await self._receive_config()
-        self._runner = runner = self._make_runner(config)
-        await self._link.subscribe(topics.run_status(self._run), topics.last_will(self._run))
-        await self._link.subscribe(*topics.incoming(self._run, self._me, config.run.committee.n))
+        await self._receive_configs()
+        config = self._first.config.result()
+        self._shared = shared = self._make_runners(config)
+        await self._link.subscribe(*self._status_topics)
+        await self._link.subscribe(*topics.incoming_at_node(self._run, shared.local, config.run.committee.n))
+        # Everything loaded so far lives until the end, so the garbage collector need not scan it.
+        gc.freeze()
         async with asyncio.TaskGroup() as group:
-            heartbeat = group.create_task(self._send_heartbeats(runner))
+            heartbeats = group.create_task(self._send_heartbeats())
             await self._until_started()
-            clock = RealTimeClock(self._status.start_unix_ns, config.run.duration_ns, config.time_scale)
-            host = runner.start(clock, config.boot_ns(clock.passed_ns))
-            self._link.on_connect = runner.stream.greet
-            if clock.passed_ns > 0:
-                # The run has already begun: the greeting makes the peers resend the messages that are not yet due.
-                runner.stream.greet()
-            self._stop_if_told()
-            with watchdog.watched([host], self._handler_patience_s, watchdog.give_up):
-                await clock.run(runner.flush)
-            runner.finish()
-            heartbeat.cancel()
-        await self._send_report()
+            await self._run_replicas(shared, config.time_scale)
+            heartbeats.cancel()
+        await self._send_reports()
 
-    async def _receive_config(self) -> NodeConfig:
+    async def _receive_configs(self) -> None:
         # The connection has a timeout of its own.
         await self._link.connected.wait()
-        try:
-            async with asyncio.timeout(TIMEOUT_S):
-                while not self._config.done():
-                    await self._link.subscribe(topics.node_config(self._run, self._me))
-                    await asyncio.wait((self._config,), timeout=CONFIG_RETRY_S)
-                return self._config.result()
-        except TimeoutError:
-            raise NodeError(
-                f"replica {self._me} received no configuration within {TIMEOUT_S:g} s"
-                f"{refusal_text(self._counters.refused)}: is run {self._run} going on?"
-            ) from None
+        deadline_s = time.monotonic() + TIMEOUT_S
+        while waiting := [each for each in self._replicas if not each.config.done()]:
+            if time.monotonic() >= deadline_s:
+                raise NodeError(
+                    f"replica {waiting[0].number} received no configuration within {TIMEOUT_S:g} s"
+                    f"{refusal_text(self._first.counters.refused)}: is run {self._run} going on?"
+                )
+            await self._link.subscribe(*(topics.node_config(self._run, each.number) for each in waiting))
+            await asyncio.wait([each.config for each in waiting], timeout=min(CONFIG_RETRY_S, TIMEOUT_S))
 
-    def _make_runner(self, config: NodeConfig) -> ReplicaRunner:
-        if config.replica != self._me or config.members[self._me] != self._key.public:
-            raise NodeError(f"the key is not that of replica {self._me} in this run")
+    def _make_runners(self, common: NodeConfig) -> SharedParts:
+        """Create the runner of each replica, and return the objects that the runners share."""
+        for each in self._replicas:
+            if each.config.result().replica != each.number or common.members[each.number] != each.key.public:
+                raise NodeError(f"the key is not that of replica {each.number} in this run")
+        keys = {ReplicaId(each.number): each.key for each in self._replicas}
         try:
-            return ReplicaRunner(config, self._run, self._key, self._store, self._counters, self._signer, self._publish)
+            shared = SharedParts(self._run, common.run, keys, common.members)
         except LookupError as error:
             raise NodeError(str(error)) from None
+        for each in self._replicas:
+            each.runner = self._runners[each.number] = ReplicaRunner(
+                each.config.result(), shared, each.store, each.counters, each.signer, each.publish
+            )
+        return shared
 
     async def _until_started(self) -> None:
         """Wait until the launcher announces the start. There is no timeout, because nodes may be started by hand."""
@@ -176,85 +154,93 @@ class Node:
             self._status_changed.clear()
             await self._status_changed.wait()
 
-    async def _send_heartbeats(self, runner: ReplicaRunner) -> None:
-        # Spread over the second, so that the launcher does not receive all of them at once.
-        await asyncio.sleep(HEARTBEAT_S * (self._me % 16) / 16)
+    async def _run_replicas(self, shared: SharedParts, time_scale: float) -> None:
+        """Start all replicas on one clock, and run them until the end of the run."""
+        self._clock = clock = RealTimeClock(self._status.start_unix_ns, shared.config.duration_ns, time_scale)
+        hosts = [runner.start(clock) for runner in self._runners.values()]
+        self._dispatcher = Dispatcher(shared, self._runners, clock, self._first.counters)
+        self._link.on_connect = self._greet
+        if clock.passed_ns > 0:
+            # The run has already begun: the greeting makes the peers resend the messages that are not yet due.
+            self._greet()
+        self._stop_if_told()
+        with watchdog.watched(hosts, self._handler_patience_s, watchdog.give_up):
+            await clock.run(shared.flush)
+        self._dispatcher.finish()
+
+    def _greet(self) -> None:
+        for runner in self._runners.values():
+            runner.stream.greet()
+
+    async def _send_heartbeats(self) -> None:
+        # Spread over the second, so that neither this process nor the launcher handles all of them at once.
+        interval_s = HEARTBEAT_S / len(self._replicas)
+        await asyncio.sleep(interval_s * (self._first.number % 16) / 16)
         while True:
-            self._save_counters()
-            heartbeat = Heartbeat(
-                up=runner.up,
-                view=runner.progress.view,
-                height=runner.progress.height,
-                deliveries=runner.lateness.count,
-                lateness_us=round(runner.lateness.at(0.99)),
-                refused=self._counters.refused,
-                blocks=tuple(runner.blocks),
-            )
-            runner.blocks.clear()
-            self._publish(LAUNCHER, self._signer.sign(LAUNCHER, heartbeat))
-            await asyncio.sleep(HEARTBEAT_S)
+            for replica in self._replicas:
+                self._save(replica)
+                replica.send_heartbeat()
+                await asyncio.sleep(interval_s)
 
-    def _save_counters(self) -> None:
-        import resource  # Unix only; reports import this module on every system
+    def _save(self, replica: HostedReplica) -> None:
+        """Write a replica's counters and trace to its store, for the first replica with the process's statistics."""
+        if replica is self._first:
+            import resource  # Unix only; reports import this module on every system
 
-        usage = resource.getrusage(resource.RUSAGE_SELF)
-        counters = self._counters
-        counters.cpu_s = usage.ru_utime + usage.ru_stime
-        counters.peak_rss_mb = usage.ru_maxrss * 1024 / 1e6
-        counters.outages = list(self._link.outages)
-        if self._runner is not None:
-            self._runner.update_counters()
-            self._runner.commit()
-        self._store.save_counters(encode_counters(counters))
+            usage, counters = resource.getrusage(resource.RUSAGE_SELF), replica.counters
+            counters.cpu_s = usage.ru_utime + usage.ru_stime
+            counters.peak_rss_mb = usage.ru_maxrss * 1024 / 1e6
+            counters.outages = list(self._link.outages)
+            counters.verifications = 0 if self._shared is None else self._shared.notary.verifications
+        replica.save()
 
-    async def _send_report(self) -> None:
-        """Send the node's trace and counters to the launcher, repeatedly, until the launcher confirms receipt.
+    async def _send_reports(self) -> None:
+        """Send each replica's trace and counters to the launcher, repeatedly, until the launcher confirms receipt.
 
         Raises `NodeError` if no confirmation comes within `TIMEOUT_S`.
         """
-        self._save_counters()
-        pieces = list(_pieces(self._store))
         deadline_s = time.monotonic() + TIMEOUT_S
-        while self._me not in self._status.received and time.monotonic() < deadline_s:
-            for piece in pieces:
-                self._publish(LAUNCHER, self._signer.sign(LAUNCHER, piece))
-            await self._link.flushed()
+        for replica in self._replicas:
+            self._save(replica)
+        while unconfirmed := self._unconfirmed():
+            if time.monotonic() >= deadline_s:
+                raise NodeError(
+                    f"the launcher has not confirmed the report of replica {unconfirmed[0].number}; "
+                    "it is still in its store"
+                )
+            for replica in unconfirmed:
+                for piece in replica.report_pieces():
+                    replica.tell_launcher(piece)
+                await self._link.flushed()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(REPORT_RETRY_S):
-                    while self._me not in self._status.received:
+                    while self._unconfirmed():
                         self._status_changed.clear()
                         await self._status_changed.wait()
-        if self._me not in self._status.received:
-            raise NodeError(
-                f"the launcher has not confirmed the report of replica {self._me}; it is still in its store"
-            )
+
+    def _unconfirmed(self) -> list[HostedReplica]:
+        return [each for each in self._replicas if each.number not in self._status.received]
 
     # Incoming frames
 
     def _receive(self, topic: str, payload: bytes) -> None:
+        configured = self._by_config_topic.get(topic)
+        if configured is None and topic not in self._status_topics:
+            # Before the start a peer's frame is dropped; the node later asks the sender to resend it.
+            if self._dispatcher is not None:
+                self._dispatcher.receive(topic, payload)
+            return
         try:
-            if topic == topics.node_config(self._run, self._me):
-                frame = self._launcher.read_config(payload)
-                if not self._config.done():
-                    self._config.set_result(unpack(frame.config))
-            elif topic in (topics.run_status(self._run), topics.last_will(self._run)):
+            if configured is None:
                 self._on_status(self._launcher.read_status(payload))
-            elif self._runner is not None:
-                self._runner.receive(topic, payload)
+            else:
+                frame = self._launcher.read_config(payload, configured.number)
+                if not configured.config.done():
+                    configured.config.set_result(unpack(frame.config))
         except Refused as refused:
-            self._counters.refuse(refused.reason.name.lower())
-            if topic in (topics.node_config(self._run, self._me), topics.run_status(self._run)):
-                self._request_retained()
-
-    def _request_retained(self) -> None:
-        """Ask the launcher to publish this node's configuration and the run's status again.
-
-        Both are retained MQTT messages, which any client of an open broker can overwrite. At most one request is sent
-        per `RETAINED_REQUEST_S`.
-        """
-        if time.monotonic() - self._requested_s >= RETAINED_REQUEST_S:
-            self._requested_s = time.monotonic()
-            self._publish(LAUNCHER, self._signer.sign(LAUNCHER, RetainedRequest(self._counters.refused)))
+            self._first.counters.refuse(refused.reason.name.lower())
+            if topic != topics.last_will(self._run):
+                (configured or self._first).request_retained()
 
     def _on_status(self, status: RunStatus | LastWill | None) -> None:
         if status is None:
@@ -270,17 +256,5 @@ class Node:
         self._stop_if_told()
 
     def _stop_if_told(self) -> None:
-        if self._status.stopped and self._runner is not None:
-            self._runner.stop()
-
-
-def report_from(store: SqliteStore) -> NodeReport:
-    """Read a node's trace records and counters from `store`, and return them as a report."""
-    return NodeReport(list(store.records()), store.counters())
-
-
-def _pieces(store: SqliteStore) -> Iterator[Piece]:
-    data = zlib.compress(msgspec.msgpack.encode(report_from(store)))
-    count = -(-len(data) // PIECE_BYTES)
-    for index in range(count):
-        yield Piece(index, count, data[index * PIECE_BYTES : (index + 1) * PIECE_BYTES])
+        if self._status.stopped and self._clock is not None:
+            self._clock.stop()

@@ -46,6 +46,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     jitter_mean_ns: bytes
     return_ns: bytes = b""
     """The delays from all endpoints back to this node; empty unless TCP or QUIC is modelled."""
+    simulates_crashes: bool = False
+    """True if the replica's host carries out `windows_down`, because the launcher will not kill a shared process."""
 
     def timetable(self) -> Timetable:
         """Decode and return the network delays from this node to all others, as they change during the run."""
@@ -74,6 +76,12 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
                 return up_ns
         return begin_ns
 
+    def simulated_windows(self, boot_ns: int | None) -> list[tuple[int, int | None]]:
+        """Return the downtimes that the host must simulate for a replica that starts at `boot_ns`, or never if None."""
+        if not self.simulates_crashes or boot_ns is None:
+            return []
+        return [window for window in self.windows_down if window[0] > boot_ns]
+
 
 def node_config_for(
     replica: ReplicaId,
@@ -84,6 +92,7 @@ def node_config_for(
     time_scale: float,
     *,
     watched: bool = False,
+    simulates_crashes: bool = False,
 ) -> NodeConfig:
     """Build the configuration for the process that runs `replica`.
 
@@ -99,6 +108,7 @@ def node_config_for(
         windows_down=windows_down,
         time_scale=time_scale,
         watched=watched,
+        simulates_crashes=simulates_crashes,
         endpoints=timetable.endpoints,
         times_ns=timetable.times_ns.astype("<i8").tobytes(),
         delay_ns=timetable.delay_ns.astype("<i8").tobytes(),

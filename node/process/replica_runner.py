@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable
 
 import numpy as np
 
-from quorbit.consensus.messages import Block, Message
+from quorbit.consensus.messages import Block
 from quorbit.consensus.types import ReplicaId, View
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import Directions
@@ -18,29 +17,17 @@ from quorbit.network.delivery.channel_stack import channels
 from quorbit.network.mqtt.realtime import RealTimeClock
 from quorbit.network.transport.connections import Connections
 from quorbit.node.connection_lanes import lane_of
-from quorbit.node.contract import Contract
 from quorbit.node.host import Host
-from quorbit.node.keys import Ed25519, Modelled, Notary, SignatureScheme
-from quorbit.node.process.frame_types import ALL, UNDECODABLE, Frame, MessageFrame, Refusal, Refused
-from quorbit.node.process.inbox import Inbox, ReceivedFrame
+from quorbit.node.process.frame_types import ALL
 from quorbit.node.process.node_config import NodeConfig
 from quorbit.node.process.node_counters import Lateness, NodeCounters
 from quorbit.node.process.reliable_stream import ReliableStream
-from quorbit.node.process.signed_frames import FrameSigner, check_sender
+from quorbit.node.process.shared_parts import SharedParts
+from quorbit.node.process.signed_frames import FrameSigner
 from quorbit.node.process.sqlite_store import SqliteStore
 from quorbit.node.process.trace_log import BlockLog, TraceLog
-from quorbit.node.random_streams import seed_bytes
-from quorbit.node.signing import SigningKey
 from quorbit.node.trace_observers import Observer, Trace
-from quorbit.node.wire import Envelope, decoder, encode
-
-
-def domain(run: str) -> bytes:
-    """Return the prefix that replicas add to all data that they sign in `run`.
-
-    The prefix contains the run's name, so a signature from one run is invalid in any other.
-    """
-    return b"quorbit/" + run.encode()
+from quorbit.node.wire import Envelope, encode
 
 
 class ReplicaProgress(Observer):
@@ -70,11 +57,14 @@ class NodeBus:
         stream: ReliableStream,
         commit: Callable[[], None],
         connections: Connections | None = None,
+        request_flush: Callable[[Callable[[], None]], None] = lambda flush: None,
     ) -> None:
         """Create the sender for one of `n` replicas.
 
-        The callback `commit` must make the replica's persisted state and trace records durable.
+        The callback `commit` must make the replica's persisted state and trace records durable. `request_flush` is
+        called with the method `flush` whenever a message is added to the empty queue.
         """
+        self._request_flush = request_flush
         self._channel = channel
         self._connections = connections
         self._stream = stream
@@ -116,6 +106,8 @@ class NodeBus:
         # Receivers learn only that a message was dropped, and the sender's trace also why. It is sent all the same,
         # because its sequence number would be missed.
         stated_ns = tuple(due_ns.clip(min=-1).tolist())
+        if not self._outgoing:
+            self._request_flush(self.flush)
         self._outgoing.append((ALL if target is None else target, stated_ns, encode(parcel.message)))
         return due_ns
 
@@ -126,49 +118,38 @@ class ReplicaRunner:
     def __init__(
         self,
         config: NodeConfig,
-        run: str,
-        key: SigningKey,
+        shared: SharedParts,
         store: SqliteStore,
         counters: NodeCounters,
         signer: FrameSigner,
         publish: Callable[[int, bytes], None],
     ) -> None:
-        """Load the consensus protocol, and set up signing, the network model and reliable messaging.
-
-        Raises `LookupError` if the protocol cannot be loaded.
-        """
+        """Set up the replica's network model and reliable messaging."""
         me, n = config.replica, config.run.committee.n
-        self.members = dict(enumerate(config.members))
+        self.me = me
         self.progress = ReplicaProgress()
         self.lateness = Lateness()
         self.blocks: list[bytes] = []
         """Encoded block events since the last heartbeat; filled only if the run is watched live."""
         self._watchers = (BlockLog(self.blocks.append),) if config.watched else ()
         self.stream = ReliableStream(
-            me, n, incarnation=store.incarnation, sign=signer.sign, publish=publish, now_ns=time.monotonic_ns
+            me, n, incarnation=store.incarnation, sign=signer.sign, publish=self._publish, now_ns=time.monotonic_ns
         )
-        self._config = config.run
-        self._protocol = config.run.protocol_class()
-        self._decode = decoder(self._protocol.messages).decode
-        self._me = me
+        self._publish_frame = publish
+        self._config = config
+        self._shared = shared
         self._store = store
         self._counters = counters
-        scheme: SignatureScheme = Modelled(n, seed_bytes(config.run.seed, "keys"))
-        if config.run.signatures == "ed25519":
-            scheme = Ed25519({me: key}, config.members)
-        self._notary = Notary(scheme, domain(run))
         stack = channels(config.run.conditions, config.timetable(), self._rng)
         self._network_faults = stack.faults
-        self._bus = NodeBus(n, stack.channel, self.stream, self.commit, stack.connections)
+        self._bus = NodeBus(n, stack.channel, self.stream, self.commit, stack.connections, shared.unflushed.append)
         if stack.connections is not None:
             stack.connections.account = counters.transport
         self._trace_log = TraceLog(store.append)
         self._misbehaviours = Counter[int]()
         self._lateness_us: list[int] = []
         """Lateness of the deliveries since the last commit."""
-        self._run = run
         self._clock: RealTimeClock | None = None
-        self._inbox: Inbox | None = None
         self._host: Host | None = None
 
     @property
@@ -176,33 +157,27 @@ class ReplicaRunner:
         """True while the replica is running."""
         return self._host is not None and self._host.up
 
-    def start(self, clock: RealTimeClock, boot_ns: int | None) -> Host:
-        """Begin accepting messages from peers, and create and return the `Host` that drives the replica.
-
-        The replica starts at `boot_ns`, or never if `boot_ns` is None.
-        """
-        config, mempool = self._config, self._config.mempool(self._protocol.facts)
+    def start(self, clock: RealTimeClock) -> Host:
+        """Create and return the `Host` that drives the replica, and schedule the replica's start on `clock`."""
+        config, shared = self._config.run, self._shared
+        boot_ns = self._config.boot_ns(clock.passed_ns)
         self._clock = clock
-        self._inbox = Inbox(clock, self.stream.due_ns, self._accept)
         self._host = Host(
-            self._me,
-            config.spawner(self._protocol, self._me, mempool.payloads(self._me), self._misbehaviours),
+            self.me,
+            config.spawner(shared.protocol, self.me, shared.mempool.payloads(self.me), self._misbehaviours),
             clock=clock,
-            notary=self._notary,
+            notary=shared.notary,
             store=self._store,
             trace=Trace([self._trace_log, self.progress, *self._watchers]),
             cpu=config.cpu,
-            contract=Contract(config.protocol, self._protocol, config.committee.n),
+            contract=shared.contract,
+            windows_down=self._config.simulated_windows(boot_ns),
         )
         self._host.attach(self._bus)
         self.stream.boot_ns = clock.end_ns + 1 if boot_ns is None else boot_ns
         if boot_ns is not None:
             self._host.power_on(boot_ns)
         return self._host
-
-    def flush(self) -> None:
-        """Publish the replica's queued messages, after making its persisted state durable."""
-        self._bus.flush()
 
     def commit(self) -> None:
         """Write the replica's pending state, trace records and delivery lateness to its store in one transaction."""
@@ -212,29 +187,9 @@ class ReplicaRunner:
             self._lateness_us.clear()
         self._store.commit()
 
-    def stop(self) -> None:
-        """End the run now."""
-        if self._clock is not None:
-            self._clock.stop()
-
-    def finish(self) -> None:
-        """Verify the received frames that are still queued at the end of the run, so that invalid ones are counted."""
-        if self._inbox is not None:
-            self._inbox.release()
-
-    def receive(self, topic: str, payload: bytes) -> None:
-        """Queue the bytes received from another node for verification and delivery.
-
-        Before `start` is called, the payload is dropped; the node later asks the sender to resend it.
-        """
-        if self._inbox is not None:
-            with self._counting_refusals():
-                self._inbox.put(topic, payload)
-
     def update_counters(self) -> None:
         """Bring the node's counters up to date."""
         counters = self._counters
-        counters.verifications = self._notary.verifications
         if self._host is not None and self._clock is not None:
             counters.work = self._host.processor.work(min(self._clock.passed_ns, self._clock.end_ns))
         counters.resent = self.stream.resent
@@ -242,48 +197,27 @@ class ReplicaRunner:
             number: fault.affected for number, fault in self._network_faults.items()
         }
 
-    def _accept(self, received: ReceivedFrame) -> None:
-        """Verify a received frame, and schedule the delivery of its message if that message is next in sequence."""
-        topic, payload, frame = received
-        with self._counting_refusals():
-            check_sender(topic, payload, frame, self._run, self._me, self.members)
-            message = self.stream.receive(frame)
-            if message is not None:
-                self._schedule(self._envelope(frame, message), self.stream.due_ns(frame, message))
-
-    def _schedule(self, envelope: Envelope, due_ns: int) -> None:
+    def schedule(self, envelope: Envelope, due_ns: int) -> None:
+        """Schedule the delivery of a peer's message, unless it is due before the replica's start or after the run."""
         assert self._clock is not None, "start() comes first"
-        if not self.stream.boot_ns <= due_ns <= self._clock.end_ns:
-            return
-        # Verify now: the envelope caches the result, so no time is lost when the message is due.
-        self._notary.check(envelope)
-        self._clock.at(due_ns, self._deliver, envelope)
+        if self.stream.boot_ns <= due_ns <= self._clock.end_ns:
+            self._clock.at(due_ns, self._deliver, envelope)
+
+    def _publish(self, to: int, payload: bytes) -> None:
+        if to in self._shared.local or (to == ALL and len(self._shared.local) > 1):
+            self._shared.expect_own(payload)
+        self._publish_frame(to, payload)
 
     def _deliver(self, envelope: Envelope, due_ns: int) -> None:
         assert self._clock is not None, "start() comes first"
         assert self._host is not None, "start() comes first"
-        # A replica is not expected to answer while its modelled CPU works.
-        late_ns = self._clock.passed_ns - max(due_ns, self._host.processor.busy_until_ns)
-        self._lateness_us.append(max(0, late_ns // 1000))
-        self.lateness.add(self._lateness_us[-1])
+        if self._host.up:
+            # A replica is not expected to answer while its modelled CPU works.
+            late_ns = self._clock.passed_ns - max(due_ns, self._host.processor.busy_until_ns)
+            self._lateness_us.append(max(0, late_ns // 1000))
+            self.lateness.add(self._lateness_us[-1])
         self._host.deliver(envelope, due_ns)
-
-    def _envelope(self, frame: Frame, body: MessageFrame) -> Envelope:
-        message: Message | None = None
-        with suppress(*UNDECODABLE):
-            message = self._decode(body.message)
-        if message is None:
-            raise Refused(Refusal.UNREADABLE)
-        aggregated = self._config.committee.n if self._config.cpu.verification == "aggregate" else 0
-        return Envelope(ReplicaId(frame.sender), message, None if frame.to == ALL else self._me, aggregated=aggregated)
-
-    @contextmanager
-    def _counting_refusals(self) -> Iterator[None]:
-        try:
-            yield
-        except Refused as refused:
-            self._counters.refuse(refused.reason.name.lower())
 
     def _rng(self, consumer: str) -> np.random.Generator:
         """Return this node's own random generator for the part of the network model that is named `consumer`."""
-        return self._config.rng(f"{consumer}/{self._me}")
+        return self._config.run.rng(f"{consumer}/{self.me}")

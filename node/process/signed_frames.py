@@ -46,19 +46,18 @@ class LauncherListener:
     Forged and replayed frames are refused.
     """
 
-    def __init__(self, run: str, replica: int) -> None:
+    def __init__(self, run: str) -> None:
         self._run = run
-        self._replica = replica
         self._launcher_key: bytes | None = None
         self._status_serial = 0
         self._will_serial = 0
 
-    def read_config(self, payload: bytes) -> NodeConfigFrame:
-        """Authenticate and return the node's configuration in `payload`. Raises `Refused` if it is invalid.
+    def read_config(self, payload: bytes, replica: int) -> NodeConfigFrame:
+        """Authenticate and return the configuration of `replica` in `payload`. Raises `Refused` if it is invalid.
 
         The launcher's public key, which the configuration contains, is kept for checking later frames.
         """
-        config = open_node_config(payload, self._run, self._replica)
+        config = open_node_config(payload, self._run, replica)
         self._launcher_key = config.launcher_key
         return config
 
@@ -98,6 +97,14 @@ def check_sender(
     `payload` is the signed bytes from which `frame` was decoded. `members` maps each allowed sender to its public key.
     """
     authenticate(frame, payload, run, members)
+    check_address(topic, frame, receiver)
+
+
+def check_address(topic: str, frame: Frame, receiver: int) -> None:
+    """Raise `Refused` unless `frame` is addressed to `receiver` and came on its sender's MQTT topic.
+
+    `receiver` is a replica's number, `ALL` or `LAUNCHER`. A replica may also receive broadcast frames.
+    """
     allowed = (receiver,) if receiver == LAUNCHER else (ALL, receiver)
     if frame.to not in allowed or topics.sender_of(topic) != str(frame.sender):
         raise Refused(Refusal.MISADDRESSED)

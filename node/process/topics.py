@@ -1,10 +1,12 @@
 """The names of the MQTT topics of a run.
 
-A node publishes only on topics that contain its own replica number as the sender. A broker started by Quorbit enforces
-this.
+A node publishes only on topics that contain the number of one of its replicas as the sender. A broker started by
+Quorbit enforces this.
 """
 
 from __future__ import annotations
+
+from collections.abc import Collection
 
 from quorbit.node.process.frame_types import ALL, LAUNCHER
 
@@ -31,13 +33,23 @@ def last_will(run: str) -> str:
 
 def outgoing(run: str, sender: int, to: int) -> str:
     """Return the topic for frames from the node `sender` to another node, to `ALL`, or to the `LAUNCHER`."""
-    return f"{root(run)}/from/{sender}/{_name(to)}"
+    return f"{root(run)}/from/{sender}/{name_of(to)}"
 
 
-def incoming(run: str, receiver: int, n: int) -> list[str]:
-    """Return the topics to which `receiver` (a node or the `LAUNCHER`) subscribes for the frames of all other nodes."""
-    to = (LAUNCHER,) if receiver == LAUNCHER else (ALL, receiver)
-    return [outgoing(run, sender, each) for sender in range(n) if sender != receiver for each in to]
+def incoming_at_launcher(run: str, n: int) -> list[str]:
+    """Return the topics to which the launcher subscribes for the frames of `n` replicas."""
+    return [outgoing(run, sender, LAUNCHER) for sender in range(n)]
+
+
+def incoming_at_node(run: str, replicas: Collection[int], n: int) -> list[str]:
+    """Return the topic filters to which a node subscribes for the frames to its `replicas`, in a committee of `n`."""
+    broadcasts = [outgoing(run, sender, ALL) for sender in range(n) if any(each != sender for each in replicas)]
+    return [*broadcasts, *(f"{root(run)}/from/+/{replica}" for replica in sorted(replicas))]
+
+
+def receiver_of(topic: str) -> str:
+    """Return the last level of a topic made by `outgoing`, which names the receiver as `name_of` does."""
+    return topic.rpartition("/")[2]
 
 
 def sender_of(topic: str) -> str:
@@ -55,5 +67,6 @@ def written_by_node(run: str, replica: int) -> tuple[str, ...]:
     return (f"{root(run)}/from/{replica}/#",)
 
 
-def _name(member: int) -> str:
+def name_of(member: int) -> str:
+    """Return the name that stands in topics for a replica's number, for `ALL` or for the `LAUNCHER`."""
     return {ALL: "all", LAUNCHER: "launcher"}.get(member, str(member))

@@ -1,4 +1,4 @@
-"""`quorbit node`: runs one replica as a process. All options are passed on to `python -m quorbit.node`."""
+"""`quorbit node`: runs replicas as a process. All options are passed on to `python -m quorbit.node`."""
 
 from typing import Any, Final
 
@@ -14,7 +14,7 @@ SETTINGS: Final[dict[str, Any]] = {
 
 
 def node(context: typer.Context) -> int:
-    """Run one replica as a process on an MQTT broker."""
+    """Run replicas as a process on an MQTT broker."""
     if (why := why_no_nodes()) is not None:
         raise typer.BadParameter(why)
     from quorbit.node.__main__ import main

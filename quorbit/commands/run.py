@@ -62,6 +62,9 @@ def run(
         float | None,
         typer.Option(metavar="X", help="With --bus mqtt: wall-clock seconds per emulated second."),
     ] = None,
+    processes: Annotated[
+        int | None, typer.Option(metavar="N", min=1, help="With --bus mqtt: number of processes that run the replicas.")
+    ] = None,
     password_file: Annotated[
         Path | None, typer.Option(metavar="FILE", help="With --bus mqtt: file with the broker's password.")
     ] = None,
@@ -85,7 +88,9 @@ def run(
     if broker is not None:
         _check_broker(broker)
     if bus != "mqtt":
-        _refuse_mqtt(broker=broker, time_scale=time_scale, by_hand=by_hand, password_file=password_file)
+        _refuse_mqtt(
+            broker=broker, time_scale=time_scale, processes=processes, by_hand=by_hand, password_file=password_file
+        )
     if is_script(scenario):
         return run_script(scenario, out, as_json, seed=seed, set=sets, bus=bus == "mqtt", live=live)
     from quorbit.scenario import load_scenario
@@ -98,7 +103,7 @@ def run(
     with ExitStack() as cleanup:
         begin_live = partial(_begin_live, cleanup) if live else None
         if bus == "mqtt":
-            result = _run_nodes(loaded, frozenset(by_hand or ()), password_file, begin_live)
+            result = _run_nodes(loaded, processes, frozenset(by_hand or ()), password_file, begin_live)
         else:
             result = _simulate_with_progress(loaded, begin_live)
         return _print_and_store(result, folder, out, as_json, report=live, verbose=verbose)
@@ -215,7 +220,11 @@ def _build_world(scenario: "Scenario") -> "World":
 
 
 def _run_nodes(
-    scenario: "Scenario", by_hand: frozenset[int], password_file: Path | None, begin_live: "BeginLive | None"
+    scenario: "Scenario",
+    processes: int | None,
+    by_hand: frozenset[int],
+    password_file: Path | None,
+    begin_live: "BeginLive | None",
 ) -> "Result":
     """Run a scenario as real node processes, showing a live table. The user starts the replicas in `by_hand`."""
     from quorbit.launch import LaunchError
@@ -233,7 +242,7 @@ def _run_nodes(
     view = begin_live(world) if begin_live is not None else None
     table = NodesTable() if sys.stderr.isatty() else None
     progress = table if view is None else partial(_show_nodes, table, view, scenario)
-    options = Options(by_hand=by_hand, progress=progress, watched=view is not None, broker=broker)
+    options = Options(by_hand=by_hand, progress=progress, watched=view is not None, broker=broker, processes=processes)
     try:
         result = simulate_on_nodes(scenario, world, options)
     except LaunchError as error:

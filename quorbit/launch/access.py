@@ -47,17 +47,23 @@ def broker_named(
     return choose_broker(value)
 
 
-def open_broker(chosen: Broker | BrokerAddress, run: str, n: int, cleanup: CleanupProcess) -> Access:
-    """Return MQTT broker addresses with credentials for the launcher and `n` nodes.
+def open_broker(
+    chosen: Broker | BrokerAddress, run: str, groups: Sequence[Sequence[int]], cleanup: CleanupProcess
+) -> Access:
+    """Return MQTT broker addresses with credentials for the launcher and each node.
 
+    `groups` lists the replicas of each node; its account may publish only as those replicas.
     Unless `chosen` is the address of an external broker, the chosen broker is started first.
     """
     if isinstance(chosen, BrokerAddress):
-        return Access(chosen.url, chosen, (chosen,) * n)
+        return Access(chosen.url, chosen, (chosen,) * len(groups))
     reads = (f"{topics.root(run)}/#",)
     launcher = BrokerAccount.fresh("launcher", topics.written_by_launcher(run), reads)
     nodes = [
-        BrokerAccount.fresh(f"node-{replica}", topics.written_by_node(run, replica), reads) for replica in range(n)
+        BrokerAccount.fresh(
+            f"node-{group[0]}", [topic for replica in group for topic in topics.written_by_node(run, replica)], reads
+        )
+        for group in groups
     ]
     port = free_port()
     cleanup.keep_running(chosen.prepare(cleanup.folder, port, [launcher, *nodes]))
@@ -68,16 +74,18 @@ def open_broker(chosen: Broker | BrokerAddress, run: str, n: int, cleanup: Clean
     return Access(chosen.name, address_of(launcher), tuple(map(address_of, nodes)))
 
 
-def node_arguments(folder: Path, run: str, replica: int, key: SigningKey, address: BrokerAddress) -> list[str]:
-    """Return the command-line arguments of `quorbit node` for one replica.
+def node_arguments(folder: Path, run: str, keys: Mapping[int, SigningKey], address: BrokerAddress) -> list[str]:
+    """Return the command-line arguments of `quorbit node` for the replicas whose private keys are in `keys`.
 
-    The signing key and the broker password are written to files in `folder` that only their owner can read.
+    The keys and the broker password are written to files in `folder` that only their owner can read.
     """
-    key_file = folder / f"{replica}.key"
-    write_privately(key_file, key.pem().decode())
-    arguments = ["--broker", address.url, "--run", run, "--replica", str(replica), "--key", str(key_file)]
+    arguments = ["--broker", address.url, "--run", run]
+    for replica, key in keys.items():
+        key_file = folder / f"{replica}.key"
+        write_privately(key_file, key.pem().decode())
+        arguments += ["--replica", str(replica), "--key", str(key_file)]
     if address.password is not None:
-        password_file = folder / f"{replica}.password"
+        password_file = folder / f"{min(keys)}.password"
         write_privately(password_file, address.password + "\n")
         arguments += ["--password-file", str(password_file)]
     return arguments

@@ -15,7 +15,7 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.measure.block_ledger import Ledger
 from quorbit.network.bus import Directions
 from quorbit.node.process.frame_types import UNDECODABLE, Piece
-from quorbit.node.process.lifecycle import NodeReport
+from quorbit.node.process.hosted_replica import NodeReport
 from quorbit.node.process.node_counters import NodeCounters, decode_counters
 from quorbit.node.process.trace_log import (
     CommittedRecord,

@@ -1,9 +1,9 @@
-"""The launcher: runs a scenario on real processes. It starts a broker and a node per replica, and collects their
-traces."""
+"""The launcher: runs a scenario on real processes. It starts a broker and the nodes, and collects their traces."""
 
 from __future__ import annotations
 
 import asyncio
+import math
 import os
 import signal
 import sys
@@ -12,7 +12,6 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from quorbit.atomic_files import scratch_folder
@@ -22,17 +21,17 @@ from quorbit.launch import LaunchError
 from quorbit.launch.access import broker_named, by_hand_sentences, node_arguments, open_broker
 from quorbit.launch.brokers import Broker
 from quorbit.launch.cleanup import CleanupProcess, tail
+from quorbit.launch.grouping import group_replicas
 from quorbit.launch.launcher_channel import LauncherChannel, NodeStatus
+from quorbit.launch.node_process import LocalProcess, NodeProcess, NodeSpec
 from quorbit.launch.nodes_result import Gathered, fold_nodes
 from quorbit.launch.supervisor import NodeFailedError, NodeSupervisor
 from quorbit.launch.supported_on_nodes import check_for_nodes
-from quorbit.network.mqtt.broker_address import CA_FILE, PASSWORD, USER, BrokerAddress
+from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.network.mqtt.connection import BrokerError
 from quorbit.node.contract import BreachError, ProtocolError
 from quorbit.node.process.frame_types import run_name
-from quorbit.node.process.lifecycle import report_from
 from quorbit.node.process.node_config import NodeConfig, node_config_for
-from quorbit.node.process.sqlite_store import SqliteStore
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.signing import SigningKey
 from quorbit.world.run_settings import Setup
@@ -83,6 +82,10 @@ class Options:
     """True if nodes should report their block records every second, for a live view, and not only at the end."""
     broker: Broker | BrokerAddress | None = None
     """The broker to use in place of the one that the scenario names."""
+    processes: int | None = None
+    """The number of node processes that share the replicas; None for the default of `group_replicas`."""
+    make_process: Callable[[NodeSpec, CleanupProcess], NodeProcess] = LocalProcess
+    """Function that prepares each node process, and so decides on which machine it runs."""
 
 
 class Interruption:
@@ -155,20 +158,35 @@ class _Run:
         self._n = setup.committee.n
         self._time_scale = setup.scenario.mqtt.time_scale
         self._down = setup.down
+        self._stopped_unix_ns = math.inf
+        """The time at which the run was stopped early, if it was."""
         if not isinstance(broker, BrokerAddress) and broker.warning:
             options.tell(f"warning: {broker.warning}")
         key, keys = SigningKey.generate(), [SigningKey.generate() for _ in range(self._n)]
         run = run_name(key.public)
         self._members = tuple(each.public for each in keys)
-        self._access = open_broker(broker, run, self._n, cleanup)
+        self._grouping = group_replicas(
+            self._n,
+            options.processes,
+            crashing=[i for i in range(self._n) if self._down[i]],
+            byzantine=setup.config.faulty,
+            by_hand=options.by_hand,
+        )
+        self._access = open_broker(broker, run, self._grouping.groups, cleanup)
         self._channel = LauncherChannel(self._access.launcher, run, key, list(self._node_configs()))
-        self._arguments = [
-            node_arguments(cleanup.folder, run, i, keys[i], self._access.nodes[i]) for i in range(self._n)
-        ]
-        # With an embedded broker, nodes read credentials from files. Hide any meant for an external broker.
-        foreign = () if isinstance(broker, BrokerAddress) else (USER, PASSWORD, CA_FILE)
-        environment = {name: value for name, value in os.environ.items() if name not in foreign}
-        self._supervisors = {i: self._supervisor(i, environment) for i in range(self._n) if i not in options.by_hand}
+        self._by_hand: dict[int, list[str]] = {}
+        """The arguments of `quorbit node` for each replica that the user starts."""
+        self._nodes: list[NodeSupervisor] = []
+        self._supervisors: dict[int, NodeSupervisor] = {}
+        """The supervisor of each replica's node, unless the user starts that node."""
+        for group, address in zip(self._grouping.groups, self._access.nodes, strict=True):
+            spec = NodeSpec(run, {i: keys[i] for i in group}, address, not isinstance(broker, BrokerAddress))
+            if spec.number in options.by_hand:
+                self._by_hand[spec.number] = node_arguments(cleanup.folder, run, spec.keys, address)
+                continue
+            process, finished = options.make_process(spec, cleanup), partial(self._have_reported, group)
+            self._nodes.append(NodeSupervisor(spec.number, process, finished))
+            self._supervisors |= dict.fromkeys(group, self._nodes[-1])
 
     def _node_configs(self) -> Iterator[NodeConfig]:
         for i in range(self._n):
@@ -183,17 +201,11 @@ class _Run:
                 self._down[i],
                 self._time_scale,
                 watched=self._options.watched,
+                simulates_crashes=i in self._grouping.simulated,
             )
 
-    def _supervisor(self, replica: int, environment: dict[str, str]) -> NodeSupervisor:
-        arguments = [*self._arguments[replica], "--store", str(self._store(replica))]
-        # -P, because the folder in which we run may have a package named quorbit.
-        command = [sys.executable, "-P", "-m", "quorbit.node", *arguments]
-        log, finished = self._cleanup.folder / f"{replica}.log", partial(self._channel.has_report, replica)
-        return NodeSupervisor(replica, command, log, self._cleanup.process_group, environment, finished)
-
-    def _store(self, replica: int) -> Path:
-        return self._cleanup.folder / f"{replica}.sqlite"
+    def _have_reported(self, replicas: Sequence[int]) -> bool:
+        return all(map(self._channel.has_report, replicas))
 
     async def gather(self) -> Gathered | None:
         """Start the nodes, wait for the run to end and collect their reports. Returns None if interrupted before the
@@ -202,12 +214,11 @@ class _Run:
         async with asyncio.TaskGroup() as group:
             background = [group.create_task(channel.link.run()), group.create_task(self._show_progress())]
             await self._until_connected()
-            by_hand = {i: self._arguments[i] for i in self._options.by_hand}
-            for sentence in by_hand_sentences(by_hand):
+            for sentence in by_hand_sentences(self._by_hand):
                 self._options.tell(sentence)
-            nodes = [group.create_task(supervisor.run()) for supervisor in self._supervisors.values()]
+            nodes = [group.create_task(supervisor.run()) for supervisor in self._nodes]
             complete = await self._until_reported(group, background)
-            for supervisor in self._supervisors.values():
+            for supervisor in self._nodes:
                 supervisor.released = True
                 if not channel.start_unix_ns:
                     supervisor.terminate()
@@ -220,8 +231,6 @@ class _Run:
 
     def _gathered(self, *, partial: bool) -> Gathered:
         channel, supervisors = self._channel, [self._supervisors.get(i) for i in range(self._n)]
-        # A node that is down from time 0 is never killed, but counts as crashed.
-        from_the_start = [[0 for begin_ns, _ in windows if begin_ns == 0] for windows in self._down]
         return Gathered(
             broker=self._access.name,
             run=channel.run,
@@ -231,14 +240,22 @@ class _Run:
             wall_s=time.perf_counter() - self._began_s,
             collections=channel.collections,
             deaths_ns=[each.deaths_ns if each else [] for each in supervisors],
-            executed_ns=[
-                [*early, *(each.crashes_ns if each else [])]
-                for early, each in zip(from_the_start, supervisors, strict=True)
-            ],
+            executed_ns=[self._executed_crashes_ns(i) for i in range(self._n)],
             windows_down=self._down,
             refused=channel.refused,
             outages=list(channel.link.outages),
+            grouping=self._grouping,
         )
+
+    def _executed_crashes_ns(self, replica: int) -> list[int]:
+        """Return the planned times of the crashes of `replica` that have been carried out."""
+        planned_ns = [begin_ns for begin_ns, _ in self._down[replica]]
+        if replica in self._grouping.simulated:
+            reached_ns = (self._stopped_unix_ns - self._channel.start_unix_ns) / self._time_scale
+            return [at_ns for at_ns in planned_ns if at_ns <= min(reached_ns, self._config.duration_ns)]
+        # A replica that is down from time 0 is never killed, but counts as crashed.
+        killed_ns = self._supervisors[replica].crashes_ns if replica in self._supervisors else []
+        return [*(at_ns for at_ns in planned_ns if at_ns == 0), *killed_ns]
 
     async def _until_connected(self) -> None:
         link, log = self._channel.link, self._cleanup.log
@@ -254,7 +271,7 @@ class _Run:
     async def _until_reported(self, group: asyncio.TaskGroup, background: list[asyncio.Task[None]]) -> bool:
         """Start the run when all nodes are ready, and wait for their reports; returns False if it was interrupted."""
         channel = self._channel
-        timeout_s = READY_TIMEOUT_S + READY_TIMEOUT_S_PER_NODE * self._n
+        timeout_s = READY_TIMEOUT_S + READY_TIMEOUT_S_PER_NODE * len(self._grouping.groups)
         if not await self._until_all(lambda i: channel.nodes[i].ready, "get ready", timeout_s):
             channel.stop()
             return False
@@ -262,12 +279,13 @@ class _Run:
         channel.start(start_unix_ns)
         for i, supervisor in self._supervisors.items():
             for begin_ns, _ in self._down[i]:
-                if begin_ns:
+                if begin_ns and i not in self._grouping.simulated:
                     at_unix_ns = start_unix_ns + round(begin_ns * self._time_scale)
                     background.append(group.create_task(_crash_at(at_unix_ns, supervisor, begin_ns)))
         lasts_s = LEAD_S + self._config.duration_ns * self._time_scale / 1e9
         if await self._until_all(channel.has_report, "send their traces", lasts_s + REPORT_TIMEOUT_S):
             return True
+        self._stopped_unix_ns = time.time_ns()
         channel.stop()
         try:
             await self._until_all(
@@ -293,7 +311,7 @@ class _Run:
                 ours = [i for i in late if i in self._supervisors]
                 names = ", ".join(map(str, ours or late))
                 if ours:
-                    log = tail(self._supervisors[ours[0]].log)
+                    log = await self._supervisors[ours[0]].process.read_log()
                     sentence = f"nodes {names} did not {what} within {timeout_s:.0f} s{self._channel.refusals}"
                     raise LaunchError(f"{sentence}; the log of the first ends:\n{log}")
                 if not interruptible:
@@ -312,16 +330,16 @@ class _Run:
         for i in range(self._n):
             if self._channel.has_report(i):
                 continue
-            if i not in self._supervisors or not self._store(i).exists():
+            report, supervisor = None, self._supervisors.get(i)
+            if supervisor is not None:
+                supervisor.released = True
+                supervisor.kill()
+                while supervisor.process.pid is not None:
+                    await asyncio.sleep(0.02)
+                report = await supervisor.process.read_report(i)
+            if report is None:
                 raise LaunchError(f"node {i} did not send its trace: there is nothing to report without it")
-            supervisor = self._supervisors[i]
-            supervisor.released = True
-            supervisor.kill()
-            while supervisor.pid is not None:
-                await asyncio.sleep(0.02)
-            store = SqliteStore(self._store(i), f"{self._channel.run}/{i}")
-            self._channel.add_report(i, report_from(store))
-            store.close()
+            self._channel.add_report(i, report)
 
     async def _show_progress(self) -> None:
         channel, duration_s = self._channel, self._config.duration_ns / 1e9
@@ -329,7 +347,7 @@ class _Run:
             since_start_s = (time.time_ns() - channel.start_unix_ns) / 1e9 if channel.start_unix_ns else -LEAD_S
             nodes = list(channel.nodes)
             for i, supervisor in self._supervisors.items():
-                nodes[i] = replace(nodes[i], pid=supervisor.pid, restarts=supervisor.restarts)
+                nodes[i] = replace(nodes[i], pid=supervisor.process.pid, restarts=supervisor.restarts)
             virtual_s = min(since_start_s / self._time_scale, duration_s)
             self._options.progress(NodesProgress(virtual_s, duration_s, nodes, channel.blocks))
             await asyncio.sleep(PROGRESS_INTERVAL_S)

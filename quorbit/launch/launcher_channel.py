@@ -27,7 +27,7 @@ from quorbit.node.process.frame_types import (
     RunStatus,
     parse_frame,
 )
-from quorbit.node.process.lifecycle import NodeReport
+from quorbit.node.process.hosted_replica import NodeReport
 from quorbit.node.process.node_config import NodeConfig, pack
 from quorbit.node.process.node_counters import refusal_text
 from quorbit.node.process.signed_frames import FrameSigner, check_sender
@@ -97,7 +97,7 @@ class LauncherChannel:
 
     async def subscribe(self) -> None:
         """Subscribe to the MQTT topics on which nodes write to the launcher, and to the launcher's last-will topic."""
-        await self.link.subscribe(topics.last_will(self.run), *topics.incoming(self.run, LAUNCHER, len(self.nodes)))
+        await self.link.subscribe(topics.last_will(self.run), *topics.incoming_at_launcher(self.run, len(self.nodes)))
 
     @property
     def start_unix_ns(self) -> int:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
@@ -14,6 +14,7 @@ from quorbit.checks.observers import watch_run
 from quorbit.consensus.types import ReplicaId
 from quorbit.launch import LaunchError
 from quorbit.launch.collect import ReportAssembler, replay, undelivered, with_stops
+from quorbit.launch.grouping import Grouping
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import Directions
 from quorbit.network.delivery.channel_stack import channels
@@ -21,7 +22,7 @@ from quorbit.network.traffic_statistics import RouteCounter
 from quorbit.node.keys import Ed25519, Modelled, Notary, SignatureScheme
 from quorbit.node.process.frame_types import UNDECODABLE
 from quorbit.node.process.node_counters import Lateness, NodeCounters, total
-from quorbit.node.process.replica_runner import domain
+from quorbit.node.process.shared_parts import domain
 from quorbit.node.process.trace_log import DeliveredRecord, RestartedRecord, StoppedRecord, TraceRecord, record_decoder
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.random_streams import seed_bytes
@@ -60,6 +61,7 @@ class Gathered:
     """Frames that the launcher dropped, by reason."""
     outages: Sequence[tuple[int, int]]
     """The (begin, end) Unix times of each period in which the launcher was disconnected from the broker."""
+    grouping: Grouping
 
 
 class _CountTraffic(Observer):
@@ -86,16 +88,7 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
     def emulated_ns(unix_ns: int) -> int:
         return round((unix_ns - gathered.start_unix_ns) / mqtt.time_scale)
 
-    decode = record_decoder(setup.protocol.messages)
-    traces: dict[ReplicaId, list[TraceRecord]] = {}
-    for i in range(n):
-        stops = [at_ns for death in gathered.deaths_ns[i] if 0 < (at_ns := emulated_ns(death)) < config.duration_ns]
-        stops += [0 for begin_ns, _ in gathered.windows_down[i] if begin_ns == 0]
-        try:
-            records = gathered.collections[i].records(decode)
-        except UNDECODABLE as error:
-            raise LaunchError(f"the report of node {i} cannot be read: {error}") from None
-        traces[ReplicaId(i)] = with_stops(records, stops)
+    traces = _decode_traces(setup, gathered, emulated_ns)
     network = setup.world.network
     counter = network.counter(channels(config.conditions, network.delays, config.rng).channel)
     replay(traces, Trace([*watch.observers(), _CountTraffic(counter, n)]))
@@ -125,10 +118,36 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
             carried=replace(counter.usage(), transport=account.transport if config.conditions.transport else None),
             effects=fault_effects(setup.world, account.affected, gathered.executed_ns),
             more={"name": "nodes", **_engine_report(mqtt, gathered, account, outages, lateness, missed.missing)},
-            warnings=list(_late_starts(traces, gathered.windows_down)),
+            warnings=[*_late_starts(traces, gathered.windows_down), *_simulated_crashes(gathered.grouping)],
             records=list(_kept_records(traces)),
         ),
     )
+
+
+def _decode_traces(
+    setup: Setup, gathered: Gathered, emulated_ns: Callable[[int], int]
+) -> dict[ReplicaId, list[TraceRecord]]:
+    """Decode each replica's trace, and insert its crashes. `emulated_ns` converts a Unix time to the run's time."""
+    decode, end_ns = record_decoder(setup.protocol.messages), setup.config.duration_ns
+    traces = {}
+    for i in range(setup.committee.n):
+        try:
+            records = gathered.collections[i].records(decode)
+        except UNDECODABLE as error:
+            raise LaunchError(f"the report of node {i} cannot be read: {error}") from None
+        stops = [at_ns for death in gathered.deaths_ns[i] if 0 < (at_ns := emulated_ns(death)) < end_ns]
+        stops += [at_ns for at_ns in gathered.executed_ns[i] if at_ns == 0 or i in gathered.grouping.simulated]
+        traces[ReplicaId(i)] = with_stops(records, stops)
+    return traces
+
+
+def _simulated_crashes(grouping: Grouping) -> Iterator[str]:
+    """Yield a warning if replicas crashed inside their processes, without a real SIGKILL."""
+    if grouping.simulated:
+        yield (
+            f"the crashes of {len(grouping.simulated)} replicas were simulated inside their processes, as in virtual "
+            f"time, and not by SIGKILL: --processes {sum(map(len, grouping.groups))} gives each a process to kill"
+        )
 
 
 def _kept_records(traces: Mapping[ReplicaId, Sequence[TraceRecord]]) -> Iterator[tuple[int, bytes]]:
@@ -198,7 +217,7 @@ def _engine_report(
         "frames_refused": dict(sorted(refused.items())),
         "frames_resent": account.resent,
         "broker_outages_s": [[round(begin_s, 3), round(end_s, 3)] for begin_s, end_s in merge_intervals(outages)],
-        "node_deaths": sum(len(deaths) for deaths in gathered.deaths_ns),
+        "node_deaths": sum(len(gathered.deaths_ns[group[0]]) for group in gathered.grouping.groups),
     }
 
 

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 import os
 import signal
 import time
-from collections.abc import Callable, Mapping, Sequence
-from pathlib import Path
+from collections.abc import Callable
 
-from quorbit.launch.cleanup import tail
+from quorbit.launch.node_process import NodeProcess
 from quorbit.node.contract import TRACEBACK, ProtocolError
 
 MISTAKE = 2
@@ -31,19 +28,13 @@ class NodeSupervisor:
     starting the replica.
     """
 
-    def __init__(
-        self,
-        replica: int,
-        command: Sequence[str],
-        log: Path,
-        process_group: int,
-        environment: Mapping[str, str],
-        finished: Callable[[], bool],
-    ) -> None:
-        """Prepare to run `command`. Once `finished()` returns True, an exit of the process is not treated as a
-        crash."""
-        self.replica = replica
-        self.log = log
+    def __init__(self, number: int, process: NodeProcess, finished: Callable[[], bool]) -> None:
+        """Prepare to run `process`, the node with the given `number`.
+
+        Once `finished()` returns True, an exit of the process is not treated as a crash.
+        """
+        self.number = number
+        self.process = process
         self.crashes_ns: list[int] = []
         """The scenario's crashes that killed a process, in ns after the start."""
         self.deaths_ns: list[int] = []
@@ -51,35 +42,21 @@ class NodeSupervisor:
         self.released = False
         """True once the launcher lets the node exit, whether it has finished or not."""
         self.restarts = 0
-        self._command = command
-        self._process_group = process_group
-        self._environment = environment
         self._finished = finished
-        self._process: asyncio.subprocess.Process | None = None
-
-    @property
-    def pid(self) -> int | None:
-        """The id of the running process; None if there is none."""
-        return None if self._process is None else self._process.pid
 
     def crash(self, planned_ns: int) -> None:
         """Kill the node's process to carry out the crash that the scenario schedules for `planned_ns`."""
-        if self._process is not None:
+        if self.process.pid is not None:
             self.crashes_ns.append(planned_ns)
             self.kill()
 
     def kill(self) -> None:
         """Send SIGKILL to the process, if there is one."""
-        self._signal(signal.SIGKILL)
+        self.process.send_signal(signal.SIGKILL)
 
     def terminate(self) -> None:
         """Send SIGTERM to the process, if there is one."""
-        self._signal(signal.SIGTERM)
-
-    def _signal(self, number: int) -> None:
-        if self._process is not None:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(self._process.pid, number)
+        self.process.send_signal(signal.SIGTERM)
 
     async def run(self) -> None:
         """Run the node's process, restarting it whenever it dies, until the node has finished or `released` is set.
@@ -87,45 +64,26 @@ class NodeSupervisor:
         Raises `ProtocolError` if the protocol ended the process, and `NodeFailedError` for any other error.
         """
         while not self._may_exit:
-            code = await self._run_process()
+            code = await self.process.run()
             if self._may_exit:
                 return
             if code == MISTAKE:
-                raise ProtocolError(self._error_message())
+                raise ProtocolError(await self._error_message())
             if code > 0:
-                raise NodeFailedError(f"node {self.replica} failed (exit code {code}); its log ends:\n{tail(self.log)}")
+                raise await self._failure(f"failed (exit code {code})")
             self.deaths_ns.append(time.time_ns())
             self.restarts += 1
             if self.restarts > MAX_DEATHS:
-                raise NodeFailedError(
-                    f"node {self.replica} died {self.restarts} times; its log ends:\n{tail(self.log)}"
-                )
+                raise await self._failure(f"died {self.restarts} times")
 
     @property
     def _may_exit(self) -> bool:
         return self.released or self._finished()
 
-    def _error_message(self) -> str:
-        """Return the last line of the node's log, or the whole log if the user asked for tracebacks."""
-        text = self.log.read_text(encoding="utf-8", errors="replace").strip()
-        return text if os.environ.get(TRACEBACK) else text.rpartition("\n")[2]
+    async def _failure(self, what: str) -> NodeFailedError:
+        return NodeFailedError(f"node {self.number} {what}; its log ends:\n{await self.process.read_log()}")
 
-    async def _run_process(self) -> int:
-        """Run the process to its end; returns its exit code, negative if a signal ended it."""
-        with self.log.open("ab") as log:
-            self._process = process = await asyncio.create_subprocess_exec(
-                *self._command,
-                stdin=asyncio.subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                process_group=self._process_group,
-                env=self._environment,
-            )
-        try:
-            return await process.wait()
-        except asyncio.CancelledError:
-            self.kill()
-            await process.wait()
-            raise
-        finally:
-            self._process = None
+    async def _error_message(self) -> str:
+        """Return the last line of the node's log, or the whole log if the user asked for tracebacks."""
+        text = (await self.process.read_log(complete=True)).strip()
+        return text if os.environ.get(TRACEBACK) else text.rpartition("\n")[2]

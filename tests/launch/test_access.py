@@ -54,7 +54,7 @@ class RecordingCleanup:
 
 def opened(chosen: Any, folder: Path) -> tuple[Access, RecordingCleanup]:
     cleanup = RecordingCleanup(folder)
-    return open_broker(chosen, RUN, N, cleanup), cleanup
+    return open_broker(chosen, RUN, [(i,) for i in range(N)], cleanup), cleanup
 
 
 # -- which broker ------------------------------------------------------------------------------------------------
@@ -150,13 +150,13 @@ def test_a_broker_to_start_lets_everybody_write_as_itself_alone(tmp_path: Path) 
 def test_a_node_is_told_where_its_secrets_are_and_not_what_they_are(tmp_path: Path) -> None:
     key = SigningKey(b"k" * 32)
     address = BrokerAddress("::1", 7, user="node-2", password="s3cret, and a space")
-    arguments = node_arguments(tmp_path, RUN, 2, key, address)
+    arguments = node_arguments(tmp_path, RUN, {2: key}, address)
     assert arguments == [
         "--broker", "mqtt://node-2@[::1]:7", "--run", RUN, "--replica", "2",
         "--key", str(tmp_path / "2.key"), "--password-file", str(tmp_path / "2.password"),
     ]  # fmt: skip
     given = _parser().parse_args(arguments)
-    assert SigningKey.from_pem(given.key.read_bytes()).public == key.public
+    assert SigningKey.from_pem(given.key[0].read_bytes()).public == key.public
     assert BrokerAddress.parse(given.broker).with_credentials({}, given.password_file) == address
     for path in tmp_path.iterdir():
         assert path.stat().st_mode & 0o777 == 0o600, path
@@ -164,7 +164,7 @@ def test_a_node_is_told_where_its_secrets_are_and_not_what_they_are(tmp_path: Pa
 
 
 def test_a_broker_without_passwords_needs_no_password_file(tmp_path: Path) -> None:
-    arguments = node_arguments(tmp_path, RUN, 0, SigningKey(b"k" * 32), BrokerAddress("host", 7))
+    arguments = node_arguments(tmp_path, RUN, {0: SigningKey(b"k" * 32)}, BrokerAddress("host", 7))
     assert "--password-file" not in arguments
     assert [path.name for path in tmp_path.iterdir()] == ["0.key"]
 
@@ -174,7 +174,7 @@ def test_secrets_that_lay_there_before_are_replaced_and_are_private(tmp_path: Pa
         (tmp_path / name).write_text("old and longer than what will be there instead " * 10)
         (tmp_path / name).chmod(0o644)
     key = SigningKey(b"k" * 32)
-    node_arguments(tmp_path, RUN, 0, key, BrokerAddress("host", 7, password="s3cret"))
+    node_arguments(tmp_path, RUN, {0: key}, BrokerAddress("host", 7, password="s3cret"))
     assert (tmp_path / "0.key").read_bytes() == key.pem()
     assert (tmp_path / "0.password").read_text() == "s3cret\n"
     assert {path.stat().st_mode & 0o777 for path in tmp_path.iterdir()} == {0o600}

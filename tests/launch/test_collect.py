@@ -16,7 +16,7 @@ from quorbit.launch import collect
 from quorbit.launch.collect import ReportAssembler, Undelivered, ledger_so_far, replay, undelivered, with_stops
 from quorbit.measure.block_ledger import NOT_YET, Ledger
 from quorbit.node.process.frame_types import Piece
-from quorbit.node.process.lifecycle import NodeReport
+from quorbit.node.process.hosted_replica import NodeReport
 from quorbit.node.process.node_counters import NodeCounters, encode_counters
 from quorbit.node.process.trace_log import (
     CommittedRecord,

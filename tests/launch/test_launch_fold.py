@@ -14,11 +14,12 @@ from hypothesis import strategies as st
 
 from quorbit.launch import LaunchError
 from quorbit.launch.collect import ReportAssembler
+from quorbit.launch.grouping import group_replicas
 from quorbit.launch.nodes_result import Gathered, fold_nodes, merge_intervals, too_late
 from quorbit.node.cpu import Work
-from quorbit.node.process.lifecycle import NodeReport
+from quorbit.node.process.hosted_replica import NodeReport
 from quorbit.node.process.node_counters import NodeCounters, encode_counters
-from quorbit.node.process.replica_runner import domain
+from quorbit.node.process.shared_parts import domain
 from quorbit.node.process.trace_log import TraceLog
 from quorbit.node.signing import SigningKey
 from quorbit.result.model import Result
@@ -105,6 +106,7 @@ def gathered(result: Result, logs: Logs, **changes: Any) -> Gathered:
         windows_down=WINDOWS_DOWN,
         refused={},
         outages=[],
+        grouping=group_replicas(4),
     )
     return replace(whole, **changes)
 

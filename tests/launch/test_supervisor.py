@@ -5,17 +5,23 @@ from __future__ import annotations
 import os
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from quorbit.launch.node_process import LocalProcess, NodeSpec
 from quorbit.launch.supervisor import NodeFailedError, NodeSupervisor
+from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.node.contract import TRACEBACK, ProtocolError
+from quorbit.node.signing import SigningKey
 
 
 def supervisor(folder: Path, program: str) -> NodeSupervisor:
     """A supervisor of a node that runs this program."""
-    command = [sys.executable, "-c", program]
-    return NodeSupervisor(2, command, folder / "2.log", os.getpgrp(), dict(os.environ), lambda: False)
+    spec = NodeSpec("run", {2: SigningKey(b"k" * 32)}, BrokerAddress("host", 7), own_broker=True)
+    process = LocalProcess(spec, SimpleNamespace(folder=folder, process_group=os.getpgrp()))
+    process.command = [sys.executable, "-c", program]
+    return NodeSupervisor(2, process, lambda: False)
 
 
 BROKEN = "import sys; print('Traceback', 'ZeroDivisionError', 'protocol p broke', sep='\\n'); sys.exit(2)"

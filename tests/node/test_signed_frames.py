@@ -128,35 +128,35 @@ def run_status(serial: int, body: Body | None = None, key: SigningKey = LAUNCHER
 
 
 def listening() -> LauncherListener:
-    listener = LauncherListener(RUN, ME)
-    listener.read_config(node_config())
+    listener = LauncherListener(RUN)
+    listener.read_config(node_config(), ME)
     return listener
 
 
 def test_only_the_key_after_which_the_run_is_named_signs_configurations() -> None:
-    listener = LauncherListener(RUN, ME)
-    assert reason(lambda: listener.read_config(node_config(STRANGER_KEY))) is Refusal.UNKNOWN_SENDER
+    listener = LauncherListener(RUN)
+    assert reason(lambda: listener.read_config(node_config(STRANGER_KEY), ME)) is Refusal.UNKNOWN_SENDER
     another_run = node_config(STRANGER_KEY, run_name(STRANGER_KEY.public))
-    assert reason(lambda: listener.read_config(another_run)) is Refusal.WRONG_RUN
-    assert reason(lambda: listener.read_config(run_status(1))) is Refusal.WRONG_RUN
+    assert reason(lambda: listener.read_config(another_run, ME)) is Refusal.WRONG_RUN
+    assert reason(lambda: listener.read_config(run_status(1), ME)) is Refusal.WRONG_RUN
     # None of that has set the launcher's key.
     assert listener.read_status(run_status(5, key=STRANGER_KEY)) is None
-    assert listener.read_config(node_config()) == NodeConfigFrame(LAUNCHER_KEY.public, b"config")
+    assert listener.read_config(node_config(), ME) == NodeConfigFrame(LAUNCHER_KEY.public, b"config")
     assert listener.read_status(run_status(5)) == RunStatus(5)
 
 
 def test_a_second_configuration_from_somebody_else_changes_nothing() -> None:
     listener = listening()
-    assert reason(lambda: listener.read_config(node_config(STRANGER_KEY))) is Refusal.UNKNOWN_SENDER
+    assert reason(lambda: listener.read_config(node_config(STRANGER_KEY), ME)) is Refusal.UNKNOWN_SENDER
     assert reason(lambda: listener.read_status(run_status(5, key=STRANGER_KEY))) is Refusal.BAD_SIGNATURE
     assert listener.read_status(run_status(5)) == RunStatus(5)
 
 
 def test_a_status_that_comes_before_the_launchers_key_is_ignored_and_accepted_later() -> None:
-    listener = LauncherListener(RUN, ME)
+    listener = LauncherListener(RUN)
     assert listener.read_status(run_status(3)) is None
     assert listener.read_status(b"nonsense") is None
-    listener.read_config(node_config())
+    listener.read_config(node_config(), ME)
     assert listener.read_status(run_status(3)) == RunStatus(3)
 
 
@@ -184,9 +184,9 @@ def test_a_last_will_is_reported_once_and_counted_apart() -> None:
 
 
 def test_the_configuration_of_another_node_is_refused() -> None:
-    listener = LauncherListener(RUN, ME)
+    listener = LauncherListener(RUN)
     for to in (0, 1, 3, ALL):
-        assert reason(lambda to=to: listener.read_config(node_config(to=to))) is Refusal.MISADDRESSED
+        assert reason(lambda to=to: listener.read_config(node_config(to=to), ME)) is Refusal.MISADDRESSED
     # Nor has it set the launcher's key.
     assert listener.read_status(run_status(5)) is None
 
@@ -241,11 +241,10 @@ def covers(topic_filter: str, topic: str) -> bool:
 
 
 def test_everybody_subscribes_to_what_others_write_to_it_and_to_all() -> None:
-    for receiver in range(N):
-        assert sorted(topics.incoming(RUN, receiver, N)) == sorted(
-            topics.outgoing(RUN, sender, to) for sender in range(N) for to in (ALL, receiver) if sender != receiver
-        )
-    assert topics.incoming(RUN, LAUNCHER, N) == [topics.outgoing(RUN, sender, LAUNCHER) for sender in range(N)]
+    broadcasts = [f"quorbit/r/from/{sender}/all" for sender in range(3)]
+    assert topics.incoming_at_node("r", {0}, 3) == [*broadcasts[1:], "quorbit/r/from/+/0"]
+    assert topics.incoming_at_node("r", {0, 2}, 3) == [*broadcasts, "quorbit/r/from/+/0", "quorbit/r/from/+/2"]
+    assert topics.incoming_at_launcher(RUN, N) == [topics.outgoing(RUN, sender, LAUNCHER) for sender in range(N)]
 
 
 def test_everybody_may_write_its_own_topics_and_no_others() -> None:

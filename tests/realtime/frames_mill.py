@@ -33,7 +33,7 @@ from quorbit.node.process.frame_types import (
     run_name,
     sign_frame,
 )
-from quorbit.node.process.replica_runner import domain
+from quorbit.node.process.shared_parts import domain
 from quorbit.node.signing import SIGNATURE_BYTES, SigningKey
 from quorbit.node.wire import encode
 from quorbit.protocol import BlockId, Height, ReplicaId, View, Vote

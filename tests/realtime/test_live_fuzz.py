@@ -193,7 +193,7 @@ async def live_node(live: int, seed: int) -> AsyncIterator[Stage]:
         await asyncio.to_thread(await_broker, port, launcher, cleanup.log)
         channel = LauncherChannel(_address(port, launcher), mill.run, mill.launcher, _configs(mill))
         writer = await _connected(port, attacker)
-        arguments = node_arguments(cleanup.folder, mill.run, live, mill.keys[live], _address(port, node))
+        arguments = node_arguments(cleanup.folder, mill.run, {live: mill.keys[live]}, _address(port, node))
         log = cleanup.folder / "node.log"
         with log.open("wb") as output:
             process = await asyncio.create_subprocess_exec(

@@ -1,0 +1,81 @@
+"""The objects that all replicas of one node process share: protocol, mempool and verification caches."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+
+from quorbit.consensus.types import ReplicaId
+from quorbit.network.cache import Cache
+from quorbit.node.contract import Contract
+from quorbit.node.keys import Ed25519, Modelled, Notary, SignatureScheme
+from quorbit.node.random_streams import seed_bytes
+from quorbit.node.run_config import RunConfig
+from quorbit.node.signing import SIGNATURE_BYTES, SigningKey
+
+_OWN_SIGNATURES = 4096
+"""Number of recent signatures and frames of this process that are recognised without verification."""
+
+
+def domain(run: str) -> bytes:
+    """Return the prefix that replicas add to all data that they sign in `run`.
+
+    The prefix contains the run's name, so a signature from one run is invalid in any other.
+    """
+    return b"quorbit/" + run.encode()
+
+
+class _CachingEd25519(Ed25519):
+    """Ed25519 signatures that need no verification if this process has made them recently."""
+
+    def __init__(self, private: Mapping[ReplicaId, SigningKey], public: Sequence[bytes]) -> None:
+        super().__init__(private, public)
+        self._made: Cache[bytes, tuple[ReplicaId, bytes]] = Cache(limit=_OWN_SIGNATURES)
+
+    def sign(self, replica: ReplicaId, statement: bytes) -> bytes:
+        signature = super().sign(replica, statement)
+        self._made.put(signature, (replica, statement))
+        return signature
+
+    def verify(self, replica: ReplicaId, statement: bytes, signature: bytes) -> bool:
+        return self._made.get(signature) == (replica, statement) or super().verify(replica, statement, signature)
+
+
+class SharedParts:
+    """The protocol, mempool and verification caches of a node process, which all its replicas use."""
+
+    def __init__(
+        self, run: str, config: RunConfig, keys: Mapping[ReplicaId, SigningKey], members: Sequence[bytes]
+    ) -> None:
+        """Load the protocol. `keys` has the private keys of the local replicas, and `members` all public keys.
+
+        Raises `LookupError` if the protocol cannot be loaded.
+        """
+        n = config.committee.n
+        self.run = run
+        self.config = config
+        self.local = frozenset(keys)
+        """The replicas that this process runs."""
+        self.members = dict(enumerate(members))
+        self.protocol = config.protocol_class()
+        self.contract = Contract(config.protocol, self.protocol, n)
+        self.mempool = config.mempool(self.protocol.facts)
+        scheme: SignatureScheme = Modelled(n, seed_bytes(config.seed, "keys"))
+        if config.signatures == "ed25519":
+            scheme = _CachingEd25519(keys, members)
+        self.notary = Notary(scheme, domain(run))
+        self.unflushed: list[Callable[[], None]] = []
+        """The flush function of each replica that has queued messages since the last `flush`."""
+        self._own_frames: Cache[bytes, bytes] = Cache(limit=_OWN_SIGNATURES)
+
+    def flush(self) -> None:
+        """Publish the queued messages of all local replicas, each after its sender's state has been saved."""
+        while self.unflushed:
+            self.unflushed.pop()()
+
+    def expect_own(self, payload: bytes) -> None:
+        """Remember a frame that this process has signed and that the broker will send back to it."""
+        self._own_frames.put(payload[:SIGNATURE_BYTES], payload)
+
+    def is_own(self, payload: bytes) -> bool:
+        """Return True if `payload` is a frame that was passed to `expect_own`, and forget that frame."""
+        return self._own_frames.pop(payload[:SIGNATURE_BYTES], None) == payload

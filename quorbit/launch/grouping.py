@@ -1,0 +1,65 @@
+"""Assigns the replicas of a run to node processes."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+SMALL_COMMITTEE: Final = 16
+"""The largest committee in which each replica gets a process of its own by default."""
+MAX_KILLED: Final = 16
+"""The largest number of crashing replicas that each get a process of their own. A process needs about 50 MB, and half
+a second of CPU time at each start."""
+
+
+@dataclass(frozen=True)
+class Grouping:
+    """The assignment of a run's replicas to node processes."""
+
+    groups: tuple[tuple[int, ...], ...]
+    """The replicas of each process, in ascending order."""
+    simulated: frozenset[int] = frozenset()
+    """The replicas whose crashes are simulated inside their process, because they share it with others."""
+
+
+def usable_cores() -> int:
+    """Return the number of CPU cores on which this process may run."""
+    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+
+
+def group_replicas(
+    n: int,
+    processes: int | None = None,
+    *,
+    crashing: Collection[int] = (),
+    byzantine: Collection[int] = (),
+    by_hand: Collection[int] = (),
+    cores: int | None = None,
+) -> Grouping:
+    """Distribute `n` replicas evenly over `processes` node processes: by default one per core, or per replica if few.
+
+    Replicas that are started `by_hand` get additional processes, and so do up to `MAX_KILLED` `crashing` replicas.
+    The `byzantine` replicas never share a process with honest ones, even if that takes one process more.
+    """
+    if processes is None:
+        processes = n if n <= SMALL_COMMITTEE else cores or usable_cores()
+    alone = {*by_hand, *(crashing if len(crashing) <= MAX_KILLED else ())}
+    honest = [each for each in range(n) if each not in alone and each not in byzantine]
+    faulty = [each for each in range(n) if each not in alone and each in byzantine]
+    for_faulty = 0
+    if faulty:
+        for_faulty = max(1, processes * len(faulty) // (len(faulty) + len(honest)))
+    groups = [
+        *((each,) for each in alone),
+        *_deal(faulty, for_faulty),
+        *_deal(honest, max(1, processes - for_faulty)),
+    ]
+    simulated = frozenset(each for group in groups if len(group) > 1 for each in group if each in crashing)
+    return Grouping(tuple(sorted(groups)), simulated)
+
+
+def _deal(replicas: Sequence[int], count: int) -> list[tuple[int, ...]]:
+    """Split `replicas` round robin into at most `count` groups, so that successive leaders are in different groups."""
+    return [tuple(replicas[first::count]) for first in range(min(count, len(replicas)))]

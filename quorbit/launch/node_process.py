@@ -1,0 +1,120 @@
+"""The interface through which the launcher controls one node process, and its implementation on this machine."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import sys
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Protocol
+
+from quorbit.launch.access import node_arguments
+from quorbit.launch.cleanup import CleanupProcess, tail
+from quorbit.network.mqtt.broker_address import CA_FILE, PASSWORD, USER, BrokerAddress
+from quorbit.node.process.hosted_replica import NodeReport, report_from
+from quorbit.node.process.sqlite_store import SqliteStore
+from quorbit.node.signing import SigningKey
+
+
+@dataclass(frozen=True)
+class NodeSpec:
+    """Everything that is needed to start one node process."""
+
+    run: str
+    keys: Mapping[int, SigningKey]
+    """The private key of each replica that the process runs, by replica number."""
+    broker: BrokerAddress
+    """The broker's address, with the credentials of this process."""
+    own_broker: bool
+    """True if Quorbit started the broker, so that credentials in the environment are not meant for it."""
+
+    @property
+    def number(self) -> int:
+        """The number that names the process in messages and files: that of its first replica."""
+        return min(self.keys)
+
+
+class NodeProcess(Protocol):
+    """A node process on some machine, which can be started repeatedly with the same stores."""
+
+    @property
+    def pid(self) -> int | None:
+        """The id of the running process on its machine; None if it is not running."""
+
+    async def run(self) -> int:
+        """Start the process and wait for its exit code, which is negative if a signal ended it.
+
+        Cancellation kills the process.
+        """
+
+    def send_signal(self, number: int) -> None:
+        """Send the signal `number` to the process, if it is running."""
+
+    async def read_log(self, *, complete: bool = False) -> str:
+        """Return the last lines that the process has printed, or all lines if `complete` is set."""
+
+    async def read_report(self, replica: int) -> NodeReport | None:
+        """Read the report of `replica` from its store, after the process has ended. Returns None without a store."""
+
+
+class LocalProcess:
+    """A `NodeProcess` on this machine. Its keys, stores and log are in the folder of the cleanup process."""
+
+    def __init__(self, spec: NodeSpec, cleanup: CleanupProcess) -> None:
+        """Write the files with the keys and the password. `run` starts the process later."""
+        self._run = spec.run
+        self._folder = cleanup.folder
+        self._process_group = cleanup.process_group
+        self._log = cleanup.folder / f"{spec.number}.log"
+        # -P, because the folder in which we run may have a package named quorbit.
+        self.command = [sys.executable, "-P", "-m", "quorbit.node"]
+        self.command += node_arguments(cleanup.folder, spec.run, spec.keys, spec.broker)
+        for replica in spec.keys:
+            self.command += ["--store", str(self._store(replica))]
+        hidden = (USER, PASSWORD, CA_FILE) if spec.own_broker else ()
+        self.environment = {name: value for name, value in os.environ.items() if name not in hidden}
+        self._process: asyncio.subprocess.Process | None = None
+
+    @property
+    def pid(self) -> int | None:
+        return None if self._process is None else self._process.pid
+
+    async def run(self) -> int:
+        with self._log.open("ab") as log:
+            self._process = process = await asyncio.create_subprocess_exec(
+                *self.command,
+                stdin=asyncio.subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                process_group=self._process_group,
+                env=self.environment,
+            )
+        try:
+            return await process.wait()
+        except asyncio.CancelledError:
+            with contextlib.suppress(ProcessLookupError):
+                process.kill()
+            await process.wait()
+            raise
+        finally:
+            self._process = None
+
+    def send_signal(self, number: int) -> None:
+        if self._process is not None:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(self._process.pid, number)
+
+    async def read_log(self, *, complete: bool = False) -> str:
+        return self._log.read_text(encoding="utf-8", errors="replace") if complete else tail(self._log)
+
+    async def read_report(self, replica: int) -> NodeReport | None:
+        if not self._store(replica).exists():
+            return None
+        with contextlib.closing(SqliteStore(self._store(replica), f"{self._run}/{replica}")) as store:
+            return report_from(store)
+
+    def _store(self, replica: int) -> Path:
+        return self._folder / f"{replica}.sqlite"
