@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import random
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from math import inf
 from typing import ClassVar, Final, Literal, NamedTuple
@@ -316,6 +316,8 @@ class WaitForContacts(NetworkModel):
     outages: tuple[Outage, ...]
     storage_bytes: float
     lifetime_ns: float
+    jitter_ns: Mapping[str, int] = field(default_factory=dict)
+    """Mean access jitter of the stations that have any, by endpoint name."""
 
     connectivity_span_ns = DAY_NS
 
@@ -328,6 +330,7 @@ class WaitForContacts(NetworkModel):
             storage_bytes=self.storage_bytes,
             lifetime_ns=self.lifetime_ns,
             window_ns=window_ns(self.duration_ns),
+            jitter_ns=self.jitter_ns,
         )
         return replace(common, storage=rules)
 

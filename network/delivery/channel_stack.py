@@ -73,7 +73,8 @@ def channels(conditions: ChannelConfig, plan: DelayMap, make_rng: RngFactory) ->
     if conditions.storage is not None:
         struck = [(spec, faults[spec.number]) for spec in conditions.faults]
         rng = make_rng("loss") if conditions.loss else None
-        return ChannelStack(StoreAndForward(conditions.storage, struck, conditions.loss, rng), faults)
+        jitter_rng = make_rng("jitter") if conditions.storage.jitter_ns else None
+        return ChannelStack(StoreAndForward(conditions.storage, struck, conditions.loss, rng, jitter_rng), faults)
     if conditions.transport is not None:
         return _with_transport(conditions, conditions.transport, plan, faults, make_rng)
     channel = _build_delay_channel(conditions, plan, make_rng)

@@ -5,6 +5,8 @@ Rules of this file:
 - A message's position follows from the contacts, which are known in advance, and from outages and faults, which are
   not. Its entire journey is computed when it is sent: the route uses only what is known at each moment, and is
   replanned whenever something fails or recovers.
+- A message that does not fit into a contact of its route is split (RFC 9171, section 5.8). The first fragment fills
+  that contact, and the rest is routed anew. The message arrives with its last fragment, and is lost if any is lost.
 - Routing treats a failed link as failed until it recovers. All nodes learn of failures at once, as in the other models.
 - Messages between endpoints that a partition separates stay where they are until it ends.
 - Every other fault applies at most once to a message, when the message crosses a link inside the fault's window.
@@ -15,8 +17,9 @@ Rules of this file:
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from copy import copy
+from dataclasses import dataclass, field
 
 import numpy as np
 
@@ -27,7 +30,7 @@ from quorbit.network.delivery.faults import FaultSpec, NetworkFault
 from quorbit.network.delivery.relay_buffers import RelayBuffer, Stay, Waiting
 from quorbit.network.delivery.traffic import Loads
 from quorbit.network.routes.contact_graph import ContactGraph, Edge, Leg
-from quorbit.network.routes.contacts import ContactPlan
+from quorbit.network.routes.contacts import Contact, ContactPlan
 
 
 @dataclass(frozen=True)
@@ -43,6 +46,8 @@ class StoreAndForwardRules:
     lifetime_ns: float = float("inf")
     window_ns: int = 1_000_000_000
     """The length of the time windows in which link loads are reported."""
+    jitter_ns: Mapping[str, int] = field(default_factory=dict)
+    """Mean of the exponentially distributed extra delay on each station's links to satellites, by endpoint name."""
 
 
 class _Outages:
@@ -90,6 +95,14 @@ class _Outages:
             )
         return self._known[phase]
 
+    def interrupts(self, leg: Leg, phase: int) -> bool:
+        """Return True if an outage that begins after `phase` takes down the link of `leg` during its transmission."""
+        while self.end_ns(phase) < leg.sent_ns:
+            phase += 1
+            if (leg.before, leg.node) in self.out(phase):
+                return True
+        return False
+
 
 class StoreAndForward(Channel):
     """A channel that routes messages over links that are up only at scheduled times. Messages wait in node buffers in
@@ -101,9 +114,13 @@ class StoreAndForward(Channel):
         faults: Sequence[tuple[FaultSpec, NetworkFault]] = (),
         loss: float = 0.0,
         rng: np.random.Generator | None = None,
+        jitter_rng: np.random.Generator | None = None,
     ) -> None:
-        """Prepare routing over the link schedule in `rules`. Each message is lost with probability `loss`, drawn from
-        `rng`."""
+        """Prepare routing over the link schedule in `rules`.
+
+        Each message is lost with probability `loss`, drawn from `rng`. Without `jitter_rng`, links have no jitter.
+        """
+        self._jitter_rng = jitter_rng
         self._loss = loss
         self._rng = rng
         self.rules = rules
@@ -132,21 +149,30 @@ class StoreAndForward(Channel):
         """
         if self._rng is not None and self._rng.random() < self._loss:
             return int(Drop.LOSS)
-        due_ns = _Journey(self, source, target, size_bytes, now_ns).due_ns()
+        due_ns, fragments = 0, [_Journey(self, source, target, size_bytes, now_ns)]
+        while fragments:
+            arrives_ns = fragments.pop().due_ns(fragments)
+            if arrives_ns < 0:
+                return arrives_ns
+            due_ns = max(due_ns, arrives_ns)
         if due_ns == FAR_NS:
             self.late_bytes[target] += size_bytes
         return due_ns
 
-    def cross(self, leg: Leg, size_bytes: int) -> None:
-        """Book the transmission of a message of `size_bytes` on one hop of its route, `leg`.
+    def cross(self, leg: Leg, size_bytes: int) -> int:
+        """Book the transmission of a message of `size_bytes` on one hop of its route, and return its arrival time.
 
         The hop's link is busy until the transmission ends, and the message counts as traffic on that link.
         """
-        assert leg.contact is not None, "only the start of a search has none"
-        leg.contact.free_ns = leg.sent_ns
+        self.graph.book(leg)
         amounts = self._crossed.setdefault((leg.leaves_ns // self.rules.window_ns, leg.before, leg.node), [0, 0])
         amounts[0] += 1
         amounts[1] += size_bytes
+        if self._jitter_rng is not None:
+            station, other = sorted((self.rules.plan.names[leg.before], self.rules.plan.names[leg.node]))  # gs/ first
+            if station in self.rules.jitter_ns and other.startswith("sat/"):
+                return leg.arrives_ns + round(self._jitter_rng.exponential(self.rules.jitter_ns[station]))
+        return leg.arrives_ns
 
     def loads(self) -> Loads:
         """Return the traffic of each link, per time window."""
@@ -159,8 +185,8 @@ class StoreAndForward(Channel):
 
 
 class _Journey:
-    """Simulates one message's journey to one receiver in a store-and-forward network, including waits, buffers and
-    faults."""
+    """Simulates the journey of a message or fragment to one receiver in a store-and-forward network, including waits,
+    buffers and faults."""
 
     def __init__(self, channel: StoreAndForward, source: int, target: int, size_bytes: int, now_ns: int) -> None:
         self._channel = channel
@@ -176,10 +202,12 @@ class _Journey:
         """The deadline for delivery: the end of the run or of the message's lifetime."""
         self._down = channel.rules.down[target] if target < len(channel.rules.down) else ()
         self._struck: set[int] = set()
-        """Indices of the faults that have already been applied to this copy."""
+        """Indices of the faults that have already been applied to this copy. Its fragments share the set."""
+        self._used_up: set[Contact] = set()
+        """The contacts that a fragment of this copy was cut to fill. Its fragments share the set."""
 
-    def due_ns(self) -> int:
-        """Simulate the journey, and return the message's arrival time.
+    def due_ns(self, fragments: list[_Journey]) -> int:
+        """Simulate the journey, and return the arrival time. Fragments that split off are appended to `fragments`.
 
         Returns a `Drop` code if the message is lost, and `FAR_NS` if it is still in flight when the run ends.
         """
@@ -194,7 +222,7 @@ class _Journey:
                 self._now_ns = held_ns
             elif self._node == self._goal:
                 return int(self._stay_until(self._now_ns) or self._now_ns)
-            elif drop := self._travel(phase, out):
+            elif drop := self._travel(phase, out, fragments):
                 return int(drop)
         drop = self._stay_until(int(self._end_ns))
         if drop is None and self._end_ns < self._rules.duration_ns:
@@ -216,27 +244,29 @@ class _Journey:
                     held_ns = max(held_ns, FAR_NS if end_ns is None else end_ns)
         return held_ns
 
-    def _travel(self, phase: int, out: frozenset[Edge]) -> Drop | None:
+    def _travel(self, phase: int, out: frozenset[Edge], fragments: list[_Journey]) -> Drop | None:
         """Move the message along its route. Return the `Drop` reason if the message is lost, otherwise None.
 
         The message stops early if an outage or fault begins or ends. `phase` numbers the current period between such
-        events. `out` has the links that are currently down.
+        events. `out` has the links that are currently down. If the message is split, its rest joins `fragments`.
         """
-        outages = self._channel.outages
+        outages, graph, size_bytes, limit = self._channel.outages, self._channel.graph, self._size_bytes, None
         changes_ns = outages.end_ns(phase)
-        route = self._channel.graph.route(self._node, self._goal, self._now_ns, self._size_bytes, out)
+        route = graph.route(self._node, self._goal, self._now_ns, size_bytes, out, self._used_up)
+        if not all(leg.complete for leg in route):
+            size_bytes, route, limit = graph.largest_fragment(route, self._now_ns, size_bytes)
         for leg in route:
-            breaks = leg.sent_ns > changes_ns and (leg.before, leg.node) in outages.out(phase + 1)
-            if leg.leaves_ns >= changes_ns or breaks:
+            if leg.leaves_ns >= changes_ns or outages.interrupts(leg, phase):
                 self._now_ns = max(self._now_ns, changes_ns)  # it may be on its way then
                 return None
             if leg.leaves_ns >= self._end_ns:
                 self._now_ns = FAR_NS
                 return None
+            if limit is not None and size_bytes < self._size_bytes:
+                fragments.append(self._split(size_bytes, limit))
             if drop := self._stay_until(leg.leaves_ns):
                 return drop
-            self._channel.cross(leg, self._size_bytes)
-            self._node, self._now_ns = leg.node, leg.arrives_ns
+            self._node, self._now_ns = leg.node, self._channel.cross(leg, size_bytes)
             if drop := self._apply_faults(leg.leaves_ns):
                 return drop
             self._since_ns = self._now_ns
@@ -245,6 +275,14 @@ class _Journey:
         if not route:
             self._now_ns = changes_ns
         return None
+
+    def _split(self, size_bytes: int, limit: Contact) -> _Journey:
+        """Shorten the message to `size_bytes`, which fill the contact `limit`, and return the journey of the rest."""
+        # Without this, a contact that the fragment misses because of a fault would split the rest again and again.
+        self._used_up.add(limit)
+        rest = copy(self)
+        rest._size_bytes, self._size_bytes = self._size_bytes - size_bytes, size_bytes
+        return rest
 
     def _apply_faults(self, left_ns: int) -> Drop | None:
         """Apply the faults that were active at `left_ns`, when the message left its previous node.

@@ -1,8 +1,7 @@
 """Contact graph routing (CCSDS 734.3-B-1): the earliest-arrival route for a message that may wait at any node.
 
-A contact is a period in which a link is up. The search is Dijkstra's algorithm on arrival times. A link transmits
-messages in the order in which they were booked. A message that no longer fits into a contact waits for the link's next
-contact.
+A contact is a period in which a link is up. The search is Dijkstra's algorithm on arrival times. If a message does not
+fit into the idle time of a contact, the search continues with the arrival time of the fragment that does fit.
 
 A search for a single destination uses A*. The heuristic is the least delay to the destination over all links that ever
 exist. A* finds the same route as Dijkstra's algorithm, and visits few nodes when messages need not wait.
@@ -11,7 +10,8 @@ exist. A* finds the same route as Dijkstra's algorithm, and visits few nodes whe
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
+from functools import cached_property
 from heapq import heappop, heappush
 from typing import Final, NamedTuple
 
@@ -19,26 +19,11 @@ import numpy as np
 
 from quorbit.network.arrays import FAR_NS, UNREACHABLE, IntArray
 from quorbit.network.routes.contacts import Contact, ContactPlan
+from quorbit.network.routes.link_schedule import LinkSchedule
 
 Edge = tuple[int, int]
 """A directed link, as a (tail, head) pair of nodes."""
 NOTHING_OUT: Final[frozenset[Edge]] = frozenset()
-
-
-class BookedContact:
-    """A contact (a period in which a link is up), with the state of its transmission queue.
-
-    `free_ns` is the time at which all messages booked on the contact have been transmitted.
-    """
-
-    __slots__ = ("begin_ns", "delay_ns", "edge", "end_ns", "free_ns", "ns_per_byte")
-
-    def __init__(self, contact: Contact) -> None:
-        self.edge = contact.tail, contact.head
-        self.begin_ns = self.free_ns = contact.begin_ns
-        self.end_ns = contact.end_ns
-        self.delay_ns = contact.delay_ns
-        self.ns_per_byte = contact.ns_per_byte
 
 
 class Leg(NamedTuple):
@@ -52,23 +37,37 @@ class Leg(NamedTuple):
     before: int
     leaves_ns: int
     sent_ns: int
-    contact: BookedContact | None
+    contact: Contact | None
+    complete: bool
+    """False if only a fragment of the message fits into the contact."""
 
 
 class ContactGraph:
     """All contacts of a run (the periods in which each link is up), indexed by sending node for route searches."""
 
     def __init__(self, contacts: Iterable[Contact], nodes: int) -> None:
-        links: dict[Edge, list[BookedContact]] = {}
+        self._links: dict[Edge, list[Contact]] = {}
         for contact in contacts:
-            links.setdefault((contact.tail, contact.head), []).append(BookedContact(contact))
-        self._out: list[list[tuple[int, list[int], list[BookedContact]]]] = [[] for _ in range(nodes)]
+            self._links.setdefault((contact.tail, contact.head), []).append(contact)
         self._into: list[list[tuple[int, int]]] = [[] for _ in range(nodes)]
-        for (tail, head), there in links.items():
-            there.sort(key=lambda contact: contact.begin_ns)
-            self._out[tail].append((head, [contact.end_ns for contact in there], there))
+        for (tail, head), there in self._links.items():
             self._into[head].append((tail, min(contact.delay_ns for contact in there)))
         self._remaining_ns: dict[int | None, list[int]] = {None: [0] * nodes}
+
+    def _empty_schedules(self) -> list[dict[int, LinkSchedule]]:
+        """Create a schedule without bookings for each link, indexed by sending node and then by receiving node."""
+        schedules: list[dict[int, LinkSchedule]] = [{} for _ in self._into]
+        for (tail, head), there in self._links.items():
+            schedules[tail][head] = LinkSchedule(there)
+        return schedules
+
+    @cached_property
+    def _booked(self) -> list[dict[int, LinkSchedule]]:
+        return self._empty_schedules()
+
+    @cached_property
+    def _unbooked(self) -> list[dict[int, LinkSchedule]]:
+        return self._empty_schedules()
 
     def _least_ns(self, goal: int | None) -> list[int]:
         """Return a lower bound on the delay from each node to the node `goal`. All bounds are 0 if `goal` is None."""
@@ -93,6 +92,7 @@ class ContactGraph:
         out: Collection[Edge] = NOTHING_OUT,
         *,
         booked: bool = True,
+        used_up: Collection[Contact] = (),
     ) -> dict[int, Leg]:
         """Find the earliest-arrival routes from node `start` for a message that is sent at `now_ns`.
 
@@ -101,12 +101,15 @@ class ContactGraph:
         - `goal`: if given, the search stops once it reaches this node
         - `out`: failed links, which the routes avoid
         - `booked`: if false, queues and transmission times are ignored, which gives lower bounds on the arrival times
+        - `used_up`: contacts that the routes use only if the complete message fits
         """
         found: dict[int, Leg] = {}
         least_ns = self._least_ns(goal)
+        schedules, size_bytes = (self._booked, size_bytes) if booked else (self._unbooked, 0)
+        best_ns = {start: now_ns}
         # Each entry is a lower bound on the arrival at the goal, followed by the fields of a `Leg`.
-        queue: list[tuple[int, int, int, int, int, int, int, BookedContact | None]]
-        queue = [(0, now_ns, 0, start, start, now_ns, now_ns, None)]
+        queue: list[tuple[int, int, int, int, int, int, int, Contact | None, bool]]
+        queue = [(0, now_ns, 0, start, start, now_ns, now_ns, None, True)]
         while queue:
             entry = heappop(queue)
             _, here_ns, hops, node = entry[:4]
@@ -115,32 +118,76 @@ class ContactGraph:
             found[node] = Leg._make(entry[1:])
             if node == goal:
                 break
-            for head, ends_ns, there in self._out[node]:
+            for head, link in schedules[node].items():
                 if head in found or (out and (node, head) in out):
                     continue
-                for place in range(bisect_right(ends_ns, here_ns), len(there)):
-                    contact = there[place]
-                    leaves_ns = max(here_ns, contact.free_ns if booked else contact.begin_ns)
-                    sent_ns = leaves_ns + (round(size_bytes * contact.ns_per_byte) if booked else 0)
-                    if sent_ns < contact.end_ns:
-                        due_ns = sent_ns + contact.delay_ns
-                        at_goal_ns = due_ns + least_ns[head]
-                        heappush(queue, (at_goal_ns, due_ns, hops + 1, head, node, leaves_ns, sent_ns, contact))
-                        break
+                # Most links come up too late to matter, which is much cheaper to see than the exact arrival time.
+                index = bisect_right(link.ends_ns, here_ns)
+                if index == len(link.ends_ns) or link.begins_ns[index] > best_ns.get(head, FAR_NS):
+                    continue
+                if goal in best_ns and link.begins_ns[index] > best_ns[goal]:
+                    continue
+                sent = link.earliest(here_ns, size_bytes, used_up)
+                if sent is not None and sent[0] <= best_ns.get(head, FAR_NS):
+                    due_ns = best_ns[head] = sent[0]
+                    heappush(queue, (due_ns + least_ns[head], due_ns, hops + 1, head, node, *sent[1:]))
         return found
 
-    def route(self, start: int, goal: int, now_ns: int, size_bytes: int, out: Collection[Edge]) -> list[Leg]:
+    def route(
+        self,
+        start: int,
+        goal: int,
+        now_ns: int,
+        size_bytes: int,
+        out: Collection[Edge],
+        used_up: Collection[Contact] = (),
+    ) -> list[Leg]:
         """Return the hops of the earliest-arrival route from node `start` to node `goal`, avoiding the links in `out`.
 
-        Returns an empty list if there is no route.
+        Returns an empty list if there is no route. Contacts in `used_up` are used only if the complete message fits.
         """
-        found = self.arrivals(start, now_ns, size_bytes, goal, out)
-        legs: list[Leg] = []
-        node = goal if goal in found else start
-        while node != start:
-            legs.append(found[node])
-            node = found[node].before
-        return legs[::-1]
+        return route_to(goal, self.arrivals(start, now_ns, size_bytes, goal, out, used_up=used_up))
+
+    def largest_fragment(self, route: Sequence[Leg], now_ns: int, size_bytes: int) -> tuple[int, list[Leg], Contact]:
+        """Find the largest fragment of a message of `size_bytes` that fits into every contact of its `route`.
+
+        The complete message must not fit. Returns the fragment's size, its hops, and the contact that limits its size.
+        """
+        fits_bytes, too_many_bytes = 1, size_bytes
+        while too_many_bytes - fits_bytes > 1:
+            middle_bytes = (fits_bytes + too_many_bytes) // 2
+            if len(self._follow(route, now_ns, middle_bytes)) == len(route):
+                fits_bytes = middle_bytes
+            else:
+                too_many_bytes = middle_bytes
+        limit = route[len(self._follow(route, now_ns, too_many_bytes))].contact
+        assert limit is not None, "only the start of a search has none"
+        return fits_bytes, self._follow(route, now_ns, fits_bytes), limit
+
+    def _follow(self, route: Sequence[Leg], now_ns: int, size_bytes: int) -> list[Leg]:
+        """Return the hops of a message over the contacts of `route`, up to the first contact that it does not fit."""
+        legs = []
+        for leg in route:
+            assert leg.contact is not None, "only the start of a search has none"
+            sent = self._booked[leg.before][leg.node].within(leg.contact, now_ns, size_bytes)
+            if sent is None:
+                break
+            now_ns = sent[0]
+            legs.append(Leg(now_ns, leg.hops, leg.node, leg.before, *sent[1:]))
+        return legs
+
+    def book(self, leg: Leg) -> None:
+        """Reserve a link for the transmission of one hop, so that later searches find the link busy."""
+        self._booked[leg.before][leg.node].book(leg.leaves_ns, leg.sent_ns)
+
+
+def route_to(goal: int, arrivals: dict[int, Leg]) -> list[Leg]:
+    """Extract the hops to node `goal` from the result of `ContactGraph.arrivals`; empty if it was not reached."""
+    legs: list[Leg] = []
+    while goal in arrivals and arrivals[goal].hops:
+        legs.append(arrivals[goal])
+        goal = arrivals[goal].before
+    return legs[::-1]
 
 
 class ContactDelays:

@@ -14,7 +14,6 @@ import numpy as np
 
 from quorbit.checks.client_warnings import backlog_cause, client_warnings
 from quorbit.checks.transport_warnings import missing_transport, slow_transport
-from quorbit.measure.block_ledger import NOT_YET
 from quorbit.measure.statistics import MS, reached_at
 from quorbit.measure.throughput import workload_warnings
 from quorbit.network.arrays import NEVER_NS, UNREACHABLE
@@ -57,7 +56,7 @@ def cause_warnings(
     if isinstance(pool, Lanes):
         yield from client_warnings(setup, pool, effects, metrics.duration_ns)
     if workload.stable is False:
-        cause = "a block fits into no pass" if oversized else _describe_stall(metrics)
+        cause = "a block takes several passes" if oversized else _describe_stall(metrics)
         if cause is None and isinstance(pool, Lanes):
             cause = backlog_cause(setup, pool, metrics, workload.backlog)
         yield from workload_warnings(workload, cause)
@@ -129,27 +128,26 @@ def _round_trip_ns(setup: Setup) -> int:
 
 
 def _oversized_block_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
-    """Yield a warning if a block cannot be delivered because it is too large to transmit during one satellite pass.
+    """Yield a warning if the largest block needs several satellite passes to reach some replica.
 
-    This applies only to store-and-forward networks. Only the largest block that some replica lacks is examined.
+    This applies only to store-and-forward networks.
     """
-    contacts, ledger = setup.world.network.contacts, metrics.ledger
-    if contacts is None:
+    contacts, blocks = setup.world.network.contacts, metrics.ledger.blocks
+    if contacts is None or not blocks:
         return
-    lacking = ledger.held_ns == NOT_YET
-    row = max(np.flatnonzero(lacking.any(axis=1)), key=lambda row: ledger.blocks[row].payload.size_bytes, default=None)
-    if row is None:
+    plan, block = contacts(setup.config.duration_ns), max(blocks, key=lambda block: block.payload.size_bytes)
+    size_bytes, start = block.payload.size_bytes, plan.members[block.proposer]
+    long_enough = [each for each in plan.contacts if each.end_ns - each.begin_ns >= size_bytes * each.ns_per_byte]
+    if len(long_enough) == len(plan.contacts):
         return
-    plan, block = contacts(setup.config.duration_ns), ledger.blocks[row]
-    size_bytes, graph = block.payload.size_bytes, ContactGraph(plan.contacts, len(plan.names))
-    small, large = (graph.arrivals(plan.members[block.proposer], 0, size) for size in (0, size_bytes))
-    if not any(plan.members[replica] in small.keys() - large.keys() for replica in np.flatnonzero(lacking[row])):
+    small, large = (ContactGraph(each, len(plan.names)).arrivals(start, 0) for each in (plan.contacts, long_enough))
+    if (small.keys() - large.keys()).isdisjoint(plan.members[: setup.committee.n]):
         return
     onward = [each for each in plan.contacts if each.tail in large and each.head not in large and each.ns_per_byte]
     most_bytes = max(((each.end_ns - each.begin_ns) / each.ns_per_byte for each in onward), default=size_bytes)
     if most_bytes < size_bytes:
         yield (
-            f"a block of {size_bytes:,} bytes fits into no pass of this run: the longest on its route carries"
-            f" {int(most_bytes):,} bytes, and messages are not split; set workload.block_max_bytes well below that, as"
-            " other messages share the pass"
+            f"a block of {size_bytes:,} bytes crosses in fragments over several passes, as the longest pass on its"
+            f" route carries {int(most_bytes):,} bytes; Δ and the timeout do not allow for that, and a lower"
+            " workload.block_max_bytes avoids it"
         )

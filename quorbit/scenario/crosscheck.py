@@ -284,7 +284,7 @@ def check_terrestrial(places: Places) -> Iterator[Mistake]:
 
 
 def check_store_and_forward(places: Places) -> Iterator[Mistake]:
-    """Check that `store_and_forward` is used only with satellites, with model = "latency" and without access jitter.
+    """Check that `store_and_forward` is used only with satellites and with model = "latency".
 
     Also check that `storage_mb` and `message_lifetime_s` are set only with `store_and_forward`.
     """
@@ -304,12 +304,6 @@ def check_store_and_forward(places: Places) -> Iterator[Mistake]:
             if block.on == "terrestrial":
                 text = "uses only fibre, and never satellites; use hybrid = true"
                 yield Mistake(("committee", number, "on"), text, block.on)
-    text = "has no effect with store_and_forward = true; leave it out"
-    if network.access_jitter_ms:
-        yield Mistake(("network", "access_jitter_ms"), text, network.access_jitter_ms)
-    for number, station in enumerate(places.draft.ground_station):
-        if station.access_jitter_ms:
-            yield Mistake(("ground_station", number, "access_jitter_ms"), text, station.access_jitter_ms)
 
 
 def check_dissemination(places: Places) -> Iterator[Mistake]:

@@ -134,7 +134,9 @@ def network_model_of(scenario: Scenario, delays: DelayMap) -> NetworkModel:
     if network.store_and_forward and isinstance(delays, OrbitDelays):
         lifetime_ns = inf if network.message_lifetime_s >= MAX_TIME_S else seconds(network.message_lifetime_s)
         room_bytes = network.storage_mb * 1e6
-        return WaitForContacts(delays, duration_ns, delays.contacts, delays.outages, room_bytes, lifetime_ns)
+        jittery = [station for station in stations_of(scenario) if station.access_jitter_ms]
+        jitter_ns = {f"gs/{station.name}": milliseconds(station.access_jitter_ms) for station in jittery}
+        return WaitForContacts(delays, duration_ns, delays.contacts, delays.outages, room_bytes, lifetime_ns, jitter_ns)
     if network.model == "links":
         return QueuedLinks(
             delays,

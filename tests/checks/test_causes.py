@@ -240,10 +240,11 @@ def test_a_block_that_fits_into_no_pass_names_the_key(block_max_bytes, fits):
             workload={"transactions_per_s": 0.1, "transaction_bytes": 2500, "block_max_bytes": block_max_bytes},
         )
     )
-    assert (
-        "carries 648,000 bytes, and messages are not split; set workload.block_max_bytes" in warnings(result)
-    ) != fits
+    assert ("several passes, as the longest pass on its route carries 648,000 bytes" in warnings(result)) != fits
     assert (LOAD in warnings(result)) == fits
+    largest = max(result.blocks.to_pylist(), key=lambda block: block["payload_bytes"] * block["final"])
+    assert largest["final"]
+    assert (largest["payload_bytes"] < 648_000) == fits
 
 
 def test_the_headline_says_that_a_scenario_s_programs_did_not_run():

@@ -140,6 +140,6 @@ def test_a_protocol_is_needed_only_without_engine(capsys: pytest.CaptureFixture[
     assert "name a protocol, or use --engine" in capsys.readouterr().err
 
 
-def test_a_value_from_a_preset_that_is_refused_is_overridden() -> None:
+def test_an_access_preset_keeps_its_jitter_under_store_and_forward() -> None:
     network = make_scenario(combine(["longest_chain"], 77, 53)).network
-    assert (network.access_preset, network.store_and_forward, network.access_jitter_ms) == ("starlink_2025", True, 0)
+    assert (network.access_preset, network.store_and_forward, network.access_jitter_ms) == ("starlink_2025", True, 2.5)

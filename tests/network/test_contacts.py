@@ -141,15 +141,6 @@ def test_somebody_out_of_reach_has_no_longest_wait() -> None:
     assert longest_wait_ns(plan, 3, 50 * SECOND_NS) is None
 
 
-def test_a_message_that_does_not_fit_into_a_contact_waits_for_the_next() -> None:
-    graph = ContactGraph([contact(0, 1, 10, 11, ns_per_byte=1e6), contact(0, 1, 20, 30, ns_per_byte=1e6)], 2)
-    (leg,) = graph.route(0, 1, 0, 999, frozenset())
-    assert (leg.leaves_ns, leg.arrives_ns) == (10 * SECOND_NS, 10 * SECOND_NS + 999 * 10**6 + 5)
-    (leg,) = graph.route(0, 1, 0, 1001, frozenset())
-    assert leg.leaves_ns == 20 * SECOND_NS
-    assert graph.route(0, 1, 0, 10_001, frozenset()) == []
-
-
 def test_an_outage_cuts_the_contacts_that_it_meets() -> None:
     plan = plan_between(3, *both_ways(contact(0, 1, 0, 10), contact(1, 2, 20, 30)))
     place = frozenset({"sat/s/1"})

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
+import numpy as np
 import pytest
 
 from quorbit.network.arrays import FAR_NS
@@ -24,7 +25,7 @@ RELAYED = both_ways(contact(0, 1, 10, 20), contact(1, 2, 30, 40), contact(0, 1, 
 
 
 def stack(*contacts: Contact, faults: tuple[FaultSpec, ...] = (), loss: float = 0.0, **rules: Any) -> ChannelStack:
-    plan = plan_between(3, *contacts)
+    plan = plan_between(rules.pop("nodes", 3), *contacts)
     storage = StoreAndForwardRules(plan, rules.pop("duration_ns", 100 * SECOND_NS), **rules)
     members = Timetable.without_routes(_Members(plan.names))
     return channels(ChannelConfig(storage=storage, faults=faults, loss=loss), members, partial(numpy_random, 1))
@@ -62,7 +63,116 @@ def test_what_arrives_after_the_end_is_still_under_way() -> None:
 
 def test_a_link_sends_one_message_after_the_other() -> None:
     made = stack(contact(0, 2, 10, 20, ns_per_byte=1e6), contact(0, 2, 50, 60, ns_per_byte=1e6))
-    assert [due_s(made, size_bytes=4000) for _ in range(3)] == [14, 18, 54]
+    assert [due_s(made, size_bytes=4000) for _ in range(3)] == [14, 18, 52]
+
+
+def test_a_message_larger_than_any_contact_crosses_in_fragments() -> None:
+    """Each contact carries 10,000 bytes."""
+    passes = [contact(0, 2, begin_s, begin_s + 10, ns_per_byte=1e6) for begin_s in (10, 40, 70)]
+    sizes = (10_000, 10_001, 25_000, 30_001)
+    assert [due_s(stack(*passes), size_bytes=size) for size in sizes] == [20, 40.001, 75, FAR_NS]
+
+
+def test_fragments_take_different_routes() -> None:
+    """The direct contact and the contact with the relay each carry 10,000 bytes, and neither recurs."""
+    made = stack(contact(0, 2, 10, 20, ns_per_byte=1e6), contact(0, 1, 30, 40, ns_per_byte=1e6), contact(1, 2, 0, 90))
+    assert due_s(made, size_bytes=16_000) == 36
+    assert {link: use[1] for link, use in made.channel.loads().per_link().items()} == {
+        ("sat/s/0", "sat/s/2"): 10_000,
+        ("sat/s/0", "sat/s/1"): 6_000,
+        ("sat/s/1", "sat/s/2"): 6_000,
+    }
+    assert made.channel.waiting()["sat/s/0"].most_bytes == 16_000
+
+
+def test_a_relay_gets_only_the_fragment_that_it_can_forward() -> None:
+    made = stack(contact(0, 1, 0, 5), contact(1, 2, 10, 11, ns_per_byte=1e6), contact(0, 2, 50, 60))
+    assert due_s(made, size_bytes=5000) == 50
+    assert made.channel.loads().per_link()["sat/s/0", "sat/s/1"][1] == 1000
+
+
+def test_a_contact_that_an_outage_prevents_splits_a_message_only_once() -> None:
+    contacts = contact(0, 1, 0, 5), contact(1, 2, 10, 10.001, ns_per_byte=1e6), contact(0, 2, 50, 60)
+    outage = Outage(8 * SECOND_NS, 12 * SECOND_NS, links=frozenset({("sat/s/1", "sat/s/2")}))
+    made = stack(*contacts, contact(1, 2, 70, 80), outages=(outage,))
+    assert due_s(made, size_bytes=5000) == 70
+    assert tuple(made.channel.loads().per_link()["sat/s/0", "sat/s/1"]) == (1, 1)
+
+
+def test_a_message_is_lost_if_its_last_fragment_expires() -> None:
+    passes = contact(0, 2, 10, 20, ns_per_byte=1e6), contact(0, 2, 50, 60, ns_per_byte=1e6)
+    assert due_s(stack(*passes, lifetime_ns=30 * SECOND_NS), size_bytes=15_000) == Drop.EXPIRED
+
+
+def test_a_message_uses_the_idle_time_before_an_earlier_booking() -> None:
+    """The first message reaches the relay at 50 s, and occupies its link until 54 s."""
+    made = stack(contact(0, 1, 50, 60, delay_ns=0), contact(1, 2, 0, 90, delay_ns=0, ns_per_byte=1e6))
+    assert due_s(made, size_bytes=4000) == 54
+    assert made.channel.carry_one(1, 2, 1000, 10 * SECOND_NS) == 11 * SECOND_NS
+    assert made.channel.carry_one(1, 2, 3000, 48 * SECOND_NS) == 55 * SECOND_NS
+
+
+def random_plan(rng: np.random.Generator, nodes: int, most_ns_per_byte: int) -> list[Contact]:
+    """Return one-way contacts within 1,000 ns, some with delays longer than the gap to the next contact."""
+    return [
+        Contact(tail, head, begin_ns, end_ns, int(rng.integers(60)), float(rng.integers(most_ns_per_byte + 1)))
+        for tail, head in np.argwhere((rng.random((nodes, nodes)) < 0.4) & ~np.eye(nodes, dtype=bool)).tolist()
+        for begin_ns, end_ns in np.sort(rng.choice(1000, 12, replace=False)).reshape(-1, 2).tolist()
+    ]
+
+
+def earliest_ns(contacts: list[Contact], source: int, target: int, sent_ns: int) -> int:
+    """Return the earliest arrival by relaxing all contacts until nothing improves (Bellman-Ford)."""
+    reached, before = {source: sent_ns}, None
+    while reached != before:
+        before = dict(reached)
+        for tail, head, begin_ns, end_ns, delay_ns, _ in contacts:
+            if reached.get(tail, FAR_NS) < end_ns:
+                reached[head] = min(reached.get(head, FAR_NS), max(reached[tail], begin_ns) + delay_ns)
+    return reached.get(target, FAR_NS)
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_with_infinite_rates_every_message_arrives_at_the_earliest_possible_time(seed: int) -> None:
+    rng = np.random.default_rng(seed)
+    contacts = random_plan(rng, 7, 0)
+    channel, arrived = stack(*contacts, nodes=7).channel, 0
+    for sent_ns in range(0, 1000, 8):
+        source, target = rng.choice(7, 2, replace=False).tolist()
+        due_ns = channel.carry_one(source, target, 10**6, sent_ns)
+        assert due_ns == earliest_ns(contacts, source, target, sent_ns)
+        arrived += due_ns < FAR_NS
+    assert arrived > 40
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_under_load_no_contact_carries_more_than_its_volume_and_no_byte_is_lost(seed: int) -> None:
+    rng = np.random.default_rng(seed)
+    contacts = random_plan(rng, 6, 3)
+    channel, crossed, delivered = stack(*contacts, nodes=6).channel, [], 0
+    cross = channel.cross
+    channel.cross = lambda leg, size_bytes: crossed.append((leg, size_bytes)) or cross(leg, size_bytes)
+    for sent_ns in range(0, 600, 10):
+        (source, target), size_bytes, first = rng.choice(6, 2, replace=False).tolist(), 80, len(crossed)
+        due_ns = channel.carry_one(source, target, size_bytes, sent_ns)
+        assert due_ns >= earliest_ns(contacts, source, target, sent_ns)
+        if due_ns < FAR_NS:
+            last_hops = [(leg.arrives_ns, size) for leg, size in crossed[first:] if leg.node == target]
+            assert (max(last_hops)[0], sum(size for _, size in last_hops)) == (due_ns, size_bytes)
+            delivered += len(last_hops) > 1
+    assert delivered > 3
+    for each in contacts:
+        own = [(leg, size) for leg, size in crossed if leg.contact == each]
+        assert sum(size for _, size in own) * each.ns_per_byte <= each.end_ns - each.begin_ns
+        assert all(each.begin_ns <= leg.leaves_ns <= leg.sent_ns <= each.end_ns for leg, _ in own)
+
+
+def test_access_jitter_applies_to_ground_links_and_not_to_fibre() -> None:
+    plan = plan_between(3, contact(0, 1, 0, 90, 0), contact(1, 2, 0, 90, 0))._replace(names=("sat/s/0", "gs/a", "gs/b"))
+    rules = StoreAndForwardRules(plan, 100 * SECOND_NS, jitter_ns={"gs/a": 1000, "gs/b": 10**6})
+    members = Timetable.without_routes(_Members(plan.names))
+    channel = channels(ChannelConfig(storage=rules), members, partial(numpy_random, 1)).channel
+    assert np.mean([channel.carry_one(0, 2, 100, 0) for _ in range(400)]) == pytest.approx(1000, abs=4 * 50)
 
 
 def test_a_partition_stops_what_was_sent_before_it() -> None:
@@ -99,7 +209,7 @@ def test_an_outage_is_not_foreseen() -> None:
 def test_an_outage_cuts_off_what_is_being_sent() -> None:
     slow = contact(0, 2, 10, 20, ns_per_byte=1e6), contact(0, 2, 50, 60, ns_per_byte=1e6)
     out = Outage(12 * SECOND_NS, 18 * SECOND_NS, links=frozenset({("sat/s/0", "sat/s/2")}))
-    assert due_s(stack(*slow, outages=(out,)), size_bytes=4000) == 54
+    assert due_s(stack(*slow, outages=(out,)), size_bytes=4000) == 52
 
 
 @pytest.mark.parametrize(("begin_s", "lost"), [(5, True), (25, True), (41, False)])

@@ -307,7 +307,6 @@ def test_an_outage_of_a_station_sends_all_through_the_other() -> None:
     ("tables", "mistake"),
     [
         ({"network": {"model": "links"}}, 'needs model = "latency"'),
-        ({"network": {"access_jitter_ms": 3}}, "has no effect with store_and_forward"),
         ({"network": {"store_and_forward": False, "storage_mb": 1}}, "needs store_and_forward = true"),
         ({"network": {"store_and_forward": False, "message_lifetime_s": 60}}, "needs store_and_forward = true"),
     ],
@@ -315,6 +314,15 @@ def test_an_outage_of_a_station_sends_all_through_the_other() -> None:
 def test_what_does_not_go_together_is_a_mistake(tables: dict[str, Any], mistake: str) -> None:
     with pytest.raises(ScenarioError, match=mistake):
         five_satellites(**tables)
+
+
+@pytest.mark.validate
+def test_an_access_preset_adds_milliseconds_to_hours() -> None:
+    plain, preset = (
+        run(duration_s=14_400, network={"hybrid": True, **keys}) for keys in ({}, {"access_preset": "starlink_2025"})
+    )
+    assert preset.ok
+    assert 1.33 < preset.consensus.finality_first_ms.mean - plain.consensus.finality_first_ms.mean < 200
 
 
 def test_a_laboratory_has_no_contacts() -> None:
